@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_dropped_while_there_is_no_leader_is_given_back_to_the_next_one() {
+    async fn release_is_retried_until_there_is_a_leader() {
         let attempts = Arc::<AtomicU32>::default();
         let released = release_with_retry(answers(&attempts, 7));
         assert_eq!(
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn things_are_dropped_on_any_thread() {
+    fn release_works_on_any_thread() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .build();

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsigned_entry_gives_way_to_a_newer_one_only() {
+    fn unsigned_entry_is_replaced_only_by_a_newer_one() {
         let mut catalog = Catalog::new(signed(1));
         let old = entry(2);
         let new = old.clone().add_tags("new");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_does_not_change_with_its_successors() {
+    fn snapshot_is_unaffected_by_later_changes() {
         let mut catalog = Catalog::new(signed(1));
         catalog.put_signed(signed(2));
         let snapshot = catalog.clone();

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_peers_and_tags_add_up() {
+    fn bootstrap_peers_and_tags_accumulate() {
         let peer = |n: u8| SecretKey::from_bytes(&[n; 32]).public();
         let config = Config::builder()
             .with_bootstrap(peer(1))
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_by_name() {
+    fn invalid_settings_are_rejected_by_name() {
         let zero = Duration::ZERO;
         for (builder, name) in [
             (Config::builder().with_events_backlog(0), "events_backlog"),
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn it_survives_encoding() {
+    fn encoding_round_trips() {
         let config = Config::builder()
             .with_tags("x")
             .no_dht_bootstrap()

@@ -562,7 +562,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_trip_is_told_when_it_is_new_and_when_it_moves_and_when_it_is_lost() {
+    fn rtt_watch_fires_on_new_changed_and_lost_samples() {
         let (mine, theirs) = (SecretKey::generate(), SecretKey::generate());
         let state = state(&mine);
         let mut rtts = state.rtts_watch();
@@ -596,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_stored_data_speaks_when_no_other_with_its_key_was_first() {
+    fn node_with_stored_data_broadcasts_only_without_an_older_duplicate() {
         let mine = SecretKey::generate();
         let state = state_of(&mine, true);
         let actions = || {
@@ -639,7 +639,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_said_farewell_stays_as_it_is() {
+    fn local_entry_is_frozen_after_leaving() {
         let state = state(&SecretKey::generate());
         let before = state.me().update_version();
         state.leave();

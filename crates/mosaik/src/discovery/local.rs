@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_signed_anew_only_after_a_change() {
+    fn entry_is_signed_again_only_after_a_change() {
         let mut local = local();
         let first = Arc::clone(local.signed());
         assert!(!local.update(|entry| entry.remove_tags("absent")));
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn it_gets_past_what_the_network_takes_for_its_own() {
+    fn supersede_raises_the_version_above_the_given_one() {
         let mut local = local();
         let ahead_us = unix_micros() + 1_000_000_000_000;
         let ahead = PeerEntryVersion::from_parts(ahead_us / 1_000, ahead_us);

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_round_trip_decides_only_where_a_predicate_asks_for_it() {
+    async fn rtt_matters_only_if_the_predicate_depends_on_it() {
         let (_first, second, _producer) = two(Config::builder()).await;
         let peer = &second.discovery().infos()[0];
         assert_eq!(peer.rtt(), None);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_producer_that_is_too_far_is_dropped_and_taken_again_when_it_is_nearer() {
+    async fn producer_over_max_rtt_is_dropped_until_its_rtt_recovers() {
         let config = Config::builder()
             .with_max_rtt(Duration::from_secs(30))
             .with_rtt_probe_interval(INTERVAL_MIN);

@@ -342,7 +342,7 @@ mod tests {
 
     // Guarantees: D1
     #[test]
-    fn it_says_who_is_there_instead() {
+    fn message_describes_the_peers_that_were_found() {
         let stream = StreamId::from("readings");
         let need = Need::Producers(stream);
         let nobody = explanation(&catalog_with([]), need);
@@ -366,7 +366,7 @@ mod tests {
 
     // Guarantees: D1
     #[test]
-    fn it_says_in_what_groups_differ() {
+    fn message_describes_how_groups_differ() {
         let config = |key: &str, min_voters| {
             let consensus = ConsensusConfig {
                 min_voters,

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tickets_are_renewed_early_and_failures_are_not_repeated_without_a_pause() {
+    fn tickets_renew_early_and_retries_back_off() {
         let hour = Duration::from_hours(1);
         assert_eq!(renewal_delay(hour, 0.0), Duration::from_mins(36));
         assert_eq!(renewal_delay(hour, 1.0), Duration::from_mins(42));

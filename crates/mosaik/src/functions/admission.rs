@@ -50,7 +50,7 @@ mod tests {
     };
 
     #[test]
-    fn the_id_says_which_tickets_are_asked_for() {
+    fn function_id_depends_on_the_ticket_validators() {
         let base = FunctionId::from("f");
         let key =
             |byte| -> Arc<dyn TicketValidator> { Arc::new(Jwt::with_key(Hs256::new([byte; 32]))) };

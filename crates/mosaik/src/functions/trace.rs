@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_traceparent_is_read_and_written_as_the_standard_says() {
+    fn traceparent_follows_the_w3c_format() {
         // The example from the W3C Trace Context specification.
         let text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let context: TraceContext = text.parse().unwrap();

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn types_that_can_be_read_by_name_are_and_others_are_refused() {
+    fn compatible_types_are_converted_and_others_are_refused() {
         let old = Types::of::<Old, u32, ()>();
         let new = Types::of::<New, u32, String>();
         assert_ne!(old.fingerprint(), new.fingerprint());

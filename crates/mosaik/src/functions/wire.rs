@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn short_requests_travel_in_the_greeting_and_long_ones_behind_it() {
+    fn only_short_requests_are_inlined_in_the_handshake() {
         for len in [0, 1, MAX_INLINE_BYTES, MAX_INLINE_BYTES + 1, 1 << 20] {
             let request = Bytes::from(vec![5; len]);
             let (greeting, rest) = ask(len as u32).encode(&request).unwrap();
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_say_what_they_are() {
+    fn frames_round_trip_and_oversized_ones_are_rejected() {
         for frame in [
             Frame::Answer(Bytes::from_static(b"answer")),
             Frame::Answer(Bytes::from(vec![1; MAX_INLINE_BYTES + 1])),

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_members_must_agree_on_is_part_of_the_id() {
+    fn only_shared_settings_affect_the_group_id() {
         let base = || ConsensusConfig::builder();
         let default = id(ConsensusConfig::default(), &[]);
         let local = base()
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handshake_without_time_is_a_configuration_error() {
+    fn zero_or_huge_handshake_timeout_is_rejected() {
         let build = |timeout| {
             let builder = Config::builder().with_handshake_timeout(timeout);
             builder.build().is_ok()

@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_the_core_s_own() {
+    fn defaults_match_the_consensus_core() {
         let mut core = core_types::Config::new(
             core_types::GroupKeyId::default(),
             core_types::PeerKey::default(),
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused() {
+    fn invalid_settings_are_rejected() {
         let base = ConsensusConfig::builder;
         assert!(base().build().is_ok());
         for broken in [
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn configurations_from_before_the_numbers_of_voters_can_be_read() {
+    fn older_configs_without_voter_and_policy_fields_deserialize() {
         let mut json = serde_json::to_value(ConsensusConfig::default()).unwrap();
         let fields = json.as_object_mut().unwrap();
         for field in ["min_voters", "max_voters", "merge_policy", "panic_policy"] {

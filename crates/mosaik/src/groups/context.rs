@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_sees_its_own_place_and_time() {
+    fn each_command_sees_its_own_position_and_time() {
         let applying = Applying::new(NetworkId::zero(), GroupId::zero(), at(1, 6));
         let mut notes = Notes::default();
         applying.apply(&mut notes, commands());
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_machine_leaves_in_a_batch_is_passed_over_on_every_member_alike() {
+    fn unconsumed_commands_of_a_batch_are_skipped_deterministically() {
         let applying = Applying::new(NetworkId::zero(), GroupId::zero(), at(1, 6));
         let mut picky = Picky::default();
         applying.apply(&mut picky, commands());

@@ -122,14 +122,14 @@ mod tests {
     }
 
     #[test]
-    fn a_later_term_is_more_recent_than_any_longer_log_of_an_earlier_one() {
+    fn cursors_are_ordered_by_term_then_index() {
         assert!(at(1, 100).is_behind(&at(2, 3)));
         assert!(at(2, 3).is_behind(&at(2, 4)));
         assert!(!at(2, 4).is_behind(&at(2, 4)));
     }
 
     #[test]
-    fn compares_with_an_index_and_a_term_by_that_part() {
+    fn cursor_compares_with_an_index_or_a_term() {
         let cursor = at(2, 9);
         assert!(cursor == Index::from(9) && Index::from(9) == cursor);
         assert!(cursor > Index::from(8) && Index::from(10) > cursor);

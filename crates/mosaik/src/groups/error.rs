@@ -234,7 +234,7 @@ mod tests {
     use {super::*, crate::groups::NoOp};
 
     #[test]
-    fn texts_are_those_that_programs_match_on() {
+    fn error_messages_are_stable() {
         let texts = [
             CommandError::<NoOp>::Offline(vec![()]).to_string(),
             CommandError::<NoOp>::NoCommands.to_string(),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_come_back_and_only_an_unknown_outcome_may_have_run() {
+    fn errors_return_commands_and_only_unknown_may_have_run() {
         let unknown = CommandError::<NoOp>::Unknown {
             commands: vec![(), ()],
             accepted: None,

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn comparisons_with_integers_are_by_value_whatever_their_width_and_sign() {
+    fn index_compares_by_value_with_any_integer_type() {
         let index = Index::from(5u8);
         assert!(index == 5 && &index == 5u64 && index == 5i8);
         assert!(index > -1 && index > -1i64 && index < 6u16 && &index >= 5i32);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn is_a_plain_number_on_the_wire() {
+    fn index_serializes_as_a_plain_number() {
         assert_eq!(serde_json::to_string(&Index::from(7)).unwrap(), "7");
         assert_eq!(postcard::to_stdvec(&Term::from(7)).unwrap(), [7]);
     }

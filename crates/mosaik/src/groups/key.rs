@@ -179,14 +179,14 @@ mod tests {
     }
 
     #[test]
-    fn printing_a_key_does_not_give_it_away() {
+    fn formatting_a_key_does_not_leak_the_secret() {
         let key = GroupKey::random();
         let shown = format!("{key} {key:?}");
         assert!(!shown.contains(&key.secret().short().to_string()));
     }
 
     #[test]
-    fn text_and_digests_make_the_same_key_as_elsewhere() {
+    fn keys_from_text_and_digests_are_equal() {
         let digest = Digest::from("secret");
         assert_eq!(GroupKey::from("secret"), GroupKey::new(digest));
         assert_eq!(GroupKey::from(&digest), GroupKey::from_secret("secret"));

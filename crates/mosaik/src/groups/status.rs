@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_that_exists_gets_no_advice_on_forming() {
+    fn existing_group_is_not_reported_as_forming() {
         let mut status = GroupStatus::default();
         assert!(is_forming(&status));
         status.refused_by = Some(iroh::SecretKey::from_bytes(&[1; 32]).public());

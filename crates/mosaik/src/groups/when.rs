@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn conditions_that_hold_resolve_at_once_and_changes_wait_for_one() {
+    async fn state_conditions_resolve_at_once_and_change_conditions_wait() {
         let fed = fed();
         let other = SecretKey::generate().public();
         assert!(fed.when.leader_elected().now_or_never().is_none());
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn places_are_reached_pass_and_go_back() {
+    async fn position_conditions_track_advances_and_rollbacks() {
         let fed = fed();
         let committed = fed.when.committed();
         let mut reaches = Box::pin(committed.reaches(3u64));
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_group_that_ended_is_offline_and_goes_nowhere() {
+    async fn ended_group_is_offline_and_never_advances() {
         let fed = fed();
         fed.lead(Some(fed.local));
         let Fed {

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_identity_is_made_once_and_kept() {
+    fn identity_is_created_once_and_persisted() {
         let temp = tempfile::tempdir().unwrap();
         let directory = temp.path().join("node");
         let made = load(&directory).expect("made");
@@ -151,7 +151,7 @@ mod tests {
 
     // Guarantees: G6
     #[test]
-    fn processes_that_start_at_once_are_one_node() {
+    fn concurrent_loads_create_one_identity() {
         let temp = tempfile::tempdir().unwrap();
         let directory = temp.path().join("node");
         let keys: Vec<_> = std::thread::scope(|scope| {

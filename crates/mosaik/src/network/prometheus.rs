@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_scraper_asks_for_is_told_from_what_is_no_request() {
+    fn valid_and_invalid_requests_get_the_right_response() {
         let oversized = format!("GET / HTTP/1.1\r\nx: {}", "x".repeat(4 * HEAD_BYTES));
         for (line, expected) in [
             ("GET /metrics HTTP/1.1", "\nhits 1\n"),

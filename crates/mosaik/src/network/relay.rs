@@ -103,7 +103,7 @@ mod tests {
     use {super::*, crate::Network};
 
     #[test]
-    fn tokens_and_certificates_are_taken_as_people_save_them() {
+    fn tokens_and_certificates_tolerate_bom_and_crlf() {
         assert_eq!(token("\u{feff}a.b.c\r\n").unwrap(), "a.b.c");
         assert!(token(" ").is_err() && token("two words").is_err());
         let pem = "\u{feff}-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----";
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn only_relays_that_the_program_names_are_shown_something() {
+    fn tokens_are_sent_only_to_configured_relays() {
         let url: RelayUrl = "https://relay.example".parse().unwrap();
         let shown = |builder: crate::network::NetworkBuilder| {
             let mode = mode(&builder.config().unwrap());

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_opened_is_told_at_once_and_what_is_closed_when_it_is_time() {
+    fn opens_are_published_at_once_and_closes_are_deferred() {
         let (one, other) = (StreamId::from("one"), StreamId::from("other"));
         let mut consumers = Consumers::default();
         assert!(consumers.open(one) && consumers.open(one));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_consumes_more_than_an_entry_lists_says_that_it_may_consume_any() {
+    fn too_many_consumed_streams_are_published_as_a_wildcard() {
         let mut consumers = Consumers::default();
         for n in 0..MAX_LISTED as u64 {
             consumers.open(StreamId::hash(&n.to_le_bytes()));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_large_network_a_caller_lists_its_function_and_no_producer_waits_for_it() {
+    fn called_function_is_listed_as_a_topic_without_consumers() {
         let function = UniqueId::from("f");
         let mut consumers = Consumers::default();
         assert!(consumers.seek(function) && !consumers.seek(function));

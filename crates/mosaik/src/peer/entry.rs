@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn every_effective_change_is_a_new_version_and_no_other() {
+    fn only_effective_changes_bump_the_version() {
         let first = entry();
         let tagged = first.clone().add_tags("a");
         assert!(tagged.is_newer_than(&first));
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn after_the_clock_was_set_the_version_rises_and_the_times_are_right() {
+    fn clock_adjustment_bumps_the_version_and_corrects_timestamps() {
         let now_ms = unix_micros() / 1_000;
         let hour_us = 3_600_000_000;
         let (an_hour_ago, minute_ago) = (now_ms - 3_600_000, now_ms - 60_000);
@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_may_change_but_not_the_peer() {
+    fn address_can_change_but_peer_id_cannot() {
         let moved = EndpointAddr::new(*entry().id()).with_ip_addr(([127, 0, 0, 1], 7).into());
         assert_eq!(
             *entry().update_address(moved.clone()).unwrap().address(),
@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn every_validator_must_accept_and_any_ticket_of_its_class_will_do() {
+    fn each_validator_needs_one_valid_ticket_of_its_class() {
         let both: [Box<dyn TicketValidator>; 2] = [
             Box::new(Hours(Digest::from("a"))),
             Box::new(Hours(Digest::from("b"))),
@@ -596,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acceptance_that_has_expired_is_none() {
+    fn expired_ticket_fails_validation() {
         let entry = entry().add_ticket(ticket("a", 1));
         assert!(entry.validate_ticket(&Hours(Digest::from("a"))).is_err());
         assert!(entry.has_valid_ticket(Digest::from("a"), |data| data == [1]));
@@ -620,7 +620,7 @@ mod tests {
     }
 
     #[test]
-    fn it_survives_binary_and_text_encodings() {
+    fn binary_and_text_encodings_round_trip() {
         let mut consumers = Consumers::default();
         consumers.open(Digest::from("c"));
         let entry = entry()

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn it_shows_in_what_two_groups_differ_and_not_by_what_they_are_made() {
+    fn membership_shows_config_differences_without_leaking_the_key() {
         let mine = config("key", |_| {});
         let difference = |other: &GroupConfig| {
             let (mine, other) = (mine.membership(), other.membership());
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_of_a_group_ends_with_it() {
+    fn membership_is_listed_only_while_in_the_group() {
         let (one, other) = (config("one", |_| {}), config("other", |_| {}));
         let mut published = Memberships::default();
         let both = BTreeSet::from([*one.group_id(), *other.group_id()]);

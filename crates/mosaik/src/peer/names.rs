@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_has_the_name_that_its_id_was_made_from_and_no_other() {
+    fn only_valid_names_that_match_the_stream_id_are_returned() {
         let mut names = Names::default();
         assert!(names.add("readings", |_| true) && !names.add("readings", |_| true));
         assert_eq!(names.of(&StreamId::from("readings")), Some("readings"));
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_streams_that_are_not_used_make_room() {
+    fn unused_stream_names_are_evicted_when_full() {
         let mut names = Names::default();
         for n in 0..MAX_NAMES {
             assert!(names.add(&n.to_string(), |_| true));

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signature_holds_for_one_statement_only() {
+    fn signature_is_valid_for_one_statement_only() {
         let secret = SecretKey::from_bytes(&[7; 32]);
         let network = NetworkId::from("net");
         let digest = Digest::from("entry");

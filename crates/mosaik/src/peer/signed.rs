@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn no_byte_of_the_encoding_can_be_changed() {
+    fn changing_any_encoded_byte_fails_decoding() {
         let signed = entry().add_tags("t").sign(&secret()).unwrap();
         let bytes = signed.encode();
         for at in 0..bytes.len() {

@@ -80,13 +80,13 @@ mod tests {
     }
 
     #[test]
-    fn neither_text_form_shows_the_data() {
+    fn display_and_debug_hide_the_data() {
         let ticket = Ticket::new(Digest::from("a"), Bytes::from_static(b"credential"));
         assert!(!format!("{ticket} {ticket:?}").contains("credential"));
     }
 
     #[test]
-    fn it_survives_encoding() {
+    fn encoding_round_trips() {
         let ticket = Ticket::new(Digest::from("a"), Bytes::from(vec![7; 300]));
         let bytes = postcard::to_stdvec(&ticket).unwrap();
         assert_eq!(postcard::from_bytes::<Ticket>(&bytes).unwrap(), ticket);

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_rise_though_the_clock_stands_still() {
+    fn versions_increase_even_if_the_clock_does_not() {
         let ahead = PeerEntryVersion::from_parts(u64::MAX, u64::MAX - 2);
         assert_eq!(ahead.next(unix_micros()).updated_us(), u64::MAX - 1);
         assert_eq!(ahead.updated_at(), DateTime::<Utc>::MAX_UTC);

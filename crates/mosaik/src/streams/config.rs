@@ -112,7 +112,7 @@ mod tests {
     };
 
     #[test]
-    fn waits_grow_to_the_longest_and_start_over() {
+    fn backoff_grows_to_the_maximum_and_resets() {
         let mut backoff = ExponentialBackoffBuilder::new()
             .with_initial_interval(Duration::from_millis(10))
             .with_multiplier(2.0)
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_builder_is_set_in_place_and_can_be_used_again() {
+    fn backoff_builder_mutates_in_place_and_is_reusable() {
         let mut builder = ExponentialBackoffBuilder::new();
         builder.with_initial_interval(Duration::from_millis(10));
         if builder.build().max_elapsed_time.is_some() {

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_says_how_many_items_a_consumer_will_never_get() {
+    fn reset_code_carries_the_missed_item_count() {
         for end in [0, 1, 64, u64::from(u32::MAX), 1 << 40] {
             let reset = Reset::from_code(Reset::new(10_413, Some(end)).to_code());
             assert_eq!(reset.code, 10_413);
@@ -249,7 +249,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_never_panic_and_never_claim_more_than_there_is(
+        fn arbitrary_bytes_never_panic_or_overrun_the_input(
             bytes in proptest::collection::vec(any::<u8>(), 0..300),
         ) {
             match parse(&bytes, 256) {

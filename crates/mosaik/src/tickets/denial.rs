@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_cannot_fill_memory_with_its_refusal() {
+    fn long_denial_text_is_truncated() {
         let denial = Denial::from(Refusal::Issuer("é".repeat(10_000)));
         let text = denial.to_string();
         assert!(text.starts_with("the issuer is") && text.ends_with('…'));

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn remaining_time_ends_at_zero() {
+    fn remaining_time_saturates_at_zero() {
         assert_eq!(Expiration::Never.remaining(), None);
         assert_eq!(
             Expiration::already_expired().remaining(),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn it_survives_encoding() {
+    fn encoding_round_trips() {
         for expiration in [Expiration::Never, Expiration::in_1h()] {
             let bytes = postcard::to_stdvec(&expiration).unwrap();
             assert_eq!(

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_reasons_match_both_ways() {
+    fn codes_and_reasons_round_trip() {
         for reason in KNOWN
             .iter()
             .chain(groups::GROUPS)

@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_begin_with_the_cheapest_key_exchange_and_know_the_others() {
+    fn x25519_is_preferred_and_all_default_key_exchanges_are_supported() {
         let names = |provider: &CryptoProvider| {
             let groups = provider.kx_groups.iter();
             groups.map(|group| group.name()).collect::<Vec<_>>()

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sleep_shows_in_one_clock_or_in_both() {
+    fn sleep_is_detected_from_either_clock() {
         let before = Clocks::now();
         let after = |monotonic, wall: i64| {
             let seconds = Duration::from_secs(wall.unsigned_abs());

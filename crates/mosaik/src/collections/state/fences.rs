@@ -88,7 +88,7 @@ mod tests {
     proptest! {
         // Guarantees: G8
         #[test]
-        fn a_token_is_good_until_a_later_one_of_the_same_lock_was_seen(
+        fn token_is_valid_until_a_higher_one_is_seen_for_its_lock(
             tokens in proptest::collection::vec((0..4u64, 0..20u64), 0..60),
         ) {
             let (mut fences, mut highest) = (Fences::default(), HashMap::new());
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lock_that_was_used_least_recently_is_forgotten_first() {
+    fn least_recently_used_lock_is_evicted_first() {
         let token = |lock: usize, number| Token {
             lock: Digest::hash(&lock.to_le_bytes()),
             number,

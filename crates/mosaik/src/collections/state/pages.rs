@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn clones_stay_as_they_are_and_what_is_not_shared_is_told(
+        fn clones_are_isolated_and_unshared_pages_are_listed(
             sizes in proptest::collection::vec(0..3_000usize, 1..6),
             changed in proptest::collection::vec(any::<prop::sample::Index>(), 0..5),
         ) {

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_had_no_effect_is_known_for_a_while_and_never_guessed() {
+    fn refusals_are_bounded_and_evicted_indices_are_unknown() {
         let mut refused = Refused::default();
         let last = MAX_INDICES as u64 * 2 + 20;
         (2..=last).step_by(2).for_each(|index| refused.add(index));

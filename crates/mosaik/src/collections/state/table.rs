@@ -341,7 +341,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_table_is_a_map_however_it_grows_and_shrinks_and_clones_stay_as_they_are(
+        fn table_matches_a_map_model_and_clones_are_isolated(
             changes in proptest::collection::vec((0..600u16, any::<u8>(), 0..2u8), 0..4_000),
             removed in 0..600u16,
             copied in 0..4_000usize,

@@ -92,7 +92,7 @@ fn keyed_step() -> impl Strategy<Value = KeyedStep> {
 
 proptest! {
     #[test]
-    fn a_map_does_what_a_hash_map_does(steps in vec(keyed_step(), 0..60), at in 0..60usize) {
+    fn map_matches_a_hash_map_model(steps in vec(keyed_step(), 0..60), at in 0..60usize) {
         let empty = || Keyed::<MapKind>::new(key_hasher());
         let mut content = Content::new(empty());
         let mut model = HashMap::<u8, u8>::new();
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn a_set_does_what_a_hash_set_does(values in vec((any::<bool>(), 0..12u8), 0..60)) {
+    fn set_matches_a_hash_set_model(values in vec((any::<bool>(), 0..12u8), 0..60)) {
         let mut content = Content::new(Keyed::<SetKind>::new(key_hasher()));
         let mut model = HashSet::new();
         for (is_added, value) in values {
@@ -179,7 +179,7 @@ proptest! {
     }
 
     #[test]
-    fn a_vector_does_what_a_vector_does(
+    fn vector_matches_a_vec_model(
         steps in vec((0..12u8, 0..400u64, 0..400u64), 0..400),
         filled in 0..300u64,
     ) {
@@ -245,7 +245,7 @@ proptest! {
     }
 
     #[test]
-    fn a_queue_is_in_the_order_of_its_priorities_and_of_their_age(
+    fn queue_is_ordered_by_priority_then_age(
         steps in vec((0..9u8, 0..10u8, 0..4u8), 0..80),
     ) {
         const CAPACITY: usize = 6;
@@ -326,7 +326,7 @@ proptest! {
 
     // Guarantees: G1
     #[test]
-    fn whatever_is_sent_changes_nothing_or_something_and_ends_nothing(
+    fn arbitrary_commands_never_panic_or_corrupt_the_state(
         commands in vec(vec(any::<u8>(), 0..40), 0..20),
     ) {
         let mut map = Content::new(Keyed::<MapKind>::new(key_hasher()));
@@ -346,7 +346,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_not_known_is_not_guessed() {
+fn effect_of_an_unapplied_command_is_unknown() {
     let mut content = Content::new(List::default());
     assert_eq!(content.had_effect(1), None);
     assert!(apply(&mut content, ListOperation::PushBack(Raw(&[1]))));
@@ -366,7 +366,7 @@ struct After {
 }
 
 #[test]
-fn who_declares_a_type_first_is_in_the_right() {
+fn first_declared_schema_wins() {
     let declare = |schema: &Schema| {
         let declared: Declared<'_> = schema.declared();
         encode::<()>(&Command::Declare(declared)).expect("it encodes")

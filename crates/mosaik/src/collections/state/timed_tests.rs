@@ -76,7 +76,7 @@ fn map_step() -> impl Strategy<Value = MapStep> {
 proptest! {
     // Guarantees: G7
     #[test]
-    fn entries_stay_for_their_time_and_no_longer(
+    fn entries_expire_exactly_at_their_ttl(
         steps in vec((0..250u64, map_step()), 0..80),
         restored_at in 0..80usize,
     ) {
@@ -168,7 +168,7 @@ proptest! {
 
     // Guarantees: G8
     #[test]
-    fn a_job_is_one_workers_until_its_lease_ends(
+    fn job_has_one_worker_until_its_lease_expires(
         steps in vec((0..250u64, 0..12u8, 0..6u8, 0..4u8), 0..120),
         restored_at in 0..120usize,
     ) {
@@ -256,7 +256,7 @@ proptest! {
 
     // Guarantees: G8
     #[test]
-    fn a_lock_has_one_holder_whose_token_is_greater_than_all_before(
+    fn lock_has_one_holder_and_increasing_tokens(
         steps in vec((0..250u64, 0..5u8, 0..3u8), 0..120),
         restored_at in 0..120usize,
     ) {
@@ -312,7 +312,7 @@ proptest! {
 
 // Guarantees: G7
 #[test]
-fn many_that_are_over_at_once_end_in_batches_with_the_commands_that_follow() {
+fn simultaneous_expirations_are_processed_in_batches() {
     const MANY: u16 = 2_500;
     let mut map = Timed::new(Keyed::<MapKind>::new(key_hasher()));
     let keys: Vec<_> = (0..MANY).map(bytes).collect();

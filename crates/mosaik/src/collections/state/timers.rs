@@ -353,7 +353,7 @@ mod tests {
 
     // Guarantees: G7
     #[test]
-    fn a_leap_of_a_clock_takes_a_bounded_part_of_the_time() {
+    fn clock_jump_advances_timers_by_a_bounded_amount() {
         let mut timers = begun(1_000);
         timers.set(b"hour", HOUR, 0);
         timers.pass(at(1, 1_000 + 50 * HOUR));
@@ -372,7 +372,7 @@ mod tests {
 
     // Guarantees: G7
     #[test]
-    fn what_passes_between_two_leaders_does_not_count_whatever_their_clocks_show() {
+    fn time_between_leaders_does_not_advance_timers() {
         let mut timers = begun(HOUR);
         timers.set(b"key", 1_000, 0);
         for (term, leaders_clock) in [(2, 2 * HOUR), (3, 5 * HOUR), (7, 9 * HOUR)] {
@@ -402,7 +402,7 @@ mod tests {
 
     // Guarantees: G8
     #[test]
-    fn tokens_go_on_where_a_collection_begins_anew() {
+    fn tokens_keep_increasing_in_a_recreated_collection() {
         let (first, second) = (begun(50 * HOUR), begun(51 * HOUR));
         assert!(first.token(1) < first.token(2));
         assert!(first.token(1_000_000_000) < second.token(1));

@@ -170,7 +170,7 @@ mod tests {
     use {super::*, iroh::SecretKey};
 
     #[test]
-    fn the_last_attempts_are_kept_one_a_peer() {
+    fn only_the_latest_attempt_per_peer_is_kept() {
         let attempts = Attempts::default();
         let peer = |n: usize| {
             let mut seed = [0; 32];

@@ -79,7 +79,7 @@ mod tests {
     use {super::*, futures::FutureExt};
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_is_settled_when_all_it_found_is_asked_or_its_time_is_over() {
+    async fn node_settles_when_lookups_finish_or_time_out() {
         let settling = Settling::start();
         settling.settled().await;
         let looking = settling.begin();

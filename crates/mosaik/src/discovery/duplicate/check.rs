@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_two_processes_the_one_that_has_run_longer_is_first_on_both_sides() {
+    fn both_duplicates_agree_that_the_older_process_is_first() {
         let address = || EndpointAddr::new(SecretKey::from_bytes(&[1; 32]).public());
         let twin = |life, ms| ProcessInfo::new(life, address(), Duration::from_millis(ms));
         let (one, other) = (Life::begin(), Life::begin());
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_started_again_where_it_was_is_not_called() {
+    fn restart_at_the_same_address_is_not_a_duplicate() {
         let own = EndpointAddr::new(SecretKey::from_bytes(&[1; 32]).public())
             .with_ip_addr(([127, 0, 0, 1], 7).into())
             .with_ip_addr(([10, 0, 0, 1], 7).into());

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_earlier_life_that_is_over_is_named_and_nothing_more() {
+    async fn ended_incarnation_is_named_but_not_reported_as_a_duplicate() {
         let mut incarnations = Incarnations::new(life(2));
         let last = entry(life(1), None);
         assert_eq!(incarnations.read(&last, Instant::now()).name, Some(life(1)));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn of_two_lives_at_once_both_learn_it_and_the_later_yields_for_a_while() {
+    async fn duplicate_identity_is_reported_to_both_and_the_newer_yields() {
         let (mut first, mut second) = (Incarnations::new(life(1)), Incarnations::new(life(2)));
         let now = Instant::now();
         assert_eq!(first.read(&entry(life(2), None), now).name, Some(life(2)));

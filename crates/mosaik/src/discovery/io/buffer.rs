@@ -100,7 +100,7 @@ mod tests {
 
     // Guarantees: D1
     #[test]
-    fn one_peer_fills_its_share_and_no_more() {
+    fn peer_cannot_exceed_its_quota() {
         let buffer = Buffer::new(MIB);
         let held: Vec<_> = core::iter::from_fn(|| buffer.take(peer(1), MIB)).collect();
         assert_eq!(held.len(), 7);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn room_grows_with_what_has_come_and_within_the_share() {
+    fn reservations_grow_within_the_peer_quota() {
         let buffer = Buffer::new(MIB);
         let mut reservations: Vec<_> = (0..64).filter_map(|_| buffer.take(peer(1), 0)).collect();
         assert_eq!(reservations.len(), 64);
@@ -131,13 +131,13 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_message_fits_whatever_the_limits_are() {
+    fn largest_message_fits_under_any_limits() {
         let buffer = Buffer::new(100 * MIB);
         assert!(buffer.take(peer(1), 100 * MIB).is_some());
     }
 
     #[test]
-    fn it_is_emptied_when_the_last_room_is_given_back() {
+    fn emptied_resolves_when_the_last_reservation_is_dropped() {
         let buffer = Buffer::new(MIB);
         let mut reservation = buffer.take(peer(1), 10).unwrap();
         assert!(reservation.grow_to(MIB));

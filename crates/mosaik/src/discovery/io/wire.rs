@@ -117,7 +117,7 @@ mod tests {
     use {super::*, proptest::prelude::*};
 
     #[test]
-    fn greetings_and_datagrams_round_trip() {
+    fn handshakes_and_datagrams_round_trip() {
         for greeting in [
             Greeting::Message(Bytes::from_static(b"message")),
             Greeting::Message(Bytes::new()),

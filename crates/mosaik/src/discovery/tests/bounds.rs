@@ -19,7 +19,7 @@ fn with_limits(change: impl FnOnce(&mut Limits)) -> Limits {
 }
 
 #[tokio::test]
-async fn timed_an_entry_that_is_too_large_is_not_published_and_the_last_one_stays() {
+async fn timed_oversized_entry_is_not_published_and_the_last_one_stays() {
     let id = fresh();
     let limited = Network::builder(id)
         .with_preset(Preset::Isolated)
@@ -64,7 +64,7 @@ async fn timed_an_entry_that_is_too_large_is_not_published_and_the_last_one_stay
 
 // Guarantees: D1
 #[tokio::test]
-async fn a_full_catalog_takes_no_more() {
+async fn full_catalog_rejects_new_peers() {
     let id = fresh();
     let limited = Network::builder(id)
         .with_preset(Preset::Isolated)
@@ -132,7 +132,7 @@ async fn assert_accepts_others(victim: &Network) {
 
 // Guarantees: D1
 #[tokio::test]
-async fn timed_messages_that_are_promised_and_do_not_come_keep_nobody_elses_out() {
+async fn timed_announced_but_unsent_messages_do_not_block_other_peers() {
     let id = fresh();
     let (victim, attacker) = (node(id).await, node(id).await);
     let promised = promise(&attacker, &victim).await;
@@ -143,7 +143,7 @@ async fn timed_messages_that_are_promised_and_do_not_come_keep_nobody_elses_out(
 
 // Guarantees: D1
 #[tokio::test]
-async fn timed_messages_that_do_not_end_keep_nobody_elses_out() {
+async fn timed_unfinished_messages_do_not_block_other_peers() {
     let id = fresh();
     let (victim, attacker) = (node(id).await, node(id).await);
     let promised = promise(&attacker, &victim).await;

@@ -25,7 +25,7 @@ fn crashable_node(id: NetworkId, peer: EndpointAddr) -> (tokio::runtime::Runtime
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_a_node_that_ends_without_a_word_is_reported_by_all() {
+async fn timed_crashed_node_is_reported_by_all_peers() {
     let id = fresh();
     let first = node(id).await;
     let mut nodes = vec![];

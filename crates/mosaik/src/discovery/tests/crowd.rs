@@ -31,7 +31,7 @@ fn team_mates(catalog: &Catalog) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_a_large_network_nodes_know_few_others_and_find_whom_they_need() {
+async fn partial_views_stay_small_and_topic_peers_are_found() {
     let id = fresh();
     let first = member(id, None, 0).await;
     let others = (1..NODES).map(|number| member(id, Some(&first), number));

@@ -20,7 +20,7 @@ use {
 /// must still end.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_a_farewell_that_is_cut_short_leaves_no_task() {
+async fn timed_interrupted_leave_leaks_no_tasks() {
     let metrics = tokio::runtime::Handle::current().metrics();
     let node = node(fresh()).await;
     let mute = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -48,7 +48,7 @@ async fn timed_a_farewell_that_is_cut_short_leaves_no_task() {
 /// A leaving node must announce its departure even if its discovery task gets to run late.
 // Guarantees: D1
 #[tokio::test]
-async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
+async fn dispatched_waits_for_a_queued_leave_message() {
     let secret = SecretKey::generate();
     let entry = PeerEntry::starting_now(fresh(), EndpointAddr::new(secret.public()));
     let config = Config::builder().build().unwrap();
@@ -83,7 +83,7 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
 /// Every peer learns of a departure, even though the node closes as soon as it is acknowledged.
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_everyone_hears_a_farewell_before_its_node_is_gone() {
+async fn timed_leave_message_reaches_all_peers_before_shutdown() {
     let id = fresh();
     let first = node(id).await;
     let mut others = Vec::new();
@@ -107,7 +107,7 @@ async fn timed_everyone_hears_a_farewell_before_its_node_is_gone() {
 
 /// A node changes its entry just before leaving. Peers must not take the new entry for a rejoin.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_a_change_just_before_the_farewell_does_not_bring_a_node_back() {
+async fn timed_update_just_before_leaving_does_not_revive_a_node() {
     let id = fresh();
     let leaver = node(id).await;
     let other = node_with_peer(id, &leaver).await;

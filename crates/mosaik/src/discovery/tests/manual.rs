@@ -125,7 +125,7 @@ async fn timed_fed_entries_are_signed_and_shared() {
 }
 
 #[tokio::test]
-async fn timed_a_removed_peer_that_lives_comes_back() {
+async fn timed_removed_live_peer_is_rediscovered() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
@@ -179,7 +179,7 @@ async fn an_unknown_peer_can_be_asked_for_its_entry() {
 /// the catalog between the two steps would miss the peer.
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_subscribes_and_then_looks_misses_nobody() {
+async fn subscribing_before_reading_the_catalog_misses_no_peer() {
     let id = fresh();
     let node = node(id).await;
     for _ in 0..200 {

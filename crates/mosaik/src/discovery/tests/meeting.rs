@@ -30,7 +30,7 @@ async fn nodes_given_one_peer_discover_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bootstrap_peer_that_comes_late_is_found() {
+async fn late_bootstrap_peer_is_found() {
     let id = fresh();
     let secret = SecretKey::generate();
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -89,7 +89,7 @@ async fn timed_changes_of_tags_and_tickets_reach_everyone() {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_a_large_entry_is_seen_whole_by_all() {
+async fn timed_large_entry_reaches_all_peers_intact() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
@@ -283,7 +283,7 @@ async fn timed_round_trips_are_measured() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_nodes_that_start_at_once_and_are_given_one_peer_know_each_other() {
+async fn concurrently_started_nodes_converge_from_one_bootstrap_peer() {
     let id = fresh();
     let count = 25;
     let mut nodes = vec![node(id).await];
@@ -298,7 +298,7 @@ async fn many_nodes_that_start_at_once_and_are_given_one_peer_know_each_other() 
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_a_gossip_subscription_that_lagged_is_replaced_by_one_that_knows_its_neighbours() {
+async fn timed_lagged_gossip_subscription_is_replaced_with_current_neighbours() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
@@ -320,7 +320,7 @@ async fn timed_a_gossip_subscription_that_lagged_is_replaced_by_one_that_knows_i
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_of_two_nodes_with_one_key_both_learn_it_and_others_keep_to_the_first() {
+async fn timed_duplicate_nodes_are_both_notified_and_peers_keep_the_first() {
     let id = fresh();
     let hub = node(id).await;
     let key = SecretKey::generate();
@@ -358,7 +358,7 @@ async fn timed_of_two_nodes_with_one_key_both_learn_it_and_others_keep_to_the_fi
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_beacon_that_starts_again_is_found_by_those_who_are_there_and_those_who_come() {
+async fn restarted_beacon_is_found_by_existing_and_new_nodes() {
     let id = fresh();
     let key = SecretKey::generate();
     let beacon = || async {

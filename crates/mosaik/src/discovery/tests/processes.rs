@@ -164,7 +164,7 @@ fn node() {
 }
 
 #[test]
-fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
+fn timed_processes_meet_by_name_and_detect_a_killed_one() {
     let scratch = Scratch::new();
     let network = crate::NetworkId::random().to_string();
     let mut processes: Vec<_> = (0..3)
@@ -216,7 +216,7 @@ fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
 
 // Guarantees: D1
 #[test]
-fn processes_of_one_user_meet_whatever_runtime_directory_they_were_told() {
+fn processes_of_one_user_meet_across_runtime_directories() {
     let scratch = Scratch::new();
     let session = scratch.0.path().join("session");
     std::fs::create_dir(&session).unwrap();
@@ -241,7 +241,7 @@ fn processes_of_one_user_meet_whatever_runtime_directory_they_were_told() {
 
 // Guarantees: D1
 #[test]
-fn timed_of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
+fn timed_duplicate_processes_are_both_notified_and_the_first_stays_discoverable() {
     let scratch = Scratch::new();
     let network = crate::NetworkId::random().to_string();
     let start = || {
@@ -279,7 +279,7 @@ fn timed_of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_not
 
 // Guarantees: D1
 #[test]
-fn timed_processes_whose_clocks_differ_name_each_other_and_meet_once_the_clock_is_set() {
+fn timed_clock_skew_is_reported_and_processes_meet_once_corrected() {
     let network = crate::NetworkId::random().to_string();
     let right = Process::start_with(&network, [(CLOCK, "0".as_ref())]);
     let limit = Instant::now() + long_timeout();

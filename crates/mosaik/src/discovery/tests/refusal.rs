@@ -58,7 +58,7 @@ fn forged(entry: &PeerEntry) -> Bytes {
 
 // Guarantees: D1
 #[tokio::test]
-async fn entries_that_are_not_what_they_claim_are_refused() {
+async fn forged_and_invalid_entries_are_rejected() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
@@ -87,7 +87,7 @@ async fn entries_that_are_not_what_they_claim_are_refused() {
 
 // Guarantees: D1
 #[tokio::test]
-async fn timed_a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
+async fn timed_forged_version_does_not_freeze_the_local_entry() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
@@ -126,7 +126,7 @@ async fn timed_a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
 /// A node that once signed an entry dated 20 s ahead must supersede it without waiting those 20 s.
 // Guarantees: D1
 #[tokio::test]
-async fn timed_a_node_goes_beyond_what_it_signed_before_its_clock_was_set_back() {
+async fn timed_node_supersedes_its_entry_from_before_a_clock_rollback() {
     let id = fresh();
     let secret = SecretKey::generate();
     let other = node(id).await;
@@ -194,7 +194,7 @@ async fn replays_do_not_regress() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_message_disturb_nothing() {
+async fn malformed_messages_do_not_disrupt_discovery() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node(id).await;
@@ -234,7 +234,7 @@ async fn bytes_that_are_no_message_disturb_nothing() {
 
 /// Other peers must get through before the silent peer's handshake times out (10 s).
 #[tokio::test]
-async fn timed_a_peer_that_says_nothing_disturbs_nobody() {
+async fn timed_silent_peer_does_not_block_other_peers() {
     let id = fresh();
     let victim = node(id).await;
     let silent = iroh::Endpoint::builder(iroh::endpoint::presets::Minimal)

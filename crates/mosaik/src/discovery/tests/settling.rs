@@ -9,7 +9,7 @@ use {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_a_node_that_has_settled_knows_who_consumed_before_it() {
+async fn timed_settled_node_knows_the_existing_consumers() {
     let id = fresh();
     let stream = StreamId::from("readings");
     let mut nodes = vec![node(id).await];
@@ -63,7 +63,7 @@ async fn timed_a_node_that_has_settled_knows_who_consumed_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_alone_is_settled_at_once_and_nobody_waits_for_a_peer_that_is_not_there() {
+async fn lone_node_settles_at_once_and_unreachable_peers_time_out() {
     let id = fresh();
     let alone = node(id).await;
     assert!(alone.discovery().settled().now_or_never().is_some());

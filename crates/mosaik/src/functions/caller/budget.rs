@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_ends_and_grows_with_the_calls() {
+    fn budget_runs_out_and_is_refilled_by_calls() {
         let budget = Budget::new();
         let spent = (0..1_000).filter(|_| budget.withdraw()).count();
         assert_eq!(spent, 100);

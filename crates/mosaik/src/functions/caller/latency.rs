@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_percentile_is_known_after_some_calls_and_follows_the_latest() {
+    fn percentile_needs_enough_samples_and_tracks_recent_ones() {
         let latencies = Latencies::new();
         let ms = Duration::from_millis;
         (0..SORT_INTERVAL - 1).for_each(|_| latencies.add(ms(1)));

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_handler_without_room_gets_no_more_calls_than_it_takes_and_is_asked_again() {
+    async fn full_handler_is_throttled_and_probed_again() {
         let record = Record::new();
         let slot_freed = Arc::new(Notify::new());
         let take = || record.take(Instant::now(), 0, &slot_freed);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_handler_that_keeps_failing_comes_last_for_a_while() {
+    async fn failing_handler_is_temporarily_ranked_last() {
         let record = Record::new();
         let before = Instant::now();
         tokio::time::sleep(BROKEN_MIN).await;
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_load_is_that_of_all_callers_as_long_as_it_is_news() {
+    async fn reported_load_includes_other_callers_until_it_expires() {
         let record = Record::new();
         let slot_freed = Arc::new(Notify::new());
         let slots = [0, 1].map(|turn| record.take(Instant::now(), turn, &slot_freed));

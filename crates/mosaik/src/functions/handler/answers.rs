@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_stands_for_one_request_of_one_caller() {
+    fn key_identifies_one_request_of_one_caller() {
         let answers = Arc::default();
         let key = Digest::from_u64(1);
         let first = claim(&answers, 1);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded_and_nothing_under_way_is_forgotten() {
+    fn cache_is_bounded_and_never_evicts_running_requests() {
         let answers = Arc::default();
         let running = claim(&answers, 0);
         for key in 1..10 {

@@ -54,7 +54,7 @@ mod tests {
     use {super::*, iroh::SecretKey};
 
     #[test]
-    fn one_peer_leaves_room_for_others_and_gives_back_what_it_took() {
+    fn quota_is_per_peer_and_released_on_drop() {
         let mut limits = Limits::default();
         limits.substreams_per_peer = 4;
         limits.frame_bytes = 50_000;

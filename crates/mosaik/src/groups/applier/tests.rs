@@ -316,7 +316,7 @@ fn numbers(answer: Answer<Numbers>) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn what_has_to_see_the_state_waits_for_a_session_that_changes_it() {
+async fn replies_and_strong_queries_wait_for_a_snapshot_install() {
     let node = node();
     node.apply(1..=2);
     node.tear().await;
@@ -341,7 +341,7 @@ async fn what_has_to_see_the_state_waits_for_a_session_that_changes_it() {
 }
 
 #[tokio::test]
-async fn what_was_not_done_is_told_while_a_session_changes_the_state() {
+async fn rejections_are_reported_during_a_snapshot_install() {
     let node = node();
     node.tear().await;
     let mut committed = node.committed();
@@ -356,7 +356,7 @@ async fn what_was_not_done_is_told_while_a_session_changes_the_state() {
 
 // Guarantees: N1
 #[tokio::test]
-async fn a_panic_while_a_message_is_decoded_ends_the_bond_and_nothing_else() {
+async fn decoding_panic_closes_only_the_bond() {
     let node = node();
     node.apply(1..=2);
     node.deliver(&SyncMessage::Unreadable(Unreadable));
@@ -375,7 +375,7 @@ async fn a_panic_while_a_message_is_decoded_ends_the_bond_and_nothing_else() {
 
 // Guarantees: N1
 #[tokio::test]
-async fn an_applier_that_is_cancelled_leaves_nobody_waiting() {
+async fn cancelled_applier_fails_pending_requests() {
     let node = node();
     node.tear().await;
     node.apply(1..=7);
@@ -389,7 +389,7 @@ async fn an_applier_that_is_cancelled_leaves_nobody_waiting() {
 }
 
 #[tokio::test]
-async fn a_state_that_is_half_changed_is_not_given_to_others() {
+async fn partly_installed_state_is_not_served() {
     let node = node();
     node.apply(1..=2);
     node.deliver(&SyncMessage::Request);
@@ -407,7 +407,7 @@ fn is_fed(sent: &Command) -> bool {
 }
 
 #[tokio::test]
-async fn a_session_that_replaces_another_has_to_end_what_that_one_has_begun() {
+async fn replacement_session_completes_an_interrupted_install() {
     let node = node();
     node.apply(1..=2);
     node.tear().await;
@@ -423,7 +423,7 @@ async fn a_session_that_replaces_another_has_to_end_what_that_one_has_begun() {
 }
 
 #[tokio::test]
-async fn a_session_that_has_changed_nothing_gives_way_to_a_log_that_leads_further() {
+async fn idle_session_ends_when_the_log_passes_its_target() {
     let node = node();
     node.apply(1..=2);
     node.synchronise(5);
@@ -444,7 +444,7 @@ async fn a_session_that_has_changed_nothing_gives_way_to_a_log_that_leads_furthe
 }
 
 #[tokio::test]
-async fn what_waits_is_not_applied_to_another_lineage() {
+async fn queued_commands_are_not_applied_to_another_lineage() {
     let node = node();
     node.tear().await;
     node.apply(1..=7);
@@ -460,7 +460,7 @@ async fn what_waits_is_not_applied_to_another_lineage() {
 }
 
 #[tokio::test]
-async fn commands_that_are_missing_stop_the_group() {
+async fn gap_in_commands_halts_the_group() {
     let node = node();
     node.apply(1..=2);
     node.apply(4..=5);

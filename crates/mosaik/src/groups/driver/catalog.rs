@@ -148,7 +148,7 @@ mod tests {
     use {super::*, std::collections::BTreeMap};
 
     #[test]
-    fn observers_have_bonds_with_all_voters_and_a_few_of_each_other() {
+    fn observers_bond_with_all_voters_and_a_few_observers() {
         let key = |n: u8| PeerKey([n; 32]);
         let listed = Listed {
             peers: (0..60).map(key).collect(),

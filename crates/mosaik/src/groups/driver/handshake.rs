@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn one_side_may_start() {
+    fn either_side_can_start_the_handshake() {
         let mut sides = <[Side; 2]>::default();
         next_hello(&mut sides, 0);
         settle(&mut sides);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_side_that_starts_again_renews_the_others_bond() {
+    fn restarted_side_renews_the_peers_bond() {
         let mut sides = <[Side; 2]>::default();
         next_hello(&mut sides, 0);
         settle(&mut sides);
@@ -152,7 +152,7 @@ mod tests {
     proptest! {
         /// Under any order of starts and restarts, both sides end up bonded and in agreement.
         #[test]
-        fn every_order_ends_with_both_up(steps in proptest::collection::vec(0u8..6, 0..40)) {
+        fn handshake_completes_in_any_message_order(steps in proptest::collection::vec(0u8..6, 0..40)) {
             let mut sides = <[Side; 2]>::default();
             for step in steps {
                 let side = usize::from(step % 2);

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_inbox_drops_what_nobody_will_answer() {
+    fn closed_inbox_drops_pending_and_refuses_new_commands() {
         let inbox = Inbox::default();
         let (done, mut closed) = oneshot::channel();
         assert!(inbox.notify(Command::Close(done)));

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attempts_grow_rarer_up_to_a_bound() {
+    fn retry_delay_grows_up_to_a_limit() {
         let mut before = Duration::ZERO;
         for failures in 1..6 {
             let wait = backoff(failures);

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn one_caller_alone_never_waits() {
+    fn single_caller_never_lingers() {
         for store_time in [Duration::ZERO, Duration::from_millis(5)] {
             let mut linger = with_store(store_time);
             for round in 0..100 {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn in_memory_a_batch_waits_for_more_than_it_has_and_not_for_long() {
+    fn in_memory_batch_lingers_briefly_until_large_enough() {
         let mut linger = Linger::default();
         assert!(linger.should_wait(batch(5, 6), at(0)));
         assert_eq!(linger.until(), Some(at(1_000)));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn halves_that_would_take_turns_at_a_slow_store_come_together() {
+    fn callers_share_one_batch_on_a_slow_store() {
         for callers in [2, 7, 63, 64] {
             let (entries, answered) = run(callers, Duration::from_millis(4), at(300).since(at(0)));
             // A write (4 ms) plus the caller's delay (0.3 ms) allows about 232 calls per second.
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn callers_that_stay_away_are_forgotten() {
+    fn linger_stops_waiting_for_inactive_callers() {
         let mut linger = with_store(Duration::from_millis(4));
         assert!(!linger.should_wait(batch(FULL_BATCH, 0), at(0)));
         let mut now = at(10_000);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_longer_for_a_store_than_twice_what_it_takes() {
+    fn linger_is_capped_at_twice_the_store_latency() {
         for (store_time, longest) in [(4, 8), (1_000, 20)] {
             let mut linger = with_store(Duration::from_millis(store_time));
             assert!(linger.should_wait(batch(1, 1), at(0)));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_store_takes_is_told_from_what_waited_before_it() {
+    fn store_latency_estimate_excludes_queueing() {
         let mut linger = with_store(Duration::from_millis(1));
         for _ in 0..10 {
             linger.note_stored(Duration::from_millis(2));

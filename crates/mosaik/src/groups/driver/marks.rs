@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_time_after_many_entries_or_many_bytes_or_as_many_as_a_snapshot_has() {
+    fn compaction_is_due_by_entry_count_bytes_and_snapshot_size() {
         let mut marks = Marks::default();
         marks.note(&entries(1..=COMPACT_ENTRIES - 1, 1));
         assert!(!marks.is_due(0));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_stays_and_nothing_beyond_what_is_safe_or_in_the_snapshot_goes() {
+    fn compaction_keeps_a_tail_and_respects_safe_and_snapshot_indices() {
         let mut marks = Marks::default();
         marks.note(&entries(1..=10_000, 10));
         let everything = Index(u64::MAX);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_however_long_nothing_is_cut() {
+    fn marks_stay_bounded_without_compaction() {
         let mut marks = Marks::start(LogIndex(50), Index(150));
         for start in 0..300 {
             marks.note(&entries(51 + start * 1_000..=50 + (start + 1) * 1_000, 1));

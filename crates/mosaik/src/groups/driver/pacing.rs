@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_vote_catches_up_at_a_steady_rate_while_others_work() {
+    fn non_voter_catch_up_is_paced_while_the_group_is_busy() {
         let floor = MIN_RATE as u64 / ENTRY as u64;
         assert_eq!(second(1, None), 1_000, "an idle group is not paced");
         assert_eq!(second(2, Some(100)), 1_000, "a voter is not paced");
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_goes_on_when_nobody_works_and_when_it_votes() {
+    fn delayed_acks_are_released_when_idle_or_promoted_to_voter() {
         for votes in [false, true] {
             let mut pacing = Pacing::new(at(0));
             pacing.pace([peer(1)].into_iter());
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_says_more_than_it_can_is_not_kept_waiting_for() {
+    fn delayed_acks_are_bounded_in_count_and_bytes() {
         let mut pacing = Pacing::new(at(0));
         pacing.pace([peer(1)].into_iter());
         pacing.note_committed(1, at(0));

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_driver_sleeps_until_its_timer_whatever_its_uptime() {
+    fn wake_time_matches_the_timer_at_any_uptime() {
         for days in [0, 1, 366, 36_600] {
             let [now, due] = [0, 500].map(|later| Instant::from_millis(days * 86_400_000 + later));
             let mut timers = Timers::default();
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_move_and_come_in_order() {
+    fn timers_can_be_rescheduled_and_fire_in_order() {
         let mut timers = Timers::default();
         let (mut one, mut two) = (None, None);
         let at = Instant::from_millis;

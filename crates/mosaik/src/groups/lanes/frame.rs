@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_round_trip_and_say_their_length() {
+    fn frames_round_trip_with_a_length_prefix() {
         for frame in all() {
             let bytes = bytes(frame.clone());
             assert_eq!(bytes[..4], (bytes.len() as u32 - 4).to_be_bytes());
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn other_lengths_and_kinds_are_no_frames() {
+    fn invalid_lengths_and_kinds_are_rejected() {
         for frame in all() {
             let payload = matches!(frame, Frame::Core { .. } | Frame::Sync { .. });
             let bytes = bytes(frame);

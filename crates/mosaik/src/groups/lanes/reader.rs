@@ -188,7 +188,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_survive_any_cutting(
+        fn frames_parse_across_any_chunk_boundaries(
             lens in proptest::collection::vec(0usize..40_000, 0..10),
             sizes in proptest::collection::vec(1usize..20_000, 1..20),
         ) {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn announced_lengths_allocate_nothing_and_are_bounded() {
+    fn oversized_length_prefix_is_rejected_without_allocating() {
         let mut parser = Parser::default();
         parser
             .buffer
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_may_send_little() {
+    fn unauthenticated_peers_are_limited_to_small_frames() {
         let mut parser = Parser::default();
         let frames = [core(10), core(UNPROVEN_BYTES)];
         parser.buffer.extend_from_slice(&framed(&frames));

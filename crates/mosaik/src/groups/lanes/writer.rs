@@ -299,7 +299,7 @@ mod tests {
     const BYE: Frame = Frame::Bye { slot: 1, code: 2 };
 
     #[test]
-    fn a_queue_that_is_full_takes_no_payload_and_then_nothing() {
+    fn full_queue_refuses_payloads_before_control_frames() {
         let (sender, writer) = LaneSender::new(8_000, None);
         assert_eq!(sender.send(core(6_500)), Ok(()));
         assert_eq!(sender.send(core(1_000)), Err(Full));
@@ -312,14 +312,14 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_larger_than_the_room_goes_alone() {
+    fn oversized_frame_is_queued_alone() {
         let (sender, _writer) = LaneSender::new(1_000, None);
         assert_eq!(sender.send(core(50_000)), Ok(()));
         assert_eq!(sender.send(core(0)), Err(Full));
     }
 
     #[test]
-    fn small_frames_leave_together_and_large_ones_uncopied() {
+    fn small_frames_are_coalesced_and_large_ones_are_not_copied() {
         let flushes = Flushes::default();
         let (sender, writer) = LaneSender::new(1 << 20, Some(flushes.clone()));
         for _ in 0..100 {

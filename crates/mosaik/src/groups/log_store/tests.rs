@@ -83,7 +83,7 @@ impl Model {
 
 proptest! {
     #[test]
-    fn holds_what_the_model_holds(ops in ops(), from in 0..40u64, len in 0..40u64) {
+    fn store_matches_the_model(ops in ops(), from in 0..40u64, len in 0..40u64) {
         let mut store = InMemoryLogStore::default();
         let mut model = Model::default();
         for (op, command) in ops.iter().zip(1..) {
@@ -102,7 +102,7 @@ proptest! {
 }
 
 #[test]
-fn ranges_that_make_no_sense_hold_nothing() {
+fn inverted_and_out_of_bounds_ranges_are_empty() {
     let mut store = InMemoryLogStore::default();
     for command in 0..4u32 {
         store.append(command, Term::one());

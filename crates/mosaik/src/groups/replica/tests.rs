@@ -272,7 +272,7 @@ async fn talk(joiner: &mut Node, source: &mut Node, deliver: bool) -> Option<Cau
 }
 
 #[tokio::test]
-async fn a_session_brings_a_replica_to_where_others_are_and_entries_go_on_from_there() {
+async fn replica_catches_up_through_a_session_then_applies_entries() {
     let (mut source, mut joiner) = (node(1), node(2));
     joiner.bond(1);
     let all = entries(100, 1_000);
@@ -298,7 +298,7 @@ async fn a_session_brings_a_replica_to_where_others_are_and_entries_go_on_from_t
 }
 
 #[tokio::test]
-async fn what_a_session_reached_of_another_lineage_is_forgotten() {
+async fn lineage_change_discards_partial_catch_up() {
     for starts_over in [true, false] {
         let (mut source, mut joiner) = (
             node(1),
@@ -326,7 +326,7 @@ async fn what_a_session_reached_of_another_lineage_is_forgotten() {
 }
 
 #[tokio::test]
-async fn a_lineage_that_changes_without_a_session_changes_no_state() {
+async fn lineage_change_without_a_session_keeps_the_state() {
     let mut node = node(1);
     node.replica.apply(&entries(3, 1_000)).unwrap();
     node.replica.change_lineage(UniqueId::zero()).unwrap();
@@ -334,7 +334,7 @@ async fn a_lineage_that_changes_without_a_session_changes_no_state() {
 }
 
 #[test]
-fn a_store_that_outlives_the_process_keeps_what_is_the_same() {
+fn persistent_store_keeps_matching_commands_and_replaces_the_rest() {
     let all = entries(30, 1_000);
     let mut log = Kept::default();
     for index in 1..=250u32 {
@@ -362,7 +362,7 @@ fn a_store_that_outlives_the_process_keeps_what_is_the_same() {
 
 /// Terms restart in each lineage, so an equal index and term do not imply the same command.
 #[test]
-fn a_store_that_knows_another_life_of_the_group_keeps_nothing_of_it() {
+fn commands_stored_by_another_lineage_are_replaced() {
     let all = entries(3, 1_000);
     let mut log = Kept::default();
     for index in 1..=40u32 {
@@ -420,14 +420,14 @@ impl Storage<u32> for Lossy {
 }
 
 #[test]
-fn a_store_that_loses_commands_stops_the_group() {
+fn store_that_loses_commands_halts_the_group() {
     let mut node = node_with(1, Lossy::default(), PanicPolicy::Halt, true);
     let stopped = node.replica.apply(&entries(1, 1_000));
     assert!(matches!(stopped, Err(Halted::Storage(_))), "{stopped:?}");
 }
 
 #[test]
-fn a_panic_tells_the_command_and_is_passed_over_where_that_is_agreed() {
+fn panic_halts_or_skips_the_command_according_to_policy() {
     let all = entries(2, 0);
     let mut halting = node(1);
     let stopped = halting.replica.apply(&all).unwrap_err();
@@ -444,7 +444,7 @@ fn a_panic_tells_the_command_and_is_passed_over_where_that_is_agreed() {
 }
 
 #[test]
-fn commands_before_one_that_cannot_be_read_are_applied() {
+fn commands_before_an_undecodable_one_are_applied() {
     let mut node = node(1);
     let garbage = Bytes::from_static(&[0xff; 9]);
     let commands = [7u32.encode().unwrap(), garbage, 8u32.encode().unwrap()];
@@ -498,7 +498,7 @@ fn read_back(mut committed: CommittedEntry, commands: &[Bytes]) -> CommittedEntr
 
 // Guarantees: G1
 #[test]
-fn what_an_earlier_version_took_and_nobody_could_read_is_skipped() {
+fn legacy_commands_that_no_member_can_decode_are_skipped() {
     let add = |n| Sum::Add { n };
     let old = |n| encoding::try_serialize(&add(n)).unwrap();
     let new = |n| add(n).encode().unwrap();
@@ -541,7 +541,7 @@ fn what_an_earlier_version_took_and_nobody_could_read_is_skipped() {
 }
 
 #[test]
-fn a_peer_that_talks_nonsense_loses_its_bond() {
+fn malformed_sync_message_closes_the_bond() {
     let mut node = node(1);
     let peer = *entry_of(2).id();
     node.replica.receive(peer, &[0xff; 40]).unwrap();
@@ -553,7 +553,7 @@ fn a_peer_that_talks_nonsense_loses_its_bond() {
 }
 
 #[test]
-fn commands_that_nobody_looks_for_are_not_kept_twice() {
+fn in_memory_log_store_does_not_duplicate_commands() {
     let log = InMemoryLogStore::default();
     let mut node = node_with(1, log, PanicPolicy::Halt, true);
     node.replica.apply(&entries(2, 1_000)).unwrap();
@@ -600,7 +600,7 @@ fn notices(lineages: [u8; 2], fault: u8) -> [Vec<Index>; 2] {
 }
 
 #[test]
-fn members_whose_states_differ_notice_and_others_do_not() {
+fn state_divergence_is_detected_without_false_alarms() {
     let differs = |index: u64| Index::from(index);
     let nothing = <[Vec<Index>; 2]>::default();
     assert_eq!(notices([1, 1], 0), nothing);

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_read_as_it_was_written_whatever_its_size() {
+    fn snapshots_of_any_size_round_trip() {
         let position = Cursor::new(3.into(), 70.into());
         let sizes = [0, 1, CHUNK_BYTES - HEADER_BYTES, CHUNK_BYTES, 3_333_333];
         for (size, chunks) in sizes.into_iter().zip([1, 1, 1, 2, 4]) {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_fails_is_not_taken_for_one_that_has_the_state() {
+    fn store_failure_fails_the_snapshot_write() {
         // The store rejects chunks for an unknown group.
         let mut store = MemoryStore::default();
         let mut writer = ChunkWriter::new(&mut store, group(), Cursor::zero());
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_not_all_there_is_an_error() {
+    fn missing_chunks_fail_the_snapshot_read() {
         let mut store = MemoryStore::default();
         store.open(group(), Incarnation(1)).expect("opened");
         assert!(ChunkReader::new(&mut store, group(), 0).is_err());

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_in_memory_is_cut_at_both_ends_and_read_in_pieces() {
+    fn memory_log_truncates_compacts_and_bounds_reads() {
         let mut log = MemoryLog::default();
         log.write(Write::Append((1..=10).map(entry).collect()));
         log.write(Write::Truncate(LogIndex(9)));

@@ -79,7 +79,7 @@ mod tests {
 
     // Guarantees: G6
     #[test]
-    fn a_backup_that_is_given_up_or_could_not_be_started_leaves_nothing() {
+    fn cancelled_or_failed_backup_and_restore_leave_no_files() {
         let temp = tempfile::tempdir().unwrap();
         let place = temp.path();
         let [node, backup, restored] = ["node", "backup", "restored"].map(|name| place.join(name));

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tool_and_a_program_of_different_versions_understand_each_other() {
+    async fn control_messages_are_compatible_across_versions() {
         let mut wire = Vec::new();
         let request = Request {
             ask: BACK_UP.to_owned(),

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_is_given_up_only_where_it_is_surely_lost() {
+    fn recovery_is_allowed_only_if_the_majority_is_lost() {
         let me = || voter(None, false);
         let cases = [
             (

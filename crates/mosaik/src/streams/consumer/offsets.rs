@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_place_with_each_producer_is_remembered_and_not_too_many() {
+    fn resume_offsets_are_kept_per_producer_and_bounded() {
         let offsets = Mutex::default();
         let end = |n, received| {
             drop(OffsetGuard {

@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_is_bounded_in_items_and_bytes_but_takes_one_of_any_size() {
+    fn lane_is_bounded_but_accepts_one_item_of_any_size() {
         let queue = Arc::new(Queue::new(40, 200));
         let lane = queue.lane(peer(0));
         assert_eq!(
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_lane_leaves_the_others_room() {
+    fn full_lane_does_not_block_other_lanes() {
         let queue = Arc::new(Queue::new(64, 1 << 20));
         let (first, second) = (queue.lane(peer(0)), queue.lane(peer(1)));
         assert!(!push(&first, 0..100, 1).is_empty());
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_ended_worker_left_is_still_taken_and_then_the_queue_ends() {
+    fn closed_queue_drains_items_of_ended_workers() {
         let queue = Arc::new(Queue::new(64, 1 << 20));
         let lane = queue.lane(peer(0));
         assert!(push(&lane, [7], 1).is_empty());
@@ -429,7 +429,7 @@ mod tests {
 
     // Guarantees: N1
     #[test]
-    fn what_ended_workers_left_counts_among_the_rest() {
+    fn items_of_ended_workers_count_against_the_limits() {
         let queue = Arc::new(Queue::new(40, 200));
         let mut held = 0;
         for n in 0..1_000 {
@@ -450,7 +450,7 @@ mod tests {
 
     // Guarantees: S1
     #[test]
-    fn a_producer_that_comes_back_goes_on_behind_what_it_left() {
+    fn reconnected_producer_keeps_item_order() {
         let queue = Arc::new(Queue::new(64, 1 << 20));
         for _ in 0..3 {
             for item in 0..5 {
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_item_gets_its_turn_among_small_ones_and_does_not_keep_them_out() {
+    fn large_and_small_items_do_not_starve_each_other() {
         let queue = Arc::new(Queue::new(40, 200));
         let lanes = [0, 1, 2].map(|n| queue.lane(peer(n)));
         for turn in 0..10 {
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_decodes_no_more_than_its_lane_has_room_for() {
+    fn lane_capacity_shrinks_with_queued_items() {
         let queue = Arc::new(Queue::new(40, 200));
         let (first, second) = (queue.lane(peer(0)), queue.lane(peer(1)));
         assert_eq!((first.capacity(), second.capacity()), (10, 10));

@@ -227,7 +227,7 @@ mod tests {
     proptest! {
         // Guarantees: S1
         #[test]
-        fn items_survive_any_cutting_into_chunks(
+        fn items_parse_across_any_chunk_boundaries(
             items in proptest::collection::vec(".{0,300}", 0..20),
             sizes in proptest::collection::vec(1usize..200, 1..50),
             control_at in 0usize..20,

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backoff_that_gave_up_goes_on_at_its_longest_wait() {
+    fn exhausted_backoff_repeats_its_longest_delay() {
         let mut waits = waits(Two(0));
         let secs: Vec<_> = (0..5).map(|_| waits.next(false).as_secs()).collect();
         assert_eq!(secs, [5, 10, 10, 10, 10]);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backoff_that_gave_up_at_once_does_not_spin() {
+    fn immediately_exhausted_backoff_does_not_spin() {
         let never = ExponentialBackoff {
             max_elapsed_time: Some(Duration::ZERO),
             ..ExponentialBackoff::default()
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_producer_is_asked_again_soon_however_long_the_backoff_waits() {
+    fn full_producer_is_retried_soon_regardless_of_backoff() {
         let mut waits = waits(Two(0));
         assert_eq!(
             (0..4).map(|_| waits.next(true)).max(),

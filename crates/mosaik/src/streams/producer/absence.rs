@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_everything_is_told_what_it_missed_however_many_came_and_went() {
+    fn unfiltered_consumer_gets_an_exact_missed_count() {
         let (producer, peer, all) = (producer(), peer(), Criteria::default());
         push(&producer, 0..10);
         let first = producer.subscribe(peer, &all, None).unwrap();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn who_selects_and_is_forgotten_is_told_that_it_may_have_missed_something() {
+    fn forgotten_filtered_consumer_gets_an_uncounted_gap() {
         let (producer, peer) = (producer(), peer());
         let first = producer.subscribe(peer, &even(), None).unwrap();
         push(&producer, 0..10);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn who_selects_is_told_what_it_missed_before_its_old_subscription_was_given_up() {
+    fn filtered_consumer_gets_a_missed_count_from_its_live_subscription() {
         let (producer, consumer) = (producer(), peer());
         let first = producer.subscribe(consumer, &even(), None).unwrap();
         push(&producer, 0..10);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn an_absence_is_forgotten_in_time() {
+    fn absence_records_expire() {
         let (mut absences, peer, now) = (Absences::default(), peer(), Instant::now());
         let of = |id| FilteredSubscription {
             id,

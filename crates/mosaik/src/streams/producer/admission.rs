@@ -139,7 +139,7 @@ mod tests {
     };
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewed_admission_outlives_its_first_expiration_and_ends_with_the_next() {
+    async fn renewal_replaces_the_admission_expiration() {
         let (renew, mut until) = watch::channel(Expiration::in_1h());
         let mut expired = Box::pin(expired(&mut until, |until| *until));
         assert!(expired.as_mut().now_or_never().is_none());
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_admission_follows_the_newest_entry_and_leaves_nothing_behind() {
+    fn admission_tracks_the_newest_entry_and_is_removed_on_drop() {
         let entry = |secret: &iroh::SecretKey| {
             let address = iroh::EndpointAddr::new(secret.public());
             PeerEntry::starting_now(Digest::from_u8(1), address)
@@ -172,7 +172,7 @@ mod tests {
 
     // Guarantees: S2
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_consumer_that_is_too_far_is_cut_off_and_served_again_when_it_is_nearer() {
+    async fn consumer_over_max_rtt_is_disconnected_until_its_rtt_recovers() {
         let network = || Network::builder(Digest::from_u8(2)).with_preset(Preset::Isolated);
         let config = Config::builder()
             .with_max_rtt(Duration::from_secs(30))

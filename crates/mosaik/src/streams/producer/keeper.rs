@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_nothing_goes_even_when_alone() {
+    fn stalled_consumer_is_dropped_even_when_alone() {
         let mut detector = LagDetector::default();
         for _ in 0..MAX_STALLED_CHECKS {
             assert!(detector.check(&[one(1, 100, 7)]).is_empty());
@@ -202,7 +202,7 @@ mod tests {
 
     // Guarantees: S2
     #[test]
-    fn who_is_behind_while_others_keep_up_goes() {
+    fn lagging_consumer_is_dropped_when_others_keep_up() {
         let mut detector = LagDetector::default();
         for turn in 1..u64::from(MAX_LAGGING_CHECKS) {
             let progress_snapshots = [one(1, 100, 20 * turn), one(2, 10, 90 + 20 * turn)];
@@ -213,7 +213,7 @@ mod tests {
 
     // Guarantees: S2
     #[test]
-    fn who_is_in_the_middle_of_an_item_is_neither_stuck_nor_a_buffer_behind() {
+    fn progress_within_a_large_item_is_not_a_stall_or_lag() {
         let mut detector = LagDetector::default();
         for turn in 0..100 {
             let large = Progress {
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_as_fast_as_all_others_sets_the_pace() {
+    fn equally_slow_consumers_are_kept() {
         let mut detector = LagDetector::default();
         for turn in 0..100 {
             assert!(

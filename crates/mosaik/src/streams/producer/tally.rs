@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_comes_back_is_counted_once_and_who_does_not_lacks_what_it_lacked() {
+    fn tally_counts_returning_consumers_once_and_absent_ones_as_loss() {
         let loss = |items| Loss {
             items,
             uncounted: false,

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_channel_that_ends_late_does_not_take_its_successor_away() {
+    async fn removing_an_ended_channel_keeps_its_successor() {
         let network = || Network::builder(Digest::from_u8(1)).with_preset(Preset::Isolated);
         let first = network().build().await.unwrap();
         let second = network().build().await.unwrap();

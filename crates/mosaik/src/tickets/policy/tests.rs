@@ -83,7 +83,7 @@ fn label(verdict: Verdict) -> &'static str {
 }
 
 #[tokio::test]
-async fn a_peer_needs_what_is_required_and_a_ticket_for_each_validator_and_else_it_shows_why() {
+async fn admission_checks_the_predicate_and_every_validator_and_reports_why() {
     let word = |word: &'static [u8]| {
         let validator = Validator::new(move |ticket| {
             assert_ne!(ticket, b"bomb", "a ticket that nobody expected");
@@ -124,7 +124,7 @@ async fn a_peer_needs_what_is_required_and_a_ticket_for_each_validator_and_else_
 }
 
 #[tokio::test]
-async fn an_answer_is_kept_until_the_entry_or_the_validator_changes_or_the_ticket_expires() {
+async fn verdict_is_cached_until_entry_change_validator_change_or_expiry() {
     let until = Arc::new(Mutex::new(Expiration::Never));
     let validator = {
         let until = Arc::clone(&until);
@@ -166,7 +166,7 @@ async fn an_answer_is_kept_until_the_entry_or_the_validator_changes_or_the_ticke
 }
 
 #[tokio::test]
-async fn a_validator_that_does_not_say_when_it_changes_is_asked_again() {
+async fn validator_without_change_notifications_is_polled() {
     let is_open = Arc::new(Mutex::new(true));
     let mut validator = {
         let is_open = Arc::clone(&is_open);
@@ -195,7 +195,7 @@ async fn a_validator_that_does_not_say_when_it_changes_is_asked_again() {
 
 // Guarantees: T1
 #[tokio::test]
-async fn a_stalled_validator_refuses_its_own_peers_and_keeps_nobody_else_waiting() {
+async fn stalled_validator_rejects_its_peers_without_blocking_others() {
     let stalled: Vec<_> = (0..2 * 3)
         .map(|_| {
             let (release, released) = mpsc::sync_channel::<()>(1);
@@ -240,7 +240,7 @@ async fn a_stalled_validator_refuses_its_own_peers_and_keeps_nobody_else_waiting
 }
 
 #[tokio::test]
-async fn many_peers_are_judged_one_after_the_other_and_each_gets_its_answer() {
+async fn peers_are_validated_serially_and_get_their_own_verdict() {
     let is_busy = Arc::new(Mutex::new(()));
     let validator = Validator::new(move |ticket| {
         let _alone = is_busy.try_lock().expect("one peer at a time");

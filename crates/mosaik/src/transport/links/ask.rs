@@ -297,7 +297,7 @@ mod tests {
     use {super::*, crate::transport::close::Cancelled};
 
     #[test]
-    fn the_end_of_a_sub_stream_says_which_requests_were_begun() {
+    fn reset_code_identifies_the_requests_that_started() {
         for requests in [1, 7, u32::MAX] {
             let code = Ended::new(Success::REASON, requests).to_code();
             let ended = Ended::from_code(code);

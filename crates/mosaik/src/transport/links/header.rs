@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_bytes_are_told_apart() {
+    fn foreign_bytes_are_rejected_with_specific_errors() {
         let good = sample().encode().slice(4..);
         let with = |at: usize, byte: u8| {
             let mut bytes = BytesMut::from(&good[..]);

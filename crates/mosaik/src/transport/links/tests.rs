@@ -68,7 +68,7 @@ fn event_of(
 /// connect event, and discovery would consider the peer disconnected forever.
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_end_is_never_told_after_the_beginning_that_followed_it() {
+async fn link_events_are_sent_under_the_table_lock() {
     let tasks = Tasks::default();
     let network = NetworkId::from("links");
     let links = Links::start(
@@ -107,7 +107,7 @@ async fn an_end_is_never_told_after_the_beginning_that_followed_it() {
 
 /// A link closed as idle must carry no request, because callers assume that none was started.
 #[tokio::test]
-async fn a_link_that_is_closed_as_unused_has_nothing_under_way_and_takes_nothing_on() {
+async fn only_idle_links_are_retired_and_they_stay_retired() {
     let (here, there) = (endpoint().await, endpoint().await);
     let connecting = here.connect(there.addr(), ALPN);
     let (connection, _accepted) = tokio::join!(connecting, async {

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn relays_are_reached_with_the_password_only() {
+    fn connect_requires_the_proxy_password() {
         let connect = "CONNECT relay.example:8443";
         for (headers, is_lasting) in [("", false), ("Proxy-Connection: Keep-Alive\r\n", true)] {
             let to = "https://relay.example:8443/".parse().unwrap();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_request_is_passed_on_without_what_is_for_the_proxy() {
+    fn plain_request_is_forwarded_without_proxy_headers() {
         let headers = format!("Host: relay.example\r\n{CREDENTIALS}Accept: */*\r\n");
         let Some(Request::Other { to, head }) =
             parse("GET http://relay.example:81/ping?a", &headers)

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_journal_forgets_whole_commands_and_says_so() {
+    fn full_journal_evicts_whole_commands() {
         let (mut journal, mut findings) = (Journal::default(), Findings::default());
         let item = Item::new(0, &[], &vec![0; BYTES / 6]);
         for index in 1..=3 {

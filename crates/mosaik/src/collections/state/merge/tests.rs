@@ -321,7 +321,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(13), ..Default::default() })]
 
     #[test]
-    fn a_write_to_a_map_carries_over_whole_or_is_reported(
+    fn map_write_is_merged_atomically_or_reported(
         shared in writes(), won in writes(), lost in writes(),
     ) {
         let mut base = written(Side::new(Keyed::new(key_hasher())), &shared);
@@ -353,7 +353,7 @@ proptest! {
     }
 
     #[test]
-    fn without_a_journal_no_value_of_the_winner_is_replaced(won in writes(), mut lost in writes()) {
+    fn merge_without_a_journal_keeps_the_winners_values(won in writes(), mut lost in writes()) {
         // Keep only clears and unconditional writes, the kinds whose merge depends on the journal.
         lost.retain(|write| match write {
             Write::Change(when, _) => when.is_empty(),
@@ -376,7 +376,7 @@ proptest! {
     }
 
     #[test]
-    fn work_on_a_queue_carries_over_and_spares_other_jobs(shared in steps(), lost in steps()) {
+    fn queue_operations_merge_without_affecting_other_jobs(shared in steps(), lost in steps()) {
         let mut base = Side::new(Queue::<u8>::new(key_hasher(), 99));
         work(&mut base, &shared);
         let (mut winner, mut loser) = (base.fork(), base.fork());
@@ -391,7 +391,7 @@ proptest! {
     }
 
     #[test]
-    fn edits_of_a_vector_carry_over_and_spare_other_values(shared in steps(), lost in steps()) {
+    fn vector_edits_merge_without_affecting_other_values(shared in steps(), lost in steps()) {
         let mut base = Side::new(List::default());
         edit(&mut base, &shared);
         let (mut winner, mut loser) = (base.fork(), base.fork());
@@ -406,7 +406,7 @@ proptest! {
 }
 
 #[test]
-fn an_entry_that_had_expired_does_not_displace_its_successor() {
+fn expired_entry_does_not_displace_its_successor() {
     let mut winner = MapSide::new(Keyed::new(key_hasher()));
     let mut loser = winner.fork();
     loser.run(KeyedOperation::Insert(Entry {
@@ -423,7 +423,7 @@ fn an_entry_that_had_expired_does_not_displace_its_successor() {
 
 // Guarantees: G7
 #[test]
-fn expiry_on_the_loser_does_not_end_an_entry_that_the_winner_renewed() {
+fn expiry_on_the_loser_keeps_an_entry_renewed_by_the_winner() {
     let renew = || {
         KeyedOperation::Insert(Entry {
             ttl: Some(500),
@@ -444,7 +444,7 @@ fn expiry_on_the_loser_does_not_end_an_entry_that_the_winner_renewed() {
 }
 
 #[test]
-fn a_value_that_both_sides_wrote_ends_early_only_with_a_report() {
+fn merge_never_shortens_a_ttl_without_a_report() {
     let ttls = [Some(200), Some(500), Some(900), None];
     for (won, lost) in ttls
         .into_iter()
@@ -476,7 +476,7 @@ fn a_value_that_both_sides_wrote_ends_early_only_with_a_report() {
 }
 
 #[test]
-fn a_write_without_room_for_its_condition_is_reported() {
+fn write_too_short_to_add_a_condition_is_reported() {
     let mut winner = MapSide::new(Keyed::new(key_hasher()));
     let mut loser = winner.fork();
     loser.run(KeyedOperation::Insert(entry(&1, &2)));
@@ -498,7 +498,7 @@ fn acquire(side: &mut Side<Lease>, attempt: u8) -> Option<u64> {
 }
 
 #[test]
-fn a_lock_of_the_loser_ends_and_later_tokens_exceed_its_token() {
+fn merge_releases_the_losers_lock_and_issues_higher_tokens() {
     let mut winner = Side::new(Lease::default());
     let mut loser = winner.fork();
     winner.wait(100);

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_follow_from_the_name_the_secret_and_the_time() {
+    fn dht_keys_depend_on_network_secret_and_epoch() {
         let hours = |hours: u64| Epoch::at(UnixMillis(hours * 3_600_000));
         let network = NetworkId::from("weather");
         let keys = Keys::new(&network, None);

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_one_client_leaves_others_find() {
+    async fn records_published_by_one_client_are_found_by_others() {
         let dht = Testnet::new(20).await.unwrap();
         let [one, other] = [access(&dht), access(&dht)]
             .map(|access| async move { access.connect().await.expect("its nodes answer") });
@@ -239,7 +239,7 @@ mod tests {
 
     /// An attacker writes to the first node's slot and announces many bogus slots.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn nodes_find_each_other_though_a_stranger_has_taken_slots() {
+    async fn nodes_find_each_other_despite_hijacked_slots() {
         let dht = Testnet::new(20).await.unwrap();
         let network = NetworkId::from(Digest::random());
         let keys = Keys::new(&network, None);

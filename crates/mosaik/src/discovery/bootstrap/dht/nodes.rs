@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_is_read_again_however_somebody_saved_it() {
+    fn saved_nodes_round_trip_and_tolerate_manual_edits() {
         let temp = tempfile::tempdir().unwrap();
         let directory = temp.path().join("node");
         assert!(load(&directory).is_empty());

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_good_for_its_network_slot_and_time_only() {
+    fn record_is_valid_only_for_its_network_slot_and_time() {
         let network = NetworkId::from("net");
         let keys = Keys::new(&network, None);
         let address = address(&["8.8.8.8:7", "https://relay.example.org/"]);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_something_at_home_only_is_neither_told_nor_believed() {
+    fn private_addresses_are_filtered_unless_allowed() {
         for private in [
             "127.0.0.1:1",
             "10.1.2.3:1",

@@ -255,7 +255,7 @@ impl Drop for Node {
 
 // Guarantees: D1
 #[tokio::test(start_paused = true)]
-async fn nodes_that_know_only_the_name_become_one_network_and_do_so_again() {
+async fn nodes_converge_by_name_and_again_after_churn() {
     for count in [2, 10, 35, 200] {
         let world = World::new();
         let mut nodes: Vec<Node> = (0..count).map(|n| world.start(n)).collect();
@@ -315,7 +315,7 @@ async fn attacker(world: Arc<World>) {
 
 // Guarantees: D1
 #[tokio::test(start_paused = true)]
-async fn a_stranger_who_takes_all_it_can_delays_members_and_does_not_part_them() {
+async fn slot_flooding_does_not_prevent_convergence() {
     let world = World::new();
     let attacker = tokio::spawn(attacker(Arc::clone(&world)));
     time::sleep(Duration::from_mins(20)).await;
@@ -329,7 +329,7 @@ async fn a_stranger_who_takes_all_it_can_delays_members_and_does_not_part_them()
 }
 
 #[tokio::test(start_paused = true)]
-async fn parts_that_formed_without_the_dht_become_one_and_ask_it_little() {
+async fn partitions_merge_through_the_dht_with_few_requests() {
     let world = World::new();
     world.state.lock().is_down = true;
     let nodes: Vec<Node> = (0..100).map(|n| world.start(n)).collect();
@@ -354,7 +354,7 @@ async fn parts_that_formed_without_the_dht_become_one_and_ask_it_little() {
 }
 
 #[test]
-fn a_machine_that_was_asleep_looks_and_publishes_at_once() {
+fn waking_from_sleep_triggers_lookup_and_publish() {
     let network = NetworkId::from(NETWORK);
     let secret = SecretKey::from_bytes(&[1; 32]);
     let address = EndpointAddr::new(secret.public()).with_ip_addr(([20, 0, 0, 1], 1).into());

@@ -337,7 +337,7 @@ pub(in crate::discovery) mod tests {
     }
 
     #[test]
-    fn processes_of_one_user_have_a_directory_in_common_whatever_they_are_told() {
+    fn processes_of_one_user_share_a_directory_in_any_environment() {
         let told = [
             used(&[], "/tmp", false),
             used(&[], "/tmp", true),
@@ -397,7 +397,7 @@ pub(in crate::discovery) mod tests {
     }
 
     #[test]
-    fn everything_made_is_for_the_owner_only() {
+    fn created_files_and_directories_are_owner_only() {
         let scratch = Scratch::new();
         scratch
             .location()
@@ -413,7 +413,7 @@ pub(in crate::discovery) mod tests {
     }
 
     #[test]
-    fn a_directory_that_others_may_enter_is_refused() {
+    fn directory_accessible_to_other_users_is_refused() {
         let scratch = Scratch::new();
         drop(scratch.location().open().unwrap());
         set_mode(&scratch.0.path().join("mosaik"), 0o755);
@@ -452,7 +452,7 @@ pub(in crate::discovery) mod tests {
     }
 
     #[test]
-    fn what_is_no_file_and_what_is_too_long_is_not_read_whole() {
+    fn non_files_are_skipped_and_long_files_are_truncated() {
         let scratch = Scratch::new();
         let directory = scratch.location().open().unwrap();
         let network = scratch

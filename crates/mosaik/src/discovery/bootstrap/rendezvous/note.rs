@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_is_good_for_its_peer_and_network_only() {
+    fn note_is_valid_only_for_its_peer_and_network() {
         let network = NetworkId::from("net");
         let bytes = note().encode(&secret(), &network).unwrap();
         let decode = |network: NetworkId, secret: SecretKey| {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_goes_stale_with_its_process_or_its_age() {
+    fn note_is_stale_after_process_exit_or_expiry() {
         assert!(!note().is_stale());
         let mut child = std::process::Command::new("true").spawn().unwrap();
         let pid = child.id().cast_signed();

@@ -42,7 +42,7 @@ fn stored(log: &mut DiskLog, steps: Vec<Vec<Write>>) -> (GroupState, Vec<u64>) {
 }
 
 #[test]
-fn steps_become_batches_in_their_order() {
+fn writes_are_batched_in_order() {
     let append = |range: std::ops::RangeInclusive<u64>, term| {
         Write::Append(range.map(|index| entry(index, term)).collect())
     };
@@ -66,7 +66,7 @@ fn steps_become_batches_in_their_order() {
 }
 
 #[test]
-fn a_member_that_changes_its_lineage_keeps_its_hard_state_and_incarnation() {
+fn lineage_change_keeps_hard_state_and_incarnation() {
     let hard = |text: &'static str| Write::HardState(Bytes::from_static(text.as_bytes()));
     let mut log = log();
     let (state, terms) = stored(
@@ -179,7 +179,7 @@ fn install(log: &DiskLog, meta: &Meta) -> WriteBatch {
 }
 
 #[test]
-fn a_crash_at_any_point_of_a_cut_leaves_the_log_or_the_snapshot() {
+fn crash_during_compaction_leaves_the_log_or_the_snapshot() {
     let (mut store, log) = holding(100);
     let before = restarted(&mut store, &log);
     assert_eq!(before, ([0, 100, 0], Some((1, 0))));
@@ -202,7 +202,7 @@ fn a_crash_at_any_point_of_a_cut_leaves_the_log_or_the_snapshot() {
 }
 
 #[test]
-fn a_crash_while_a_state_of_others_is_taken_over_leaves_the_old_or_the_new() {
+fn crash_during_snapshot_install_leaves_the_old_or_new_state() {
     let (mut store, log) = holding(10);
     store
         .write(WriteBatch::new(log.group).stage(0, "state"))
@@ -226,7 +226,7 @@ fn a_crash_while_a_state_of_others_is_taken_over_leaves_the_old_or_the_new() {
 }
 
 #[test]
-fn a_snapshot_of_the_lineage_that_was_left_is_forgotten_with_it() {
+fn lineage_change_discards_the_old_snapshot() {
     let (mut store, mut log) = holding(100);
     store
         .write(WriteBatch::new(log.group).stage(0, "state"))

@@ -105,7 +105,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_nearly_a_message_never_panics_and_what_is_one_round_trips(
+        fn mutated_messages_never_panic_and_valid_ones_round_trip(
             message in 0..MESSAGES,
             changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
             cut in any::<prop::sample::Index>(),

@@ -17,7 +17,7 @@ pub(super) fn batches_of(size: u64) -> Sync {
 }
 
 #[tokio::test(start_paused = true)]
-async fn several_members_share_the_work_and_order_is_kept() {
+async fn fetches_are_spread_over_members_and_applied_in_order() {
     for reordered in [false, true] {
         let mut world = World::new(10_000, &[Behavior::Honest; 3]);
         world.reordered = reordered;
@@ -34,7 +34,7 @@ async fn several_members_share_the_work_and_order_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_has_some_already_fetches_the_rest_only() {
+async fn only_missing_commands_are_fetched() {
     let mut world = World::new(500, &[Behavior::Honest]);
     for (term, _, command) in world.others[0]
         .log
@@ -63,7 +63,7 @@ async fn members_are_asked_only_for_what_they_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_answers_badly_is_done_without() {
+async fn catch_up_completes_despite_a_misbehaving_member() {
     for behavior in Behavior::BAD {
         let mut world = World::new(2_000, &[Behavior::Honest, behavior]);
         let sync = batches_of(100).with_fetch_timeout(Duration::from_secs(5));
@@ -90,7 +90,7 @@ async fn a_lost_member_is_not_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_member_is_asked_in_vain_once_at_most_while_another_answers() {
+async fn silent_member_is_not_retried_while_another_responds() {
     let mut world = World::new(1_000, &[Behavior::Honest, Behavior::Silent]);
     let start = Instant::now();
     let mut session = world.session(&batches_of(100));
@@ -101,7 +101,7 @@ async fn a_silent_member_is_asked_in_vain_once_at_most_while_another_answers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_come_later_are_asked_too() {
+async fn members_that_join_later_are_queried() {
     let mut world = World::new(300, &[Behavior::Honest]);
     let source = world.others[0]
         .log
@@ -122,7 +122,7 @@ async fn members_that_come_later_are_asked_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_who_all_answered_badly_get_another_chance() {
+async fn excluded_members_are_retried_when_none_remain() {
     let mut world = World::new(300, &[Behavior::Miscounts; 2]);
     let mut session = world.session(&batches_of(100));
     let waits = poll_fn(|cx| Poll::Ready(world.step(&mut session, cx).is_pending())).await;
@@ -152,7 +152,7 @@ async fn large_commands_come_in_messages_of_bounded_size() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_committed_commands_are_given_to_others() {
+async fn only_committed_commands_are_served() {
     let mut world = World::new(100, &[Behavior::Honest]);
     let other = &mut world.others[0];
     other.committed = Cursor::new(Term::one(), Index::from(20));
@@ -181,7 +181,7 @@ async fn only_committed_commands_are_given_to_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_replicated_meanwhile_follows_and_only_what_is_committed_is_applied() {
+async fn commands_buffered_during_catch_up_apply_only_if_committed() {
     let mut world = World::new(90, &[Behavior::Honest]);
     let target = Cursor::new(Term::from(2), Index::from(60));
     let rest = |from: u64, upto: u64, term: u64| -> Vec<_> {

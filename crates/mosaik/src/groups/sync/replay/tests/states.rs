@@ -40,7 +40,7 @@ fn check(world: &World) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_lacks_what_was_cut_gets_the_state_of_one_member_in_parts() {
+async fn snapshot_is_fetched_in_parts_from_one_member_after_compaction() {
     let mut world = compact(&[Behavior::Honest; 3]);
     let mut session = world.session(&batches_of(100));
     let end = world.run(&mut session).await;
@@ -55,7 +55,7 @@ async fn who_lacks_what_was_cut_gets_the_state_of_one_member_in_parts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_is_saved_in_another_thread_where_the_machine_gives_one() {
+async fn catch_up_works_with_a_snapshot_saved_in_the_background() {
     let mut world = compact(&[Behavior::Honest; 2]);
     for other in &mut world.others {
         other.machine.1 = Saves::Copied;
@@ -67,7 +67,7 @@ async fn a_copy_is_saved_in_another_thread_where_the_machine_gives_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_of_equal_position_share_the_work_and_nobody_waits_for_one_that_stalls() {
+async fn snapshot_parts_are_spread_over_members_without_stalling() {
     for behavior in [Behavior::Honest, Behavior::Silent, Behavior::Garbles] {
         let mut world = compact_after(200, &[Behavior::Honest, Behavior::Honest, behavior]);
         world.joiner.machine.1 = Saves::Copied;
@@ -102,7 +102,7 @@ async fn half(world: &mut World, session: &mut LogReplaySession<Notes>) -> usize
 
 // Guarantees: G1
 #[tokio::test(start_paused = true)]
-async fn a_state_goes_on_from_another_member_where_the_first_is_lost() {
+async fn snapshot_transfer_resumes_from_another_member() {
     let mut world = compact(&[Behavior::Honest; 2]);
     let mut session = world.session(&batches_of(100));
     let first = half(&mut world, &mut session).await;
@@ -115,7 +115,7 @@ async fn a_state_goes_on_from_another_member_where_the_first_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_goes_on_with_what_the_one_before_has_left() {
+async fn new_session_resumes_a_partial_snapshot() {
     let mut world = compact(&[Behavior::Honest; 2]);
     let sync = batches_of(100);
     let mut session = world.session(&sync);
@@ -131,7 +131,7 @@ async fn a_session_goes_on_with_what_the_one_before_has_left() {
 
 // Guarantees: G1
 #[tokio::test(start_paused = true)]
-async fn whoever_gives_a_bad_state_is_done_without() {
+async fn catch_up_completes_despite_bad_snapshots() {
     for behavior in [Behavior::Garbles, Behavior::Strays, Behavior::Silent] {
         let mut world = compact(&[behavior, behavior, Behavior::Honest]);
         let sync = batches_of(100).with_fetch_timeout(Duration::from_secs(5));
@@ -142,7 +142,7 @@ async fn whoever_gives_a_bad_state_is_done_without() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_behind_itself_gives_no_state() {
+async fn lagging_member_serves_no_snapshot() {
     let mut world = compact(&[Behavior::Honest; 2]);
     let target = world.others[0].committed;
     world.others[1].committed = Cursor::new(1.into(), 7.into());
@@ -153,7 +153,7 @@ async fn who_is_behind_itself_gives_no_state() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_does_not_take_the_state_of_anybody_says_so() {
+async fn failure_to_restore_any_snapshot_is_reported() {
     for (saves, said) in [(Saves::Only, "implement"), (Saves::Panics, "panicked")] {
         let mut world = compact(&[Behavior::Honest; 2]);
         world.joiner.machine.1 = saves;
@@ -171,7 +171,7 @@ async fn a_machine_that_does_not_take_the_state_of_anybody_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn logs_are_cut_where_the_state_is_saved_and_nowhere_else() {
+async fn compaction_is_allowed_only_with_snapshot_support() {
     for (saves, safe) in [(Saves::Yes, Some(Index::from(20))), (Saves::Not, None)] {
         let mut world = compact(&[Behavior::Honest]);
         let member = &mut world.others[0];
@@ -184,7 +184,7 @@ async fn logs_are_cut_where_the_state_is_saved_and_nowhere_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn saved_states_are_few_and_do_not_stay() {
+async fn snapshot_cache_is_bounded_and_expires() {
     let mut world = compact(&[Behavior::Honest]);
     let (joiner, member) = (world.joiner.id(), &mut world.others[0]);
     let mut provider = batches_of(1).create_provider(member);
