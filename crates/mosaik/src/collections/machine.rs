@@ -169,7 +169,7 @@ impl<S: State> Store<S> {
     }
 
     /// Wakes watchers after a batch of commands.
-    fn tell(&self) {
+    fn notify_watchers(&self) {
         if self.is_watched.load(Ordering::Relaxed) {
             self.applied.send_replace(());
         }
@@ -226,8 +226,9 @@ impl<S: State> Carrier for Store<S> {
             }
         }
         let can_guard = !handover.has_legacy_peer;
+        let (first, spare) = (handover.first, handover.spare);
         (copy.content.version + 1 >= end)
-            .then(|| copy.rewrite(handover.first, &handover.commands, handover.room, can_guard))
+            .then(|| copy.rewrite(first, &handover.commands, spare, can_guard))
     }
 
     fn report_displaced(&self) -> u64 {
@@ -320,7 +321,7 @@ impl<S: State> StateMachine for Machine<S> {
                 journal.add(cx.index, &mut findings);
             }
         }
-        self.store.tell();
+        self.store.notify_watchers();
     }
 
     fn query(&self, (): ()) {}

@@ -182,7 +182,7 @@ impl Verified {
     }
 
     /// Takes the entry that another process signed with this node's key, if one has arrived.
-    pub(super) fn take_other_life(&self) -> Option<Arc<SignedPeerEntry>> {
+    pub(super) fn take_other_incarnation(&self) -> Option<Arc<SignedPeerEntry>> {
         self.other_life.lock().take()
     }
 

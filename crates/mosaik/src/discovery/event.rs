@@ -25,7 +25,7 @@ pub enum Event {
 #[derive(Clone, Debug)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "entries are what mostly arrives, and the contract names the variants"
+    reason = "most events carry an entry, and the variants are public API"
 )]
 pub enum AnnounceEvent {
     /// A peer's entry arrived, and is new or newer than the known one.

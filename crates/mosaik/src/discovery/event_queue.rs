@@ -28,7 +28,7 @@ pub(super) enum Change {
         is_new: bool,
     },
     Departed(PeerId),
-    Farewell(PeerId, PeerEntryVersion),
+    Left(PeerId, PeerEntryVersion),
 }
 
 /// Pending events and their channels, guarded by the same lock as the snapshot.
@@ -89,7 +89,7 @@ impl Change {
                 }
             }
             Self::Departed(peer) => Event::PeerDeparted(*peer),
-            Self::Farewell(..) => return None,
+            Self::Left(..) => return None,
         })
     }
 
@@ -98,7 +98,7 @@ impl Change {
             Self::Discovered(entry) | Self::Updated(entry) => Some(
                 AnnounceEvent::PeerEntryReceived(SignedPeerEntry::clone(entry)),
             ),
-            Self::Farewell(peer, version) => Some(AnnounceEvent::PeerDeparted(*peer, *version)),
+            Self::Left(peer, version) => Some(AnnounceEvent::PeerDeparted(*peer, *version)),
             Self::Inserted { .. } | Self::Departed(_) => None,
         }
     }

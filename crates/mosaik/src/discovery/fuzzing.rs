@@ -10,7 +10,7 @@ pub(crate) fn greeting(bytes: &[u8]) -> bool {
     let Some(greeting) = Greeting::decode(&bytes) else {
         return false;
     };
-    assert_eq!(greeting.encode(), bytes, "encoding changed it");
+    assert_eq!(greeting.encode(), bytes, "the round trip changed the bytes");
     true
 }
 
@@ -18,7 +18,7 @@ pub(crate) fn datagram(bytes: &[u8]) -> bool {
     let Some(datagram) = Datagram::decode(bytes) else {
         return false;
     };
-    assert_eq!(datagram.encode(), bytes, "encoding changed it");
+    assert_eq!(datagram.encode(), bytes, "the round trip changed the bytes");
     true
 }
 

@@ -175,7 +175,7 @@ impl Discovery {
         state.leave();
         let dispatched = state.dispatched();
         let window = self.0.config.graceful_departure_window;
-        let farewell = async {
+        let announce_leave = async {
             if !alone {
                 // Fails only if the driver has stopped, which leaves nothing to wait for.
                 let _ = dispatched.await;
@@ -183,7 +183,7 @@ impl Discovery {
                 transport.flushed().await;
             }
         };
-        if tokio::time::timeout(window, farewell).await.is_err() {
+        if tokio::time::timeout(window, announce_leave).await.is_err() {
             tracing::debug!("some neighbours may not know of the departure");
         }
     }
@@ -200,7 +200,7 @@ impl Discovery {
     /// Introduces this node to the given peers, in the background. It tries a few times to contact
     /// each peer, merges the peer's catalog into its own, and asks the peer to become a gossip
     /// neighbour.
-    #[expect(clippy::unused_async, reason = "programs await it")]
+    #[expect(clippy::unused_async, reason = "the public API is async")]
     pub async fn dial<V>(&self, peers: impl IntoIterOrSingle<EndpointAddr, V>) {
         for address in peers.iterator() {
             self.0.introducer.try_to_reach(address);
@@ -580,19 +580,19 @@ mod tests {
         assert!(!is_notified(), "the peer is not in the catalog");
         assert!(state.insert(entry(&theirs)));
         sample(100);
-        assert!(is_notified(), "it is new");
+        assert!(is_notified(), "first sample");
         sample(110);
-        assert!(!is_notified(), "it hardly moved");
+        assert!(!is_notified(), "small change");
         sample(400);
-        assert!(is_notified(), "it moved");
+        assert!(is_notified(), "large change");
         let loss = LinkLoss::Closed;
         state.handle(Input::LinkDown { peer, loss });
-        assert!(is_notified(), "it is forgotten");
+        assert!(is_notified(), "the link was lost");
         assert!(state.remove(&theirs.public()));
         sample(400);
         assert!(state.insert(entry(&theirs)));
         sample(400);
-        assert!(is_notified(), "it is new again");
+        assert!(is_notified(), "first sample after the peer returned");
     }
 
     #[test]
@@ -606,7 +606,7 @@ mod tests {
         let is_broadcast = |action: &Action| matches!(action, Action::Broadcast(_));
         assert!(
             !actions().iter().any(is_broadcast),
-            "it knows of nobody yet"
+            "no broadcast before the start order is known"
         );
 
         // A peer reports a possibly stale entry with this node's key and another address.
@@ -617,7 +617,7 @@ mod tests {
         let wanted = actions();
         assert!(wanted.iter().any(calls) && !wanted.iter().any(is_broadcast));
         state.comes_first();
-        assert!(actions().iter().any(is_broadcast), "nobody has answered");
+        assert!(actions().iter().any(is_broadcast), "no duplicate responded");
 
         let me = state.me();
         let me = ProcessInfo::new(me.life(), me.address().clone(), Duration::from_secs(5));

@@ -38,12 +38,12 @@ impl LocalEntry {
         let before = self
             .entry
             .take()
-            .expect("the entry is only taken within a change");
+            .expect("the entry is only absent during an update");
         let (version, id, network) = (before.update_version(), *before.id(), *before.network_id());
         let after = change(before);
         assert!(
             *after.id() == id && *after.network_id() == network,
-            "a change of the local entry leaves its peer and network alone"
+            "an update must not change the local entry's peer or network"
         );
         let changed = after.update_version() != version;
         self.entry = Some(after);
@@ -55,7 +55,7 @@ impl LocalEntry {
         let entry = self
             .entry
             .take()
-            .expect("the entry is only taken within a change");
+            .expect("the entry is only absent during an update");
         let newest = entry.update_version().max(version);
         self.entry = Some(entry.succeeding(newest));
     }
@@ -75,7 +75,7 @@ impl LocalEntry {
         let entry = self
             .entry
             .as_ref()
-            .expect("the entry is only taken within a change");
+            .expect("the entry is only absent during an update");
         if entry.update_version() != self.signed.update_version() {
             self.signed = sign(&self.secret, entry);
         }

@@ -118,7 +118,7 @@ mod tests {
     /// Panics unless `future` completes within a minute, scaled by `TIME_FACTOR`.
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
         let ended = tokio::time::timeout(testkit::seconds(60), future).await;
-        ended.unwrap_or_else(|_| panic!("not in time: {what}"));
+        ended.unwrap_or_else(|_| panic!("timed out: {what}"));
     }
 
     #[tokio::test]
@@ -143,11 +143,11 @@ mod tests {
             .with_rtt_probe_interval(INTERVAL_MIN);
         let (first, second, producer) = two(config).await;
         let _consumer = second.streams().consume::<u32>();
-        in_time("unmeasured, it is taken", producer.when().online()).await;
+        in_time("accepted without RTT", producer.when().online()).await;
         // Raise the round-trip time without changing the peer's catalog entry.
         let far = Duration::from_hours(1);
         second.discovery().pretend_rtt(&first.local().id(), far);
         in_time("too far", producer.when().offline()).await;
-        in_time("nearer with each measurement", producer.when().online()).await;
+        in_time("the RTT recovers", producer.when().online()).await;
     }
 }

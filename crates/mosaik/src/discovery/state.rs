@@ -431,8 +431,8 @@ impl State {
         let mut core = self.core.lock();
         let uptime = core.local.uptime();
         let entry = core.local.signed();
-        let twin = ProcessInfo::new(entry.life(), entry.address().clone(), uptime);
-        (!core.left).then_some(twin)
+        let process_info = ProcessInfo::new(entry.life(), entry.address().clone(), uptime);
+        (!core.left).then_some(process_info)
     }
 
     /// Asks the driver task to contact `address`, where a process may be using this node's key.
@@ -733,8 +733,8 @@ impl State {
         if let Some(peer) = measured {
             with_peer(&peer, |peer| core.check_rtt(&peer));
         }
-        if let Some(entry) = core.verified.take_other_life() {
-            self.read_other_life(core, &entry);
+        if let Some(entry) = core.verified.take_other_incarnation() {
+            self.read_other_incarnation(core, &entry);
         }
     }
 
@@ -762,12 +762,12 @@ impl State {
         }
     }
 
-    fn read_other_life(&self, core: &mut Core, entry: &PeerEntry) {
+    fn read_other_incarnation(&self, core: &mut Core, entry: &PeerEntry) {
         let now = tokio::time::Instant::now();
         let reaction = core.incarnations.read(entry, now);
         if let Some(other) = reaction.name
             && !core.left
-            && core.local.update(|entry| entry.naming_life(other))
+            && core.local.update(|entry| entry.naming_incarnation(other))
         {
             schedule_publish(core);
         }
@@ -857,8 +857,7 @@ impl State {
                     self.metrics.departed.increment(1);
                     core.event_queue.push(Change::Departed(peer));
                     if departure == Departure::Farewell {
-                        core.event_queue
-                            .push(Change::Farewell(peer, version.into()));
+                        core.event_queue.push(Change::Left(peer, version.into()));
                     }
                 });
             }
@@ -890,7 +889,7 @@ impl State {
 
 impl Core {
     fn publish_consumers(&mut self) {
-        let consumed = self.consumers.told(self.has_partial_view);
+        let consumed = self.consumers.listed(self.has_partial_view);
         if !self.left && self.local.update(|entry| entry.consuming(consumed)) {
             schedule_publish(self);
         }
@@ -901,11 +900,11 @@ impl Core {
         if self.view.get(peer).is_none() {
             return;
         }
-        let told = self.reported_rtts.get(peer).copied();
+        let reported = self.reported_rtts.get(peer).copied();
         let now = rtt(&self.machine, peer);
-        match (told, now) {
+        match (reported, now) {
             (None, None) => return,
-            (Some(told), Some(now)) if told.abs_diff(now) <= told / 8 => return,
+            (Some(reported), Some(now)) if reported.abs_diff(now) <= reported / 8 => return,
             (_, Some(now)) => self.reported_rtts.insert(*peer, now),
             (Some(_), None) => self.reported_rtts.remove(peer),
         };

@@ -100,7 +100,7 @@ impl MapKeys {
             match claiming.commit().await {
                 Ok(version) if version.applied() => break,
                 Err(error) if error.is_surely_not_done() => {
-                    tracing::warn!(%error, "a request cannot be claimed, and is refused");
+                    tracing::warn!(%error, "failed to claim a request; refusing the call");
                     return Claiming::Unavailable;
                 }
                 Err(Error::NetworkDown) => return Claiming::Unavailable,

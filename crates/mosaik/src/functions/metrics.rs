@@ -41,7 +41,7 @@ impl Meter {
 pub(crate) const COUNTERS: &[(&str, &str)] = &[
     (
         "mosaik.functions.calls.accepted",
-        "Calls that a handler of this node began to answer",
+        "Calls started by this node's handlers",
     ),
     (
         "mosaik.functions.calls.rejected",
@@ -57,7 +57,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "mosaik.functions.calls.attempts",
-        "Requests that callers of this node sent, repeated ones included",
+        "Requests sent by this node's callers, including retries",
     ),
 ];
 

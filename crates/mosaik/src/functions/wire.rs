@@ -56,7 +56,7 @@ impl Versioned for Ask {
 pub(super) enum AskError {
     #[error("truncated request header")]
     Short,
-    #[error("more bytes than the request has")]
+    #[error("request exceeds its declared length")]
     Long,
     #[error(transparent)]
     Malformed(#[from] BoundedDecodeError),

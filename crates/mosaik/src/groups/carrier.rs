@@ -16,7 +16,7 @@ pub(crate) struct Handover {
     /// The uncommitted log entries, if `commands` includes any. The local fork never applies them.
     pub(crate) uncommitted: Vec<Entry>,
     /// How many bytes rewriting the commands for the merge may add to their size.
-    pub(crate) room: usize,
+    pub(crate) spare: usize,
     /// Whether a connected peer runs an older mosaik version, which merges commands unchanged.
     pub(crate) has_legacy_peer: bool,
 }

@@ -51,7 +51,7 @@ impl<M: StateMachine> Drop for Inner<M> {
     fn drop(&mut self) {
         self.inbox.notify(Command::Action {
             slot: self.slot,
-            action: Action::Leave { for_good: false },
+            action: Action::Leave { permanently: false },
         });
     }
 }
@@ -244,7 +244,7 @@ impl<M: StateMachine> Group<M> {
     /// Leaves the group for good: a member that keeps its log on disk does not resume its membership
     /// at its next start. Resolves once the node has left.
     pub async fn leave(&self) {
-        self.send_action(Action::Leave { for_good: true });
+        self.send_action(Action::Leave { permanently: true });
         self.ended().await;
     }
 

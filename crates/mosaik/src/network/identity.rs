@@ -163,7 +163,7 @@ mod tests {
         });
         assert!(keys.windows(2).all(|pair| pair[0] == pair[1]));
         let files = fs::read_dir(&directory).expect("listed").count();
-        assert_eq!(files, 1, "nothing is left over");
+        assert_eq!(files, 1, "no temporary files remain");
     }
 
     // Guarantees: G6
@@ -178,13 +178,13 @@ mod tests {
             let mut bad = good.clone();
             bad[at] ^= 1;
             fs::write(&path, &bad).expect("written");
-            let error = load(&directory).expect_err("damage at each byte is noticed");
+            let error = load(&directory).expect_err("corruption of any byte is detected");
             assert!(error.to_string().contains("identity: damaged"), "{error}");
-            assert_eq!(fs::read(&path).expect("read"), bad, "it is left as it is");
+            assert_eq!(fs::read(&path).expect("read"), bad, "the file is unchanged");
         }
         for other in [&good[..40], &[good.clone(), vec![0]].concat()] {
             fs::write(&path, other).expect("written");
-            load(&directory).expect_err("another length is noticed");
+            load(&directory).expect_err("a wrong length is detected");
         }
         fs::remove_file(&path).expect("removed");
         fs::write(directory.join(STORE_FILE), b"logs").expect("written");

@@ -47,7 +47,7 @@ impl LocalNode {
     }
 
     /// Resolves immediately, because a started node has bound its socket and serves its protocols.
-    #[expect(clippy::unused_async, reason = "programs await it")]
+    #[expect(clippy::unused_async, reason = "the public API is async")]
     pub async fn online(&self) {}
 
     /// Resolves when the node has a relay or a non-loopback address.

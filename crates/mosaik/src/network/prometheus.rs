@@ -90,7 +90,7 @@ impl Exporter {
         permits: &Arc<Semaphore>,
     ) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
         let permit = Arc::clone(permits).acquire_owned().await;
-        let permit = permit.expect("is never closed");
+        let permit = permit.expect("never closed");
         Ok((self.listener.accept().await?.0, permit))
     }
 }

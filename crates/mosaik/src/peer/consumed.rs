@@ -37,7 +37,7 @@ pub(crate) enum Consumed {
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     open: BTreeMap<StreamId, u32>,
-    told: BTreeMap<StreamId, u32>,
+    listed: BTreeMap<StreamId, u32>,
     /// The number of local callers of each function.
     sought: BTreeMap<UniqueId, u32>,
 }
@@ -74,9 +74,9 @@ impl Consumers {
     pub(crate) fn open(&mut self, stream: StreamId) -> bool {
         let open = self.open.entry(stream).or_default();
         *open = open.saturating_add(1);
-        let told = self.told.entry(stream).or_default();
-        let has_grown = *open > *told;
-        *told = (*told).max(*open);
+        let listed = self.listed.entry(stream).or_default();
+        let has_grown = *open > *listed;
+        *listed = (*listed).max(*open);
         has_grown
     }
 
@@ -94,7 +94,7 @@ impl Consumers {
 
     /// Updates the advertised number of consumers of each stream to the number that are open.
     pub(crate) fn catch_up(&mut self) {
-        self.told.clone_from(&self.open);
+        self.listed.clone_from(&self.open);
     }
 
     /// Adds a caller of a function, and returns whether it is the first.
@@ -114,12 +114,12 @@ impl Consumers {
     }
 
     /// Returns the list of consumed streams to advertise. If this node knows only some of the peers
-    /// (`in_crowd`), the list also includes the functions that it calls, each with a count of zero,
-    /// so that discovery finds their handlers.
-    pub(crate) fn told(&self, in_crowd: bool) -> Consumed {
-        let streams = self.told.iter().map(|(id, count)| (prefix(id), *count));
-        if !in_crowd {
-            return if self.told.len() > MAX_LISTED {
+    /// (`has_partial_view`), the list also includes the functions that it calls, each with a count
+    /// of zero, so that discovery finds their handlers.
+    pub(crate) fn listed(&self, has_partial_view: bool) -> Consumed {
+        let streams = self.listed.iter().map(|(id, count)| (prefix(id), *count));
+        if !has_partial_view {
+            return if self.listed.len() > MAX_LISTED {
                 Consumed::Many
             } else {
                 Consumed::Listed(streams.collect())
@@ -149,15 +149,15 @@ mod tests {
         let (one, other) = (StreamId::from("one"), StreamId::from("other"));
         let mut consumers = Consumers::default();
         assert!(consumers.open(one) && consumers.open(one));
-        assert_eq!(consumers.told(false).consumers_of(&one), Some(2));
-        assert_eq!(consumers.told(false).consumers_of(&other), Some(0));
+        assert_eq!(consumers.listed(false).consumers_of(&one), Some(2));
+        assert_eq!(consumers.listed(false).consumers_of(&other), Some(0));
         assert!(consumers.close(&one) && !consumers.close(&other));
         assert!(!consumers.open(one), "the higher count is still published");
         assert!(consumers.close(&one) && consumers.close(&one));
-        assert_eq!(consumers.told(false).consumers_of(&one), Some(2));
+        assert_eq!(consumers.listed(false).consumers_of(&one), Some(2));
         consumers.catch_up();
-        assert_eq!(consumers.told(false), Consumed::default());
-        assert!(!consumers.close(&one), "none is left");
+        assert_eq!(consumers.listed(false), Consumed::default());
+        assert!(!consumers.close(&one), "no consumers remain");
     }
 
     #[test]
@@ -167,14 +167,17 @@ mod tests {
             consumers.open(StreamId::hash(&n.to_le_bytes()));
         }
         assert_eq!(
-            consumers.told(false).consumers_of(&StreamId::zero()),
+            consumers.listed(false).consumers_of(&StreamId::zero()),
             Some(0)
         );
-        assert_eq!(consumers.told(true), consumers.told(false));
+        assert_eq!(consumers.listed(true), consumers.listed(false));
         consumers.open(StreamId::from("one more"));
-        assert_eq!(consumers.told(false).consumers_of(&StreamId::zero()), None);
+        assert_eq!(
+            consumers.listed(false).consumers_of(&StreamId::zero()),
+            None
+        );
         let last = StreamId::from("one more");
-        assert_eq!(consumers.told(true).consumers_of(&last), Some(1));
+        assert_eq!(consumers.listed(true).consumers_of(&last), Some(1));
     }
 
     #[test]
@@ -182,11 +185,11 @@ mod tests {
         let function = UniqueId::from("f");
         let mut consumers = Consumers::default();
         assert!(consumers.seek(function) && !consumers.seek(function));
-        assert_eq!(consumers.told(false), Consumed::default());
-        let told = consumers.told(true);
-        assert!(told.topics().eq([Topic::from(&function)]));
-        assert_eq!(told.consumers_of(&function), Some(0));
+        assert_eq!(consumers.listed(false), Consumed::default());
+        let listed = consumers.listed(true);
+        assert!(listed.topics().eq([Topic::from(&function)]));
+        assert_eq!(listed.consumers_of(&function), Some(0));
         assert!(!consumers.seek_no_more(&function) && consumers.seek_no_more(&function));
-        assert_eq!(consumers.told(true), Consumed::default());
+        assert_eq!(consumers.listed(true), Consumed::default());
     }
 }

@@ -329,14 +329,14 @@ impl PeerEntry {
 
     /// Records that this node has seen another process, `other`, use its key.
     #[must_use]
-    pub(crate) fn naming_life(mut self, other: Life) -> Self {
+    pub(crate) fn naming_incarnation(mut self, other: Life) -> Self {
         let changed = self.other_life != Some(other);
         self.other_life = Some(other);
         self.changed_if(changed)
     }
 
     #[cfg(test)]
-    pub(crate) const fn living(mut self, life: Life) -> Self {
+    pub(crate) const fn with_incarnation(mut self, life: Life) -> Self {
         self.life = life;
         self
     }
@@ -446,11 +446,11 @@ impl PeerEntry {
             started_ms,
             updated_ms: now_us / 1_000,
         };
-        let told = Times {
+        let derived = Times {
             started_ms: self.version.started_ms(),
             updated_ms: self.version.updated_us() / 1_000,
         };
-        self.times = (times != told).then_some(times);
+        self.times = (times != derived).then_some(times);
         self
     }
 }
@@ -584,7 +584,7 @@ mod tests {
         assert!(entry.validate_tickets(&both[..1]).is_ok());
         let entry = entry.add_ticket(ticket("b", 255));
         let Some(Expiration::At(end)) = entry.validate_tickets(&both).unwrap() else {
-            panic!("the earliest expiration binds");
+            panic!("the earliest expiration applies");
         };
         assert!(end <= Utc::now() + chrono::Duration::hours(3));
         let entry = entry.add_ticket(ticket("a", 255));
@@ -630,7 +630,7 @@ mod tests {
             .add_groups("g")
             .add_ticket(ticket("a", 9))
             .naming_stream("s")
-            .consuming(consumers.told(false));
+            .consuming(consumers.listed(false));
         let binary: PeerEntry = codec::deserialize(entry.encode()).unwrap();
         assert_eq!(binary, entry);
         assert_eq!(binary.digest(), entry.digest());

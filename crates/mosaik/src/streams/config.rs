@@ -79,7 +79,7 @@ impl ConfigBuilder {
     pub fn build(self) -> Result<Config, ConfigBuilderError> {
         let backoff = self.backoff.unwrap_or_else(|| factory(default_backoff()));
         match backoff().next_backoff() {
-            None => Err("the backoff allows no attempt at all".to_owned().into()),
+            None => Err("the backoff allows no attempts".to_owned().into()),
             Some(wait) if wait > Duration::from_hours(24) => {
                 Err(format!("the backoff's first wait is {wait:?}").into())
             }

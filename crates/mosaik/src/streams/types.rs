@@ -6,7 +6,7 @@
 use {
     crate::{
         primitives::Datum,
-        util::{PeerId, Told},
+        util::{LogOnce, PeerId},
     },
     bytes::Bytes,
     mosaik_primitives::shape::{Mismatch, Reading, Shape},
@@ -17,14 +17,14 @@ use {
 pub(super) struct Offered {
     shape: Option<Arc<Shape>>,
     /// Consumers whose type mismatch was already reported.
-    told: Told,
+    logged: LogOnce,
 }
 
 impl Offered {
     pub(super) fn new<D: Datum>() -> Self {
         Self {
             shape: Shape::of::<D>(),
-            told: Told::default(),
+            logged: LogOnce::default(),
         }
     }
 
@@ -43,8 +43,8 @@ impl Offered {
     }
 
     /// Returns whether this consumer's type mismatch should be reported.
-    pub(super) fn is_news(&self, consumer: PeerId) -> bool {
-        self.told.is_news(consumer)
+    pub(super) fn should_log(&self, consumer: PeerId) -> bool {
+        self.logged.should_log(consumer)
     }
 }
 

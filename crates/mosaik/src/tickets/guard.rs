@@ -27,5 +27,5 @@ pub(crate) fn ask<T>(what: &'static str, callback: impl FnOnce() -> T) -> Option
 fn text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("a panic without text")
+        .unwrap_or("non-string panic payload")
 }

@@ -3,18 +3,18 @@
 pub mod backoff;
 mod ids;
 pub(crate) mod late;
+mod log_once;
 mod quota;
 mod retry;
 mod short;
-mod told;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use {
     late::{ByReason, metrics},
+    log_once::LogOnce,
     quota::{Permit, Quota},
     retry::Backoff,
     short::show_short,
-    told::Told,
 };
 
 /// The name of the file in a data directory that holds the node's key.

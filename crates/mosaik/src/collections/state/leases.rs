@@ -164,7 +164,7 @@ mod tests {
         assert!(!apply(content, 1, LeaseOperation::Release(second)));
         assert!(!apply(content, 1, LeaseOperation::Renew(second, 900)));
         assert!(apply(content, 2, acquire(second)));
-        assert!(apply(content, 1, acquire(second)), "it has expired");
+        assert!(apply(content, 1, acquire(second)), "the lease has expired");
         assert!(content.state.token(&[1; 32], second.0) > token);
         assert!(apply(content, 1, LeaseOperation::Release(second)));
         assert_eq!((content.state.len(), content.state.timers.len()), (1, 1));

@@ -12,7 +12,7 @@ use {
     std::collections::{BTreeMap, HashMap, HashSet},
 };
 
-#[allow(clippy::needless_pass_by_value, reason = "most of them are numbers")]
+#[allow(clippy::needless_pass_by_value, reason = "most arguments are numbers")]
 pub(super) fn bytes<D: Datum>(datum: D) -> Vec<u8> {
     datum.encode().expect("it encodes").to_vec()
 }
@@ -34,8 +34,8 @@ pub(super) fn key_hasher() -> KeyHasher {
 /// Checks that a snapshot round trip preserves the state.
 pub(super) fn saved_and_restored<S: State>(content: &Content<S>, empty: &S) -> Content<S> {
     let mut saved = Vec::new();
-    content.save(&mut saved).expect("it is saved");
-    let restored = Content::restore(empty.clone(), &mut &saved[..]).expect("it is restored");
+    content.save(&mut saved).expect("the state is saved");
+    let restored = Content::restore(empty.clone(), &mut &saved[..]).expect("the state is restored");
     assert_eq!(restored.version, content.version);
     assert_eq!(
         restored.digest().expect("a digest"),
@@ -63,7 +63,7 @@ fn apply<S: State>(content: &mut Content<S>, operation: S::Operation<'_>) -> boo
     let index = content.version + 1;
     let command = encode(&Command::Operate(7, operation)).expect("it encodes");
     content.apply(&command, at(index), &mut Notes::new(true));
-    content.had_effect(index).expect("it was applied just now")
+    content.had_effect(index).expect("already applied")
 }
 
 #[derive(Clone, Debug)]
@@ -350,7 +350,7 @@ fn effect_of_an_unapplied_command_is_unknown() {
     let mut content = Content::new(List::default());
     assert_eq!(content.had_effect(1), None);
     assert!(apply(&mut content, ListOperation::PushBack(Raw(&[1]))));
-    assert_eq!(content.had_effect(2), None, "it is not applied yet");
+    assert_eq!(content.had_effect(2), None, "not applied yet");
 }
 
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
@@ -381,17 +381,17 @@ fn first_declared_schema_wins() {
         content.apply(&declare(schema), at(index), &mut Notes::default());
     }
     assert!(content.schemas.mismatch(&before).is_none());
-    let (theirs, why) = content.schemas.mismatch(&other).expect("it came second");
+    let (theirs, why) = content.schemas.mismatch(&other).expect("a mismatch");
     assert!(theirs.name.ends_with("Before") && !why.is_empty());
     let reading = content.schemas.reading(before.fingerprint, &after);
-    let reading = reading.expect("it is declared").expect("it is compatible");
+    let reading = reading.expect("a schema").expect("compatible types");
     let name = "apple".to_owned();
     let read: After = reading
         .decode(&bytes(Before { name: name.clone() }))
         .expect("it reads");
     assert_eq!(read, After { price: 0, name });
     content.apply(&declare(&before), at(4), &mut Notes::default());
-    assert_eq!(content.had_effect(4), Some(false), "it is known");
+    assert_eq!(content.had_effect(4), Some(false), "already declared");
     let restored = saved_and_restored(&content, &List::default());
     assert_eq!(restored.schemas.iter().len(), 3);
 }

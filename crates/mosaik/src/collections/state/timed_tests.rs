@@ -37,7 +37,7 @@ impl<S: State> Timed<S> {
         };
         let command = encode(&Command::Operate(7, operation)).expect("it encodes");
         self.content.apply(&command, cx, &mut Notes::new(true));
-        let had_effect = self.content.had_effect(index).expect("it was applied");
+        let had_effect = self.content.had_effect(index).expect("just applied");
         had_effect.then_some(index)
     }
 
@@ -323,7 +323,7 @@ fn simultaneous_expirations_are_processed_in_batches() {
     });
     map.apply(0, KeyedOperation::Extend(entries.collect()));
     let mut left = vec![map.content.state.len()];
-    while *left.last().expect("there is one") > 0 {
+    while *left.last().expect("`left` is not empty") > 0 {
         assert!(
             map.content
                 .state

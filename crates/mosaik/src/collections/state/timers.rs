@@ -394,10 +394,10 @@ mod tests {
         }
         assert!(
             (HOUR..HOUR + MIN_TICK_INTERVAL_MS).contains(&time),
-            "it ends when it is due"
+            "the timer expires on time"
         );
         assert!(ticks < 60, "{ticks} ticks");
-        assert_eq!(timers.until_tick(), None, "nothing is left to wait for");
+        assert_eq!(timers.until_tick(), None, "no timers remain");
     }
 
     // Guarantees: G8

@@ -140,7 +140,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 }
 
 #[derive(Clone, Copy)]
-enum Place {
+enum InsertPosition {
     Back,
     Front,
     At(u64),
@@ -159,7 +159,7 @@ impl<T: Value> Vec<T, WRITER> {
         &self,
         value: T,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        self.put(value, Place::Back)
+        self.put(value, InsertPosition::Back)
     }
 
     /// Adds a value at the beginning.
@@ -167,7 +167,7 @@ impl<T: Value> Vec<T, WRITER> {
         &self,
         value: T,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        self.put(value, Place::Front)
+        self.put(value, InsertPosition::Front)
     }
 
     /// Exchanges the values at two indices. Has no effect if one of them is out of range, see
@@ -187,7 +187,7 @@ impl<T: Value> Vec<T, WRITER> {
         index: u64,
         value: T,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        self.put(value, Place::At(index))
+        self.put(value, InsertPosition::At(index))
     }
 
     /// Adds several values at the end atomically. They may take up to 16 MiB together.
@@ -241,13 +241,13 @@ impl<T: Value> Vec<T, WRITER> {
     fn put(
         &self,
         value: T,
-        place: Place,
+        position: InsertPosition,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
         let encoded = Encoded::default().value(&value);
-        let operation = encoded.as_ref().map(|it| match place {
-            Place::Back => ListOperation::PushBack(Raw(it.nth(0))),
-            Place::Front => ListOperation::PushFront(Raw(it.nth(0))),
-            Place::At(index) => ListOperation::Insert(index, Raw(it.nth(0))),
+        let operation = encoded.as_ref().map(|it| match position {
+            InsertPosition::Back => ListOperation::PushBack(Raw(it.nth(0))),
+            InsertPosition::Front => ListOperation::PushFront(Raw(it.nth(0))),
+            InsertPosition::At(index) => ListOperation::Insert(index, Raw(it.nth(0))),
         });
         self.shared.submit(value, operation)
     }

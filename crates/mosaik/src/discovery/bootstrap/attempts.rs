@@ -189,7 +189,7 @@ mod tests {
             (last.address.id, last.found_by),
             (peer(5), FoundBy::Machine)
         );
-        assert_eq!(last.obstacle, Some(Obstacle::OtherNetwork), "until it ends");
+        assert_eq!(last.obstacle, Some(Obstacle::OtherNetwork), "still pending");
         attempts.ended(&peer(5), None);
         assert_eq!(attempts.all().last().unwrap().obstacle, None);
     }

@@ -78,7 +78,7 @@ impl ProcessInfo {
     }
 
     pub(in crate::discovery) fn encode(&self) -> Bytes {
-        codec::try_serialize(self).expect("it always encodes")
+        codec::try_serialize(self).expect("encoding in memory cannot fail")
     }
 
     fn digest(&self, link: &LinkUse) -> Digest {
@@ -207,7 +207,7 @@ impl TempEndpoint {
         // Connect first: the proof that we have the node's key is valid for one connection only.
         let probe = open(Greeting::Probe).await.ok()?;
         let call = Call::new(mine, &probe.link, secret, self.links.network_id());
-        let call = codec::try_serialize(&call).expect("it always encodes");
+        let call = codec::try_serialize(&call).expect("encoding in memory cannot fail");
         let answer = open(Greeting::Duplicate(call)).await.ok()?;
         codec::decode_bounded(&answer.reply, MAX_BYTES).ok()
     }

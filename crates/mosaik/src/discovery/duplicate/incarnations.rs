@@ -183,9 +183,9 @@ mod tests {
 
     fn entry(life: Life, other: Option<Life>) -> PeerEntry {
         let address = EndpointAddr::new(SecretKey::from_bytes(&[1; 32]).public());
-        let entry = PeerEntry::starting_now(UniqueId::from("net"), address).living(life);
+        let entry = PeerEntry::starting_now(UniqueId::from("net"), address).with_incarnation(life);
         match other {
-            Some(other) => entry.naming_life(other),
+            Some(other) => entry.naming_incarnation(other),
             None => entry,
         }
     }
@@ -221,16 +221,16 @@ mod tests {
         let result = second.read(&entry(life(1), Some(life(2))), now);
         assert_eq!(result.name, Some(life(1)));
         assert!(result.shared.is_some_and(|shared| shared.was_first));
-        assert!(!second.yields(now), "the other does not know yet");
+        assert!(!second.yields(now), "the duplicate has not noticed yet");
         second.published();
         assert!(second.yields(now));
 
         let result = first.read(&entry(life(2), Some(life(1))), now);
         assert!(result.shared.is_some_and(|shared| !shared.was_first));
-        assert!(!first.yields(now), "it was there first");
+        assert!(!first.yields(now), "the older incarnation does not yield");
 
         let later = now + YIELD_PERIOD;
-        assert!(!second.yields(later), "the other may be gone");
+        assert!(!second.yields(later), "the yield period has ended");
         let again = second.read(&entry(life(1), Some(life(2))), later);
         assert!(again.yields && again.shared.is_none(), "reported once");
         assert!(second.yields(later));

@@ -77,7 +77,7 @@ async fn full_catalog_rejects_new_peers() {
         others.push(node_with_peer(id, &limited).await);
     }
     // Four peers have joined, but the limited node's catalog may hold only three entries.
-    until(limited.discovery(), long_timeout(), "as many as fit", |c| {
+    until(limited.discovery(), long_timeout(), "a full catalog", |c| {
         c.peers_count() >= 2
     })
     .await;
@@ -102,7 +102,7 @@ async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
                 greeting.encode(),
             )
             .await;
-        promised.push(opened.expect("a message may be promised"));
+        promised.push(opened.expect("the sub-stream opens"));
     }
     promised
 }

@@ -54,11 +54,7 @@ async fn timed_crashed_node_is_reported_by_all_peers() {
         .await;
         println!("reported after {:?}", started.elapsed());
         while events.recv().await.unwrap() != Event::PeerDeparted(peer) {}
-        assert_eq!(
-            known(node.discovery()).len(),
-            3,
-            "the living are still there"
-        );
+        assert_eq!(known(node.discovery()).len(), 3, "live peers remain");
     }
     // Leak the node, because it cannot close without its runtime.
     std::mem::forget(victim);

@@ -40,7 +40,7 @@ async fn partial_views_stay_small_and_topic_peers_are_found() {
     for node in &nodes {
         let mates = NODES / TEAMS - 1;
         let limit = long_timeout();
-        until(node.discovery(), limit, "its own team", |catalog| {
+        until(node.discovery(), limit, "all team members", |catalog| {
             team_mates(catalog) == mates && catalog.peers_count() <= LIMIT
         })
         .await;

@@ -70,7 +70,7 @@ async fn dispatched_waits_for_a_queued_leave_message() {
     for action in state.take_actions() {
         match action {
             Action::Acknowledge(done) => {
-                assert_eq!(leave_messages, 1, "the farewell comes first");
+                assert_eq!(leave_messages, 1, "the leave message is sent first");
                 done.send(()).unwrap();
             }
             Action::Broadcast(_) => leave_messages += 1,
@@ -96,7 +96,7 @@ async fn timed_leave_message_reaches_all_peers_before_shutdown() {
     leaving.close().await;
     // One second is too short to detect a failure, so only the leave message can remove the peer.
     for node in others.iter().chain([&first]) {
-        until(node.discovery(), seconds(1.0), "it has left", |catalog| {
+        until(node.discovery(), seconds(1.0), "departure", |catalog| {
             catalog.get(&peer).is_none()
         })
         .await;

@@ -27,12 +27,12 @@ async fn inserted_entries_are_local_and_unsigned() {
     let secret = SecretKey::generate();
     let inserted = entry(id, &secret);
     assert!(second.discovery().insert(&inserted));
-    assert!(!second.discovery().insert(&inserted), "it is no news twice");
+    assert!(!second.discovery().insert(&inserted), "already known");
     let newer = inserted.clone().add_tags("newer");
     assert!(second.discovery().insert(newer.clone()));
     assert!(
         !second.discovery().insert(inserted.clone()),
-        "an older one is no news"
+        "an older entry is ignored"
     );
     let catalog = second.discovery().catalog();
     assert_eq!(catalog.get(&secret.public()), Some(&newer));
@@ -71,15 +71,15 @@ async fn inserted_entries_are_local_and_unsigned() {
     let foreign = entry(fresh(), &secret);
     assert!(
         !second.discovery().insert(foreign),
-        "it is of another network"
+        "the entry is from another network"
     );
     assert!(
         !second.discovery().insert(second.discovery().me()),
-        "it is our own"
+        "the entry is the local one"
     );
     assert!(
         !second.discovery().insert(first.discovery().me()),
-        "a signed one is known"
+        "a signed entry exists"
     );
     close([first, second]).await;
 }
@@ -101,25 +101,25 @@ async fn timed_fed_entries_are_signed_and_shared() {
         .unwrap();
     assert!(second.discovery().insert(&old));
     assert!(second.discovery().feed(new.clone()));
-    assert!(!second.discovery().feed(new.clone()), "it is no news twice");
-    assert!(!second.discovery().feed(old), "an older one is no news");
+    assert!(!second.discovery().feed(new.clone()), "already known");
+    assert!(!second.discovery().feed(old), "an older entry is ignored");
     assert_eq!(
         second.discovery().catalog().get_signed(&secret.public()),
         Some(&new)
     );
     assert_eq!(second.discovery().catalog().unsigned_peers().count(), 0);
-    until(first.discovery(), seconds(10), "what was fed", |catalog| {
+    until(first.discovery(), seconds(10), "the fed entry", |catalog| {
         catalog.get_signed(&secret.public()) == Some(&new)
     })
     .await;
     let foreign = entry(fresh(), &secret).sign(&secret).unwrap();
     assert!(
         !second.discovery().feed(foreign),
-        "it is of another network"
+        "the entry is from another network"
     );
     assert!(
         !second.discovery().feed(second.discovery().me()),
-        "it is our own"
+        "the entry is the local one"
     );
     close([first, second]).await;
 }
@@ -149,7 +149,7 @@ async fn timed_removed_live_peer_is_rediscovered() {
         "the local peer stays"
     );
     first.discovery().add_tags("alive");
-    until(second.discovery(), seconds(10), "it is back", |c| {
+    until(second.discovery(), seconds(10), "rediscovery", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -205,7 +205,7 @@ async fn subscribing_before_reading_the_catalog_misses_no_peer() {
             assert_eq!(
                 events.try_recv(),
                 Ok(Event::PeerDiscovered(newcomer.clone())),
-                "neither seen nor told"
+                "the peer is in neither the catalog nor the events"
             );
         }
     }

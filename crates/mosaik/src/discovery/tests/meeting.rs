@@ -314,7 +314,7 @@ async fn timed_lagged_gossip_subscription_is_replaced_with_current_neighbours() 
 
     gossip.lag(SecretKey::generate().public());
     let again = tokio::time::timeout(seconds(10), neighbors(there));
-    again.await.expect("the one who has gone is forgotten");
+    again.await.expect("the departed neighbour is removed");
     close([first, second]).await;
 }
 
@@ -342,14 +342,14 @@ async fn timed_duplicate_nodes_are_both_notified_and_peers_keep_the_first() {
     let second = duplicate().await;
     for (node, other) in [(&first, &second), (&second, &first)] {
         let mut shared = node.discovery().shared_key();
-        let told = shared.wait_for(Option::is_some);
-        let told = tokio::time::timeout(seconds(30), told).await;
-        let told = told.expect("both are told").unwrap().clone().unwrap();
-        assert_eq!(told.address, other.local().addr());
-        assert_eq!(told.was_first, told.address == first.local().addr());
+        let reported = shared.wait_for(Option::is_some);
+        let reported = tokio::time::timeout(seconds(30), reported).await;
+        let reported = reported.expect("a notification").unwrap().clone().unwrap();
+        assert_eq!(reported.address, other.local().addr());
+        assert_eq!(reported.was_first, reported.address == first.local().addr());
     }
     let address = first.local().addr();
-    until(hub.discovery(), seconds(30), "the first again", |catalog| {
+    until(hub.discovery(), seconds(30), "the older node", |catalog| {
         known(catalog).as_ref() == Some(&address)
     })
     .await;
@@ -374,13 +374,13 @@ async fn restarted_beacon_is_found_by_existing_and_new_nodes() {
     })
     .await;
     first.close().await;
-    until(there.discovery(), long_timeout(), "its end", |c| {
+    until(there.discovery(), long_timeout(), "departure", |c| {
         c.peers_count() == 0
     })
     .await;
 
     let again = beacon().await;
-    assert_eq!(again.local().addr(), configured, "it listens where it did");
+    assert_eq!(again.local().addr(), configured, "the address is unchanged");
     let nodes = [again, there, join().await];
     until_complete(&nodes, long_timeout()).await;
     close(nodes).await;

@@ -127,7 +127,7 @@ fn node() {
         }
         let node = builder.build().await.unwrap();
         let mut events = node.discovery().events();
-        let (mut shared_key, mut told) = (node.discovery().shared_key(), false);
+        let (mut shared_key, mut reported) = (node.discovery().shared_key(), false);
         report(format!("id {}", node.local().id()));
         let address = node.local().addr();
         report(format!("at {}", address.ip_addrs().next().unwrap()));
@@ -147,8 +147,8 @@ fn node() {
                 was_first = async {
                     let shared = shared_key.wait_for(Option::is_some).await.unwrap();
                     shared.as_ref().is_some_and(|other| !other.was_first)
-                }, if !told => {
-                    told = true;
+                }, if !reported => {
+                    reported = true;
                     report(format!("shares its key, was first: {was_first}"));
                 }
                 event = events.recv() => match event.unwrap() {

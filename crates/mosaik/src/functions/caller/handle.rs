@@ -194,7 +194,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
                 link,
                 slot,
             } => Ok(Answers::new(frames, readings, (link, slot), timeout)),
-            Answered::One(..) => unreachable!("a stream was asked for"),
+            Answered::One(..) => unreachable!("the call requested a stream"),
         }
     }
 
@@ -226,7 +226,7 @@ fn decode_unary<Res: Datum, E: Datum>(answered: Answered) -> Result<Res, CallErr
             Ok(error) => Err(CallError::Application(error)),
             Err(error) => Err(CallError::Decode(error.into())),
         },
-        Answered::Many { .. } => unreachable!("one answer was asked for"),
+        Answered::Many { .. } => unreachable!("the call requested a single response"),
     }
 }
 

@@ -63,7 +63,7 @@ impl Preference {
             Self::RoundRobin => (0, Duration::ZERO),
             Self::Sticky(key) => (weight(key, candidate), Duration::ZERO),
             Self::Ranked(Ranked(rank)) => {
-                let rank = crate::tickets::ask("a ranking of handlers", || rank(candidate));
+                let rank = crate::tickets::ask("the handler ranking function", || rank(candidate));
                 (rank.unwrap_or(u64::MAX), Duration::ZERO)
             }
         }

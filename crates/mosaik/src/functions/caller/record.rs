@@ -244,12 +244,12 @@ mod tests {
             record.full();
             open.pop();
         }
-        let until = is_full().expect("it is full");
+        let until = is_full().expect("the handler is full");
         drop(open.pop());
-        assert_eq!(is_full(), None, "one has ended");
+        assert_eq!(is_full(), None, "a finished call frees a slot");
         open.push(take());
         tokio::time::sleep_until(until.0).await;
-        assert_eq!(is_full(), None, "it is asked again");
+        assert_eq!(is_full(), None, "the handler is probed again");
         open.push(take());
         assert!(is_full().is_some(), "only one call probes");
         open.clear();

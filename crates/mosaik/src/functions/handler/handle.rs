@@ -14,7 +14,7 @@ use {
 ///
 /// Dropping the handler cancels its calls and stops advertising the function. Use
 /// [`Handler::drain`] to let calls finish first.
-#[must_use = "dropping the handler ends it"]
+#[must_use = "dropping the handler stops it"]
 pub struct Handler<Req: Datum, Res: Datum, E: Datum = ()> {
     functions: Functions,
     serving: Arc<Serving>,

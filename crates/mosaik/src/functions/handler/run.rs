@@ -44,7 +44,7 @@ impl Outcome {
                 .map_err(|_| error.why_refused()),
         };
         encoded.unwrap_or_else(|why| {
-            tracing::warn!(why, "an answer cannot be encoded");
+            tracing::warn!(why, "failed to encode a response");
             Self::Failure(HandlerFailure::REASON)
         })
     }

@@ -134,7 +134,7 @@ async fn admit(
     let serving = functions.serving(&caller.function);
     let serving = serving.ok_or(FunctionNotFound::REASON)?;
     let (ask, front) = Ask::decode(greeting).map_err(|error| {
-        tracing::debug!(%error, "a call cannot be read");
+        tracing::debug!(%error, "malformed call");
         ProtocolViolation::REASON
     })?;
     let deadline = ask.remaining_us.map(Duration::from_micros);
@@ -180,7 +180,7 @@ fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason
     }
     let described = ask.described.as_ref().ok_or(UnknownType::REASON)?;
     serving.types.admit(described).map_err(|mismatch| {
-        if serving.told.is_news(peer) {
+        if serving.logged.should_log(peer) {
             let (caller, function) = (peer.fmt_short(), serving.id.short());
             tracing::warn!(%caller, %function, "the caller's types do not match this handler's: {mismatch}");
         }
@@ -206,7 +206,7 @@ async fn execute(
         Some(Ok(work)) => work,
         undecoded => {
             let error = undecoded.and_then(Result::err);
-            tracing::debug!(?error, "a request cannot be decoded");
+            tracing::debug!(?error, "failed to decode a request");
             return Err((begun, ProtocolViolation::REASON));
         }
     };
@@ -546,7 +546,7 @@ impl<'f> Responder<'f> {
         let frame = match outcome {
             long if long.len() > max => {
                 let (len, function) = (long.len(), self.serving.id.short());
-                tracing::debug!(len, max, %function, "an answer exceeds Limits::frame_bytes");
+                tracing::debug!(len, max, %function, "response exceeds Limits::frame_bytes");
                 Frame::Failure(AnswerTooLarge::REASON.code)
             }
             Outcome::Answer(answer) => Frame::Answer(answer),
@@ -604,7 +604,7 @@ impl<'f> Responder<'f> {
                 .await
                 .is_err()
         {
-            tracing::debug!("a caller has not confirmed its answer");
+            tracing::debug!("the caller did not acknowledge the response");
         }
     }
 

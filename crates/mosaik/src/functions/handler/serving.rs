@@ -5,7 +5,7 @@ use {
     crate::{
         functions::{context::CallContext, types::Types},
         tickets::Policy,
-        util::{FunctionId, Told},
+        util::{FunctionId, LogOnce},
     },
     core::sync::atomic::{AtomicUsize, Ordering},
     mosaik_primitives::{Unreadable, shape::Reading},
@@ -62,7 +62,7 @@ pub(in crate::functions) struct Serving {
     pub(super) policy: Policy,
     pub(super) types: Types,
     /// Callers whose type mismatch was already logged.
-    pub(super) told: Told,
+    pub(super) logged: LogOnce,
     pub(super) serve: Box<dyn Serve>,
     /// Whether the function returns a stream.
     pub(super) many: bool,

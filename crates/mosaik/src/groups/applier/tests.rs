@@ -351,7 +351,7 @@ async fn rejections_are_reported_during_a_snapshot_install() {
     node.applier.resolve(reply, outcome);
     let settled = within("an outcome", settled).await.expect("a reply");
     assert_eq!(settled.outcome, outcome);
-    assert!(committed.try_recv().is_err(), "it is not applied yet");
+    assert!(committed.try_recv().is_err(), "not applied yet");
 }
 
 // Guarantees: N1

@@ -122,7 +122,7 @@ impl Member {
             commands,
             committed: status.committed.0,
             uncommitted: Vec::new(),
-            room: BATCH_BYTES.saturating_sub(bytes),
+            spare: BATCH_BYTES.saturating_sub(bytes),
             has_legacy_peer,
         };
         // The uncommitted tail can be read whole, because `limits::BACKLOG_BYTES` bounds its size.
@@ -132,7 +132,7 @@ impl Member {
             _ if resubmit.upto <= status.committed => {}
             (Store::Memory(log), _) => handover.uncommitted = log.fetch(tail.0, tail.1, usize::MAX),
             (Store::Disk(log), Some(disk)) => stored = Some((disk.reader(), log.group())),
-            (Store::Disk(_), None) => unreachable!("a member on disk has a disk"),
+            (Store::Disk(_), None) => unreachable!("a durable member requires a disk store"),
         }
         let rewritten = Rewritten::default();
         let result = Arc::clone(&rewritten);

@@ -242,7 +242,7 @@ impl Member {
         let cut = self
             .compaction
             .marks
-            .cut((meta.last.index, meta.commands), safe.into());
+            .compact_point((meta.last.index, meta.commands), safe.into());
         let Some(cut) = cut else {
             return;
         };
@@ -400,7 +400,7 @@ impl Member {
             Stored::Received { meta } => self.resume_from(&meta, io),
             Stored::Own { meta, safe } => {
                 let covered = (meta.last.index, meta.commands);
-                let cut = self.compaction.marks.cut(covered, safe.into());
+                let cut = self.compaction.marks.compact_point(covered, safe.into());
                 let upto = cut.map_or(LogIndex::ZERO, |cut| cut.index);
                 self.snapshot_taken(*meta, upto, io);
             }

@@ -29,7 +29,7 @@ impl Member {
         });
         self.shared.status.lock().stall.clone_from(&stall);
         let Some(stall) = stall else {
-            tracing::info!(?group, "the group works again");
+            tracing::info!(?group, "the group has resumed");
             return Event::Resumed;
         };
         tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");

@@ -62,7 +62,7 @@ pub(crate) enum Reply {
     },
     /// Reply once a leader has appended the commands to its log.
     Accepted(oneshot::Sender<Settled>),
-    Nobody,
+    Discard,
 }
 
 impl Reply {
@@ -71,9 +71,9 @@ impl Reply {
         match self {
             Self::Applied { accepted, .. } => *accepted = Some((term, first)),
             Self::Accepted(_) => {
-                std::mem::replace(self, Self::Nobody).send(Outcome::Accepted { first, term });
+                std::mem::replace(self, Self::Discard).send(Outcome::Accepted { first, term });
             }
-            Self::Nobody => {}
+            Self::Discard => {}
         }
     }
 
@@ -81,7 +81,7 @@ impl Reply {
         let (to, accepted) = match self {
             Self::Applied { to, accepted } => (to, accepted),
             Self::Accepted(to) => (to, None),
-            Self::Nobody => return,
+            Self::Discard => return,
         };
         // The caller may have stopped waiting.
         let _ = to.send(Settled { outcome, accepted });
@@ -96,9 +96,9 @@ pub(crate) enum Action {
     Recover,
     /// Ask the leader to remove a member.
     Remove(PeerId),
-    /// Leave the group. With `for_good`, membership is not resumed at the next start.
+    /// Leave the group. With `permanently`, membership is not resumed at the next start.
     Leave {
-        for_good: bool,
+        permanently: bool,
     },
     /// Turn an observer into a voting member.
     Vote(LeadershipPreference),
@@ -316,7 +316,7 @@ mod tests {
         Command::Propose(Propose {
             slot: 1,
             commands: Vec::new(),
-            reply: Reply::Nobody,
+            reply: Reply::Discard,
         })
     }
 

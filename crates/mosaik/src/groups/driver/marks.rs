@@ -114,7 +114,7 @@ impl Marks {
 
     /// Picks the position up to which the log is compacted. It keeps some recent entries, and lies
     /// neither after the end of `snapshot` nor after `safe`, the last command that may be removed.
-    pub(super) fn cut(&self, snapshot: (LogIndex, Index), safe: Index) -> Option<Mark> {
+    pub(super) fn compact_point(&self, snapshot: (LogIndex, Index), safe: Index) -> Option<Mark> {
         let leaves_tail = |mark: &Mark| {
             self.last.index.distance(mark.index) >= TAIL_ENTRIES
                 || self.last.bytes.saturating_sub(mark.bytes) >= TAIL_BYTES
@@ -206,7 +206,7 @@ mod tests {
         marks.note(&entries(1..=10_000, 10));
         let everything = Index(u64::MAX);
         let cut = marks
-            .cut(all(&marks), everything)
+            .compact_point(all(&marks), everything)
             .expect("a compaction point");
         let tail = 10_000 - cut.index.0;
         assert!(
@@ -215,18 +215,18 @@ mod tests {
         );
         assert_eq!(cut.commands.0, cut.index.0 * 3);
         let cut = marks
-            .cut(all(&marks), Index(6_000))
+            .compact_point(all(&marks), Index(6_000))
             .expect("a compaction point");
         assert!(
             (2_000 - STEP_ENTRIES..=2_000).contains(&cut.index.0),
             "{cut:?}"
         );
         // The log can be compacted at the end of an old snapshot.
-        let cut = marks.cut((LogIndex(5_000), Index(15_000)), everything);
+        let cut = marks.compact_point((LogIndex(5_000), Index(15_000)), everything);
         assert_eq!(cut.map(|cut| cut.index), Some(LogIndex(5_000)));
-        let cut = marks.cut((LogIndex(5_000), Index(15_000)), Index(14_999));
+        let cut = marks.compact_point((LogIndex(5_000), Index(15_000)), Index(14_999));
         assert!(cut.expect("a compaction point").index < LogIndex(5_000));
-        assert_eq!(marks.cut(all(&marks), Index(2)), None);
+        assert_eq!(marks.compact_point(all(&marks), Index(2)), None);
     }
 
     #[test]
@@ -234,7 +234,7 @@ mod tests {
         let mut marks = Marks::default();
         marks.note(&entries(1..=100, 64 << 10));
         let cut = marks
-            .cut(all(&marks), Index(u64::MAX))
+            .compact_point(all(&marks), Index(u64::MAX))
             .expect("a compaction point");
         assert!((94..=96).contains(&cut.index.0), "{cut:?}");
     }
@@ -247,7 +247,7 @@ mod tests {
         }
         assert!(marks.samples.len() <= MAX_MARKS);
         let cut = marks
-            .cut(all(&marks), Index(600_000))
+            .compact_point(all(&marks), Index(600_000))
             .expect("a compaction point");
         assert_eq!(marks.commands_at(cut.index), cut.commands);
         marks.forget(cut.index);

@@ -266,7 +266,7 @@ impl Member {
                 self.handle(Input::Vote(preference.into()), io);
                 self.bond_as_voter(io);
             }
-            Action::Leave { for_good } => self.leave(for_good, io),
+            Action::Leave { permanently } => self.leave(permanently, io),
             Action::CloseBond { peer, code } => self.close_bond(peer_key(&peer), code, io),
         }
     }
@@ -280,8 +280,8 @@ impl Member {
             .map(|(member, _)| *member)
     }
 
-    /// Starts to leave the group. A member stored on disk keeps its data unless `for_good` is set.
-    pub(super) fn leave(&mut self, for_good: bool, io: &mut Io) {
+    /// Starts to leave the group. A member stored on disk keeps its data unless `permanently` is set.
+    pub(super) fn leave(&mut self, permanently: bool, io: &mut Io) {
         if self.leaving.is_some() {
             return;
         }
@@ -289,7 +289,7 @@ impl Member {
             // Before leaving, submit the proposals that are still waiting to be batched.
             self.propose_batch(io);
         }
-        let keeps_membership = !for_good && self.config.durability() == Durability::Disk;
+        let keeps_membership = !permanently && self.config.durability() == Durability::Disk;
         let status = self.core.status();
         let is_needed = status.leader.is_some()
             && status.membership.is_voter(&status.me)

@@ -278,11 +278,9 @@ mod tests {
                 pacing.note_sent(&append(1, index));
                 went += u64::from(pacing.take(ack(1, index), 20, at(0)).is_some());
             }
-            assert!(went < 10, "{went} went at once");
+            assert!(went < 10, "{went} acks were not delayed");
             assert!(pacing.next(at(1)).is_none());
-            let wake_at = pacing
-                .wake_at(at(1))
-                .expect("there is something to wait for");
+            let wake_at = pacing.wake_at(at(1)).expect("acks are delayed");
             assert!(wake_at > at(1) && wake_at <= at(102));
             if votes {
                 pacing.pace([].into_iter());

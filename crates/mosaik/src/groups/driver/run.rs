@@ -448,7 +448,7 @@ impl Driver {
             join.refuse(None);
         }
         for slot in self.opening.keys().copied().collect::<Vec<_>>() {
-            let action = Action::Leave { for_good: false };
+            let action = Action::Leave { permanently: false };
             self.stash(slot, Command::Action { slot, action });
         }
         for (slot, member) in &mut self.members {

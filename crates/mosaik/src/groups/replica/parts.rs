@@ -151,7 +151,7 @@ impl<M: StateMachine> SyncProviderContext<M::StateSync> for Parts<M> {
         let propose = Propose {
             slot: self.outlet.slot,
             commands: vec![encoded.freeze()],
-            reply: Reply::Nobody,
+            reply: Reply::Discard,
         };
         let bytes = propose.commands[0].len();
         let asked = self.outlet.inbox.ask(Command::Propose(propose), bytes);

@@ -256,7 +256,7 @@ async fn talk(joiner: &mut Node, source: &mut Node, deliver: bool) -> Option<Cau
             }
             for question in questions {
                 let Command::Sync { peer, message, .. } = question else {
-                    panic!("not a question: {question:?}");
+                    panic!("not a sync request: {question:?}");
                 };
                 assert_eq!(peer, source.id);
                 source.replica.receive(joiner.id, &message).unwrap();
@@ -489,7 +489,7 @@ impl StateMachine for Sums {
 /// Re-encodes the entry with the flag that says that its proposer could decode the commands.
 fn read_back(mut committed: CommittedEntry, commands: &[Bytes]) -> CommittedEntry {
     let Ok(EntryBody::Commands(encoded)) = committed.entry.decode() else {
-        panic!("it has commands");
+        panic!("expected an entry with commands");
     };
     let (time, runs) = (encoded.time, encoded.runs);
     committed.entry.body = entry::encode_read_back_commands(time, &runs, commands.iter());

@@ -93,13 +93,13 @@ mod tests {
         };
         store.write(batch.append([entry])).expect("stored");
 
-        write(&store, &node, &backup, &|| false).expect_err("nobody wants it");
+        write(&store, &node, &backup, &|| false).expect_err("the request is cancelled");
         assert!(!backup.exists());
         let written = write(&store, &node, &backup, &|| true).expect("written");
         assert!(written.identity && written.groups == 1);
-        restore(&backup, &restored, &|| false).expect_err("nobody wants it");
+        restore(&backup, &restored, &|| false).expect_err("the request is cancelled");
         fs::write(backup.join(crate::util::IDENTITY_FILE), "text").expect("damaged");
-        let refused = restore(&backup, &restored, &|| true).expect_err("it is damaged");
+        let refused = restore(&backup, &restored, &|| true).expect_err("a damaged identity");
         assert!(refused.0.contains("identity"), "{refused}");
         assert!(!restored.exists());
         drop(store);

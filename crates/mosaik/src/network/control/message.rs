@@ -142,9 +142,9 @@ mod tests {
         assert_eq!((later.ask, later.path), (request.ask, request.path));
         for cut in 0..wire.len() {
             let cut = Arrived::read(&mut &wire[..cut], REQUEST_BYTES).await;
-            assert!(cut.is_err(), "half a request is none");
+            assert!(cut.is_err(), "a truncated request is rejected");
         }
         let large = Arrived::read(&mut &wire[..], 16).await;
-        assert!(large.is_err(), "there is a limit");
+        assert!(large.is_err(), "an oversized request is rejected");
     }
 }

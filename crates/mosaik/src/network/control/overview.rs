@@ -348,7 +348,7 @@ mod tests {
             }
             group.leader = Some(Digest::hash(b"leader"));
             let objection = group.objection(Duration::from_secs(5));
-            assert!(objection.expect("it works").contains("has a leader"));
+            assert!(objection.expect("an objection").contains("has a leader"));
         }
     }
 }

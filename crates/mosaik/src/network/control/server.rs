@@ -94,11 +94,11 @@ fn spawn(
 }
 
 async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, tasks: Tasks) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
     // Dropping the socket deletes its file. That must happen before dropping `control` unlocks the
     // store, because another process may then create a socket at the same path.
     let _socket = socket;
-    while let Ok(place) = Arc::clone(&room).acquire_owned().await {
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let control = Arc::clone(&control);
@@ -107,7 +107,7 @@ async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, t
                     if let Err(error) = control.serve(stream, &tracked).await {
                         tracing::debug!(%error, "control request failed");
                     }
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(error) => {

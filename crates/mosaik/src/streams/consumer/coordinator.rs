@@ -34,7 +34,7 @@ struct Worker {
     target: watch::Sender<Target>,
     /// The entry version last sent to the worker, or `None` if the producer has left.
     version: Option<PeerEntryVersion>,
-    #[expect(dead_code, reason = "held for what its drop does")]
+    #[expect(dead_code, reason = "dropping it aborts the task")]
     task: AbortOnDropHandle<()>,
 }
 

@@ -20,7 +20,7 @@ pub(super) struct Preferred {
 
 impl Preferred {
     pub(super) fn rank(&self, producer: &PeerInfo) -> u64 {
-        tickets::ask("a ranking of producers", || (self.rank)(producer)).unwrap_or(u64::MAX)
+        tickets::ask("the producer ranking function", || (self.rank)(producer)).unwrap_or(u64::MAX)
     }
 
     /// Chooses the producers to subscribe to, moves them to the front, and returns their number.

@@ -42,7 +42,7 @@ struct Amount {
 }
 
 impl Amount {
-    const fn leaves_room_for(self, more: Self, max: Self) -> bool {
+    const fn has_capacity_for(self, more: Self, max: Self) -> bool {
         self.items + more.items <= max.items && self.bytes + more.bytes <= max.bytes
     }
 
@@ -262,7 +262,7 @@ impl<D> State<D> {
         let quota = self.quota();
         let lane = &mut self.lanes[at];
         let all = batch.amount();
-        if lane.held().leaves_room_for(all, quota) && self.held.leaves_room_for(all, self.max) {
+        if lane.held().has_capacity_for(all, quota) && self.held.has_capacity_for(all, self.max) {
             batch.append_to(&mut lane.items);
             lane.bytes += all.bytes;
             self.held.add(all);
@@ -272,11 +272,11 @@ impl<D> State<D> {
         while let Some(bytes) = batch.first_bytes() {
             let one = Amount { items: 1, bytes };
             // An empty lane accepts an item of any size, or one above the quota would never fit.
-            let by_lane = lane.items.is_empty() || lane.held().leaves_room_for(one, quota);
+            let by_lane = lane.items.is_empty() || lane.held().has_capacity_for(one, quota);
             if !by_lane || self.held.items >= self.max.items {
                 break;
             }
-            if self.held.leaves_room_for(one, self.max) {
+            if self.held.has_capacity_for(one, self.max) {
                 self.held.add(one);
             } else if lane.items.is_empty() && !self.has_oversized {
                 // Let one item at a time exceed the byte limit, or a large item might never fit.
@@ -399,8 +399,8 @@ mod tests {
         let mut taken = VecDeque::new();
         assert!(queue.poll_take(&mut taken, None).is_ready());
         assert_eq!(taken, (0..20).collect::<VecDeque<_>>());
-        assert!(push(&lane, [1], 1_000).is_empty(), "one of any size fits");
-        assert_eq!(push(&lane, [2], 1).len(), 1, "and none after it");
+        assert!(push(&lane, [1], 1_000).is_empty(), "any first item fits");
+        assert_eq!(push(&lane, [2], 1).len(), 1, "the lane is now full");
     }
 
     #[test]
@@ -467,7 +467,7 @@ mod tests {
         for turn in 0..10 {
             let small = push(&lanes[1], 0..50, 30);
             let large = [push(&lanes[0], [100], 1_000), push(&lanes[2], [100], 1_000)];
-            assert_eq!(small.len(), 49, "its share: 33 bytes");
+            assert_eq!(small.len(), 49, "the lane's quota is 33 bytes");
             assert_eq!(large.map(|batch| batch.len()), [0, 1], "one at a time");
             let mut taken = VecDeque::new();
             assert!(queue.poll_take(&mut taken, None).is_ready(), "{turn}");
@@ -484,6 +484,6 @@ mod tests {
         assert!(push(&first, 0..9, 1).is_empty());
         assert_eq!((first.capacity(), second.capacity()), (1, 10));
         assert!(push(&first, [9], 1).is_empty());
-        assert_eq!(first.capacity(), 1, "one that waits");
+        assert_eq!(first.capacity(), 1, "the capacity is at least one");
     }
 }

@@ -184,7 +184,7 @@ mod tests {
         assert!(far.discovery().feed(near.discovery().me()));
         let consumer = far.streams().consume::<u32>();
         let mut events = consumer.events();
-        in_time("unmeasured, it is served", producer.when().online()).await;
+        in_time("served without an RTT", producer.when().online()).await;
         // Keep injecting a high RTT, because real measurements lower it again.
         let pretend = async {
             loop {
@@ -205,18 +205,18 @@ mod tests {
                 }
             }
         };
-        in_time("cut off and refused", async {
+        in_time("disconnected and refused", async {
             tokio::select! {
                 never = pretend => never,
                 reason = refused => assert!(close::NotAllowed == reason, "{reason}"),
             }
         })
         .await;
-        in_time("nearer with each measurement", producer.when().online()).await;
+        in_time("the RTT recovers", producer.when().online()).await;
     }
 
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
         let ended = tokio::time::timeout(testkit::seconds(60), future).await;
-        ended.unwrap_or_else(|_| panic!("not in time: {what}"));
+        ended.unwrap_or_else(|_| panic!("timed out: {what}"));
     }
 }

@@ -70,7 +70,7 @@ struct Subscription {
     /// The number of frames ever added to this subscription's private queue, `own`.
     own_offered: u64,
     waker: Option<Waker>,
-    cut: Option<Reason>,
+    disconnect: Option<Reason>,
     /// Total bytes of completely written batches.
     passed_bytes: u64,
     writer_state: Arc<WriterState>,
@@ -469,7 +469,7 @@ impl Fanout {
             own: history,
             is_filtered,
             waker: None,
-            cut: None,
+            disconnect: None,
             passed_bytes: 0,
             writer_state: Arc::clone(&writer_state),
             in_flight: None,
@@ -524,7 +524,7 @@ impl Fanout {
             own,
             is_filtered: one.is_filtered,
             waker: None,
-            cut: None,
+            disconnect: None,
             passed_bytes: 0,
             writer_state: Arc::clone(&writer_state),
             in_flight: None,
@@ -719,10 +719,10 @@ impl Fanout {
         }
     }
 
-    /// Ends a subscription and wakes its writer, which reads `reason` from [`Fanout::cut_reason`].
-    pub(super) fn cut(&mut self, id: SubscriptionId, reason: Reason, wake: &mut Vec<Waker>) {
+    /// Ends a subscription and wakes its writer, which reads `reason` from [`Fanout::disconnect_reason`].
+    pub(super) fn disconnect(&mut self, id: SubscriptionId, reason: Reason, wake: &mut Vec<Waker>) {
         if let Some(subscription) = self.subscriptions.get_mut(&id) {
-            subscription.cut.get_or_insert(reason);
+            subscription.disconnect.get_or_insert(reason);
             if let Some(waker) = subscription.waker.take() {
                 self.parked -= 1;
                 wake.push(waker);
@@ -732,8 +732,8 @@ impl Fanout {
     }
 
     /// Why a subscription was ended, if it was.
-    pub(super) fn cut_reason(&self, id: SubscriptionId) -> Option<Reason> {
-        self.subscriptions.get(&id)?.cut
+    pub(super) fn disconnect_reason(&self, id: SubscriptionId) -> Option<Reason> {
+        self.subscriptions.get(&id)?.disconnect
     }
 
     pub(super) fn contains(&self, id: SubscriptionId) -> bool {

@@ -100,7 +100,7 @@ impl<D: Datum> Core<D> {
             let start = match self.encode(&item, scratch) {
                 Ok(start) => start,
                 Err(error) => {
-                    tracing::warn!(why = %item.why_refused(), "an item cannot be encoded");
+                    tracing::warn!(why = %item.why_refused(), "failed to encode an item");
                     return Err(Error::Encoding(item, error));
                 }
             };

@@ -124,7 +124,7 @@ async fn disconnect_slow(shared: &Shared) {
             };
             for id in detector.check(&progress_snapshots) {
                 tracing::debug!(subscription = id, "consumer is too slow");
-                shared.cut(id, TooSlow::REASON);
+                shared.disconnect(id, TooSlow::REASON);
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -172,7 +172,7 @@ pub(super) fn recheck(streams: &Streams, shared: &Shared, id: SubscriptionId, co
         Some(Ok(until)) => shared.admissions.renew(id, peer.update_version(), until),
         Some(Err(why)) => {
             tracing::debug!(subscription = id, %why, "consumer is no longer admitted");
-            shared.cut(id, NotAllowed::REASON);
+            shared.disconnect(id, NotAllowed::REASON);
         }
     }
 }

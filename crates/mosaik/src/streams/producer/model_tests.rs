@@ -234,7 +234,7 @@ impl Run {
                 .unwrap_or(0);
             assert!(
                 longest > 0 || self.fanout.holds_first(),
-                "no room although nobody waits for anything"
+                "the buffer is full although no subscription lags"
             );
             return;
         }
@@ -268,12 +268,12 @@ impl Run {
         assert_eq!(got.len() as u64, batch.items());
         assert!(
             got.iter().eq(expected.items.iter().take(got.len())),
-            "order or content"
+            "wrong items or order"
         );
         assert_eq!(
             got.is_empty(),
             expected.items.is_empty(),
-            "everything offered can be had"
+            "all pending items are available"
         );
         expected.in_flight = got.len();
         if completes {
@@ -289,7 +289,7 @@ impl Run {
             assert_eq!(progress.lag, expected.items.len());
             // A subscription may exceed the capacity by up to 4 history items, plus resent items.
             let max_lag = ITEMS + 4 + expected.returned;
-            assert!(progress.lag <= max_lag, "bounded, history aside");
+            assert!(progress.lag <= max_lag, "lag exceeds the limit");
             let outstanding = expected.items.len() + expected.sent.len();
             assert_eq!(self.fanout.outstanding(progress.id), outstanding as u64);
         }

@@ -128,7 +128,7 @@ async fn reject_mismatch(
     let shared = &admitted.shared;
     shared.meter.rejected.increment(1);
     shared.arrivals.add(incoming.peer);
-    if admitted.offered.is_news(incoming.peer) {
+    if admitted.offered.should_log(incoming.peer) {
         let consumer = incoming.peer.fmt_short();
         let stream = shared.config.stream_id.short();
         tracing::warn!(%consumer, %stream, "the consumer's type cannot read this producer's: {mismatch}");
@@ -252,7 +252,7 @@ async fn run_subscription(
     let substream = Substream { send, recv, link };
     let far = async {
         admission::too_far(&streams.0.discovery, &consumer).await;
-        shared.cut(subscription.id, NotAllowed::REASON);
+        shared.disconnect(subscription.id, NotAllowed::REASON);
         pending::<Infallible>().await
     };
     tokio::select! {

@@ -203,7 +203,7 @@ impl Drop for Subscription {
 pub(super) enum Next {
     Batch(Batch),
     /// Disconnect the consumer for this reason.
-    Cut(Reason),
+    Disconnect(Reason),
     /// The producer has closed and every item is written.
     Drained,
     /// Stop, because the consumer has resubscribed.
@@ -569,7 +569,7 @@ impl Shared {
             // consumer resumes instead, its missed items are counted at that point.
             self.meter.dropped.increment(items);
             let (stream, consumer) = (self.config.stream_id, consumer.fmt_short());
-            tracing::warn!(%stream, %consumer, items, ?ended, "a consumer did not get everything");
+            tracing::warn!(%stream, %consumer, items, ?ended, "a consumer missed items");
         }
     }
 
@@ -606,8 +606,8 @@ impl Shared {
         cx: &Context<'_>,
     ) -> Poll<Next> {
         let mut state = self.state.lock();
-        if let Some(reason) = state.fanout.cut_reason(id) {
-            return Poll::Ready(Next::Cut(reason));
+        if let Some(reason) = state.fanout.disconnect_reason(id) {
+            return Poll::Ready(Next::Disconnect(reason));
         }
         if !state.fanout.contains(id) {
             return Poll::Ready(Next::Replaced);
@@ -634,10 +634,10 @@ impl Shared {
     }
 
     /// Returns how the producer ended a subscription, or `None` if it has not done so.
-    pub(super) fn cut_off(&self, id: SubscriptionId) -> Option<Ended> {
+    pub(super) fn ended_by_producer(&self, id: SubscriptionId) -> Option<Ended> {
         let state = self.state.lock();
-        let cut = state.fanout.cut_reason(id).map(Ended::Cut);
-        cut.or_else(|| (!state.fanout.contains(id)).then_some(Ended::Replaced))
+        let disconnect = state.fanout.disconnect_reason(id).map(Ended::Disconnect);
+        disconnect.or_else(|| (!state.fanout.contains(id)).then_some(Ended::Replaced))
     }
 
     /// Records that a batch was written, and wakes blocked senders.
@@ -652,9 +652,9 @@ impl Shared {
     }
 
     /// Tells a subscription's writer to disconnect the consumer with `reason`.
-    pub(super) fn cut(&self, id: SubscriptionId, reason: Reason) {
+    pub(super) fn disconnect(&self, id: SubscriptionId, reason: Reason) {
         let mut wake = Vec::new();
-        self.state.lock().fanout.cut(id, reason, &mut wake);
+        self.state.lock().fanout.disconnect(id, reason, &mut wake);
         wake.into_iter().for_each(Waker::wake);
     }
 

@@ -35,7 +35,7 @@ pub(super) enum Ended {
     /// The producer closed, and the consumer has everything.
     Drained,
     /// The producer disconnected the consumer.
-    Cut(Reason),
+    Disconnect(Reason),
     /// The consumer unsubscribed.
     Left,
     /// The connection was lost.
@@ -47,7 +47,7 @@ pub(super) enum Ended {
 impl Ended {
     /// Returns whether the consumer may reconnect and resume.
     pub(super) const fn may_return(self) -> bool {
-        matches!(self, Self::Cut(_) | Self::Lost)
+        matches!(self, Self::Disconnect(_) | Self::Lost)
     }
 }
 
@@ -92,17 +92,17 @@ pub(super) async fn run(
             Err(_) => lost(&link),
         }
     };
-    // Poll `cut` first, so that a consumer that loses admission gets no queued items.
+    // Poll `disconnect` first, so that a consumer that loses admission gets no queued items.
     let ended = tokio::select! {
         biased;
-        ended = cut(subscription) => ended,
+        ended = disconnect(subscription) => ended,
         ended = serve(subscription, stats, &mut send, &reported, &link) => ended,
         ended = listening => ended,
         ended = stopped => ended,
         ended = stuck(subscription) => ended,
-        () = admission.expired() => Ended::Cut(NotAllowed::REASON),
+        () = admission.expired() => Ended::Disconnect(NotAllowed::REASON),
     };
-    if let Ended::Cut(reason) = ended {
+    if let Ended::Disconnect(reason) = ended {
         subscription.shared.meter.rejected.increment(1);
         let end = subscription.shared.end(subscription.id);
         let code = Reset::new(reason.code, end).to_code();
@@ -123,10 +123,10 @@ fn lost(link: &LinkUse) -> Ended {
 }
 
 /// Resolves when the producer ends the subscription, even during a write.
-async fn cut(subscription: &Subscription) -> Ended {
+async fn disconnect(subscription: &Subscription) -> Ended {
     loop {
         subscription.writer_state.interrupt.notified().await;
-        if let Some(ended) = subscription.shared.cut_off(subscription.id) {
+        if let Some(ended) = subscription.shared.ended_by_producer(subscription.id) {
             return ended;
         }
     }
@@ -158,7 +158,7 @@ async fn stuck(subscription: &Subscription) -> Ended {
             last = (activity, Instant::now());
         }
     }
-    Ended::Cut(TooSlow::REASON)
+    Ended::Disconnect(TooSlow::REASON)
 }
 
 /// Writes items until the producer closes, then writes the end frame.
@@ -241,7 +241,7 @@ async fn write(
         };
         let batch = match next {
             Next::Batch(batch) => batch,
-            Next::Cut(reason) => return Some(Ended::Cut(reason)),
+            Next::Disconnect(reason) => return Some(Ended::Disconnect(reason)),
             Next::Drained => return Some(Ended::Drained),
             Next::Replaced => return Some(Ended::Replaced),
         };

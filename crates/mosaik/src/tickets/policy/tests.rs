@@ -86,7 +86,7 @@ fn label(verdict: Verdict) -> &'static str {
 async fn admission_checks_the_predicate_and_every_validator_and_reports_why() {
     let word = |word: &'static [u8]| {
         let validator = Validator::new(move |ticket| {
-            assert_ne!(ticket, b"bomb", "a ticket that nobody expected");
+            assert_ne!(ticket, b"bomb", "simulated validator panic");
             let is_it = ticket == word;
             is_it
                 .then_some(Expiration::in_1h())
@@ -146,7 +146,7 @@ async fn verdict_is_cached_until_entry_change_validator_change_or_expiry() {
 
     let mut updates = policy.updates();
     *until.lock() = Expiration::after(chrono::Duration::milliseconds(50));
-    validator.changes.as_ref().expect("it has them").tell();
+    validator.changes.as_ref().expect("a notifier").tell();
     assert!(updates.has_changed().expect("the policy is alive"));
     updates.mark_unchanged();
     assert_eq!(
@@ -190,7 +190,7 @@ async fn validator_without_change_notifications_is_polled() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let calls = validator.calls();
-    assert!(calls < 10, "not each time: {calls}");
+    assert!(calls < 10, "verdicts are cached: {calls} calls");
 }
 
 // Guarantees: T1

@@ -301,7 +301,7 @@ mod tests {
         for requests in [1, 7, u32::MAX] {
             let code = Ended::new(Success::REASON, requests).to_code();
             let ended = Ended::from_code(code);
-            assert!(!ended.is_before(requests), "its answer may be lost");
+            assert!(!ended.is_before(requests), "the request may have started");
             assert!(ended.is_before(requests.wrapping_add(1)));
         }
         let refused = Ended::from_code(VarInt::from_u32(HandshakeTimeout::REASON.code));

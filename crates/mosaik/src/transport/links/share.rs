@@ -26,7 +26,7 @@ pub(super) struct Share {
 impl Share {
     pub(super) async fn unanswered(&self, protocol: Protocol) -> OwnedSemaphorePermit {
         let permits = Arc::clone(&self.unanswered[protocol.index()]);
-        permits.acquire_owned().await.expect("is never closed")
+        permits.acquire_owned().await.expect("never closed")
     }
 }
 

@@ -10,9 +10,9 @@
 
 use {
     super::{
+        health::HealthChecker,
         known::Relay,
         request::{Request, USER},
-        scout::HealthChecker,
     },
     core::time::Duration,
     iroh::RelayUrl,

@@ -4,13 +4,13 @@
 //! every half minute, so this module forces a selection among the live relays when the home relay
 //! dies. The node cannot tell peers its new relay, so they try all their relays ([`Everywhere`]).
 //!
-//! `known` holds relay state, `scout` checks health, and `ticket` renews tickets. `gate` is a proxy
+//! `known` holds relay state, `health` checks health, and `ticket` renews tickets. `gate` is a proxy
 //! that keeps a dead relay from blocking the others, and `request` parses iroh's requests to it.
 
 mod gate;
+mod health;
 mod known;
 mod request;
-mod scout;
 mod ticket;
 
 pub(crate) use {gate::Gate, known::Relays};
@@ -27,12 +27,12 @@ use {
         future::join_all,
         stream::{self, BoxStream},
     },
+    health::HealthChecker,
     iroh::{
         EndpointAddr, RelayConfig, RelayMap, RelayMode, RelayUrl, Watcher,
         address_lookup::{AddressLookup, EndpointInfo, Error, Item},
         endpoint::RelayStatus,
     },
-    scout::HealthChecker,
     std::sync::Arc,
     ticket::RenewalError,
     tokio::sync::broadcast,

@@ -1,7 +1,7 @@
 //! Sends a renewed ticket to a relay, because iroh only ever sends the ticket that it started with.
 
 use {
-    super::{known::port, scout::HealthChecker},
+    super::{health::HealthChecker, known::port},
     core::time::Duration,
     data_encoding::HEXLOWER,
     iroh::RelayUrl,

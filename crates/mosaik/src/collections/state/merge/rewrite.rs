@@ -35,12 +35,12 @@ impl<S: State> Rewriter<S> {
     }
 
     /// Rewrites each of `commands`, which start at log index `first`. Their total size grows by at
-    /// most `room` bytes. If `can_guard` is false, all results are [portable](is_portable).
+    /// most `spare` bytes. If `can_guard` is false, all results are [portable](is_portable).
     pub(crate) fn rewrite(
         &self,
         first: u64,
         commands: &[Bytes],
-        mut room: usize,
+        mut spare: usize,
         can_guard: bool,
     ) -> Vec<Bytes> {
         let expired = self.journal.expired();
@@ -53,9 +53,9 @@ impl<S: State> Rewriter<S> {
                 let earlier = &all[..all.partition_point(|(at, _)| *at <= index)];
                 earlier.last().map(|(_, item)| item.clone())
             };
-            room += command.len();
+            spare += command.len();
             // First try to include the items that the write replaced (`found`). If the result does
-            // not fit in `room`, try again without them.
+            // not fit in `spare`, try again without them.
             let mut attempts = [found.as_deref(), None].into_iter().map(|found| {
                 let past = Past {
                     found,
@@ -65,9 +65,9 @@ impl<S: State> Rewriter<S> {
                 self.rewrite_one(index, command, past, &timeline)
             });
             let rewritten = attempts
-                .find(|rewritten| rewritten.len() <= room)
+                .find(|rewritten| rewritten.len() <= spare)
                 .unwrap_or_else(|| Self::displace(command));
-            room = room.saturating_sub(rewritten.len());
+            spare = spare.saturating_sub(rewritten.len());
             rewritten.into()
         });
         rewritten.collect()

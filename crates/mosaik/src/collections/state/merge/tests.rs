@@ -70,9 +70,9 @@ impl<S: State> Side<S> {
         }
     }
 
-    fn carried(&self, room: usize, can_guard: bool) -> Vec<Bytes> {
+    fn carried(&self, spare: usize, can_guard: bool) -> Vec<Bytes> {
         let first = self.cx.index + 1 - self.log.len() as u64;
-        self.copy.rewrite(first, &self.log, room, can_guard)
+        self.copy.rewrite(first, &self.log, spare, can_guard)
     }
 
     fn absorb(&mut self, loser: &Self) {

@@ -112,7 +112,7 @@ mod tests {
             assert_ne!(
                 info_hash,
                 other.info_hash(hours(0)),
-                "the name and the secret"
+                "the info hash depends on name and secret"
             );
         }
         let slot = |number| {

@@ -455,7 +455,7 @@ impl Machine {
                         seen.record = Some(record);
                     }
                 }
-                Err(error) => tracing::debug!(%error, "record in the DHT refused"),
+                Err(error) => tracing::debug!(%error, "rejected a DHT record"),
             }
         }
         if is_over {

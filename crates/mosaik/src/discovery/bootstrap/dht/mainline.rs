@@ -76,8 +76,8 @@ impl Table for Mainline {
         let put = timeout(REQUEST_TIMEOUT, self.dht.put_mutable(item, None)).await;
         match put {
             Ok(Ok(_)) => return true,
-            Ok(Err(error)) => tracing::debug!(%error, "not stored in the DHT"),
-            Err(_) => tracing::debug!("not stored in the DHT in time"),
+            Ok(Err(error)) => tracing::debug!(%error, "DHT put failed"),
+            Err(_) => tracing::debug!("DHT put timed out"),
         }
         false
     }
@@ -95,8 +95,8 @@ impl Table for Mainline {
         let announce = self.dht.announce_peer(Id::from(info_hash.0), Some(port));
         match timeout(REQUEST_TIMEOUT, announce).await {
             Ok(Ok(_)) => return true,
-            Ok(Err(error)) => tracing::debug!(%error, "not announced in the DHT"),
-            Err(_) => tracing::debug!("not announced in the DHT in time"),
+            Ok(Err(error)) => tracing::debug!(%error, "DHT announce failed"),
+            Err(_) => tracing::debug!("DHT announce timed out"),
         }
         false
     }
@@ -220,7 +220,7 @@ mod tests {
     async fn records_published_by_one_client_are_found_by_others() {
         let dht = Testnet::new(20).await.unwrap();
         let [one, other] = [access(&dht), access(&dht)]
-            .map(|access| async move { access.connect().await.expect("its nodes answer") });
+            .map(|access| async move { access.connect().await.expect("the testnet responds") });
         let (one, other) = tokio::join!(one, other);
         let keys = Keys::new(&NetworkId::from("net"), None);
         let epoch = Epoch::at(UnixMillis(0));
@@ -277,7 +277,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        timeout(testkit::seconds(60), met).await.expect("they meet");
+        timeout(testkit::seconds(60), met).await.expect("all meet");
         for node in nodes {
             node.close().await;
         }

@@ -20,7 +20,7 @@ pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
     match file.and_then(|file| file.take(MAX_BYTES).read_to_end(&mut text)) {
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => tracing::debug!(%error, "known DHT nodes cannot be read"),
+        Err(error) => tracing::debug!(%error, "failed to read the saved DHT nodes"),
     }
     let text = String::from_utf8_lossy(&text);
     let lines = mosaik_primitives::text::strip_bom(&text).lines();
@@ -33,7 +33,7 @@ pub(super) fn save(data_dir: &Path, nodes: &[String]) {
     let new = data_dir.join(format!("{FILE}.new"));
     let written = fs::write(&new, lines.collect::<String>());
     if let Err(error) = written.and_then(|()| fs::rename(&new, data_dir.join(FILE))) {
-        tracing::debug!(%error, "known DHT nodes cannot be kept");
+        tracing::debug!(%error, "failed to save the known DHT nodes");
     }
 }
 

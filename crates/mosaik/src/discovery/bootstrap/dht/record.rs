@@ -48,9 +48,9 @@ pub(super) enum RecordError {
     Malformed(#[from] BoundedDecodeError),
     #[error("not signed by its peer for this slot")]
     Signature,
-    #[error("too old, or dated ahead")]
+    #[error("expired or dated in the future")]
     Date,
-    #[error("no address that can be used from here")]
+    #[error("no usable address")]
     NoAddress,
 }
 
@@ -136,8 +136,8 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     };
     let sealed = record.seal(&keys, slot, &network, &secret);
     if sealed.len() <= Record::MAX_BYTES {
-        let opened = open(&sealed).expect("what was sealed is opened");
-        assert_eq!(opened.address, address, "it changed on the way");
+        let opened = open(&sealed).expect("a sealed record opens");
+        assert_eq!(opened.address, address, "the address changed");
     }
     true
 }

@@ -371,7 +371,7 @@ fn waking_from_sleep_triggers_lookup_and_publish() {
     let wall = |now: Instant, slept_ms| UnixMillis(START.0 + now.as_millis() + slept_ms);
     machine.handle(now, wall(now, 0), Input::Known(20), &mut out);
     machine.handle(now, wall(now, 0), Input::Address(address), &mut out);
-    assert_eq!(out.len(), 2, "it looks and publishes: {out:?}");
+    assert_eq!(out.len(), 2, "expected a lookup and a publish: {out:?}");
     for _ in 0..10 {
         let unreachable = Input::Unreachable;
         machine.handle(now, wall(now, 0), unreachable, &mut out);

@@ -31,7 +31,7 @@ const OWNER_ONLY: Mode = Mode::RWXU;
 pub(super) enum DirectoryError {
     #[error("{} belongs to another user", .0.display())]
     Foreign(PathBuf),
-    #[error("{} can be entered by other users", .0.display())]
+    #[error("{} is accessible to other users", .0.display())]
     Open(PathBuf),
     #[error("{} cannot be used: {}", .0.display(), .1)]
     Io(PathBuf, Errno),

@@ -49,7 +49,7 @@ impl Versioned for Signed {
 pub(super) enum NoteError {
     #[error("not a note: {0}")]
     Malformed(#[from] BoundedDecodeError),
-    #[error("not signed by the peer that it is named after")]
+    #[error("not signed by the peer in the file name")]
     Signature,
 }
 
@@ -129,7 +129,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     note.is_stale();
     let encoded = codec::try_serialize(&note).expect("a note in memory always encodes");
     let again = codec::decode_bounded::<Note>(&encoded, usize::MAX);
-    assert_eq!(again.expect("what was encoded is decoded"), note);
+    assert_eq!(again.expect("an encoded note decodes"), note);
     true
 }
 

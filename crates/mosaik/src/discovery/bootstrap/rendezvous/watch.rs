@@ -193,7 +193,7 @@ impl NoteFiles {
         }
         let note = note.map(|note| {
             let bytes = note.encode(&self.secret, &self.network);
-            bytes.ok_or("this node has more addresses than a note holds")
+            bytes.ok_or("too many addresses for the rendezvous file")
         });
         let note = note.transpose()?;
         let me = self.secret.public();
@@ -257,7 +257,7 @@ impl NoteFiles {
         }
         let note = new
             .or(ours.as_ref())
-            .ok_or("this node's note is missing")?
+            .ok_or("this node's rendezvous file is missing")?
             .clone();
         let written = directory.write(&me, &note);
         written.map_err(|error| error.to_string())?;

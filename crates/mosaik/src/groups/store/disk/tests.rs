@@ -32,7 +32,7 @@ fn stored(log: &mut DiskLog, steps: Vec<Vec<Write>>) -> (GroupState, Vec<u64>) {
     store.open(log.group, log.incarnation).expect("opened");
     for writes in steps {
         for batch in log.batches(writes) {
-            store.write(batch).expect("a batch that breaks no rule");
+            store.write(batch).expect("a valid batch");
         }
     }
     let state = store.load(log.group).expect("loaded").expect("there");
@@ -93,7 +93,7 @@ fn me() -> Member {
 }
 
 fn alone() -> Membership {
-    Membership::new(vec![me()], vec![], vec![]).expect("one member is a membership")
+    Membership::new(vec![me()], vec![], vec![]).expect("a single voter is a valid membership")
 }
 
 /// Builds a log of a genesis entry followed by entries with one command each.
@@ -186,13 +186,13 @@ fn crash_during_compaction_leaves_the_log_or_the_snapshot() {
     store
         .write(WriteBatch::new(log.group).stage(0, "state"))
         .expect("staged");
-    assert_eq!(restarted(&mut store, &log), before, "staged is not stored");
+    assert_eq!(restarted(&mut store, &log), before, "not installed yet");
     store
         .write(install(&log, &snapshot(60)))
         .expect("installed");
     let (places, first) = restarted(&mut store, &log);
     assert_eq!(places, [0, 100, 60], "the log is not compacted yet");
-    assert_eq!(first, Some((61, 59)), "what follows the snapshot");
+    assert_eq!(first, Some((61, 59)), "the first entry after the snapshot");
     store
         .write(WriteBatch::new(log.group).compact_through(50))
         .expect("cut");

@@ -165,7 +165,7 @@ impl Plan {
         if !expected {
             return false;
         }
-        let fetch = self.fetches.remove(&first).expect("it was just found");
+        let fetch = self.fetches.remove(&first).expect("the fetch exists");
         let rest = last.map_or(first, |last| last.next());
         if rest <= fetch.last {
             self.again.insert(rest, fetch.last);

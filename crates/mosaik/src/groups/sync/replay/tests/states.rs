@@ -110,7 +110,7 @@ async fn snapshot_transfer_resumes_from_another_member() {
     let start = Instant::now();
     world.run(&mut session).await;
     check(&world);
-    assert_eq!(world.others[1 - first].parts, 3, "only what is missing");
+    assert_eq!(world.others[1 - first].parts, 3, "missing parts only");
     assert!(start.elapsed() < Duration::from_secs(3));
 }
 
@@ -126,7 +126,7 @@ async fn new_session_resumes_a_partial_snapshot() {
     world.run(&mut session).await;
     check(&world);
     let parts: usize = world.others.iter().map(|other| other.parts).sum();
-    assert_eq!(parts, 6 + 3, "only what is missing");
+    assert_eq!(parts, 6 + 3, "missing parts only");
 }
 
 // Guarantees: G1

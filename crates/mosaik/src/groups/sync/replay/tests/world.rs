@@ -421,7 +421,7 @@ impl World {
         let done = poll_fn(|cx| self.step(session, cx));
         tokio::time::timeout(Duration::from_mins(10), done)
             .await
-            .expect("the session comes to an end")
+            .expect("the session completes")
     }
 
     /// Delivers messages until none are left.
@@ -462,7 +462,7 @@ impl World {
             let provider = other.provider.take();
             let mut provider = provider.unwrap_or_else(|| Sync::default().create_provider(other));
             let refused = provider.receive(round_trip(&message).0, joiner, other);
-            assert!(refused.is_ok(), "requests are for providers");
+            assert!(refused.is_ok(), "the provider accepts requests");
             other.provider = Some(provider);
         }
         for other in &mut self.others {

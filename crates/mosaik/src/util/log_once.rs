@@ -1,4 +1,4 @@
-//! [`Told`]: deduplicates log messages by peer, so that no peer can flood the log.
+//! [`LogOnce`]: deduplicates log messages by peer, so that no peer can flood the log.
 
 use {crate::util::PeerId, parking_lot::Mutex, std::collections::HashSet};
 
@@ -7,15 +7,15 @@ const PEERS: usize = 1_024;
 
 /// Remembers which peers a message has been logged about, to avoid repeating the message.
 #[derive(Default)]
-pub(crate) struct Told(Mutex<HashSet<PeerId>>);
+pub(crate) struct LogOnce(Mutex<HashSet<PeerId>>);
 
-impl Told {
+impl LogOnce {
     /// Records `peer`, and returns whether it should be logged.
-    pub(crate) fn is_news(&self, peer: PeerId) -> bool {
-        let mut told = self.0.lock();
-        if told.len() >= PEERS {
-            told.clear();
+    pub(crate) fn should_log(&self, peer: PeerId) -> bool {
+        let mut logged = self.0.lock();
+        if logged.len() >= PEERS {
+            logged.clear();
         }
-        told.insert(peer)
+        logged.insert(peer)
     }
 }
