@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn cpu_ticks_advance_where_available() {
-        let Some(before) = processor_ticks() else {
+        let Some(before) = testkit::or_skip("/proc", processor_ticks().ok_or("unreadable")) else {
             return;
         };
         while processor_ticks() == Some(before) {

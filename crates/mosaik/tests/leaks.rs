@@ -9,7 +9,7 @@ use {
 };
 
 fn open_files() -> usize {
-    std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
+    testkit::or_skip("/dev/fd", std::fs::read_dir("/dev/fd")).map_or(0, Iterator::count)
 }
 
 // Guarantees: N1

@@ -69,34 +69,38 @@ pub(crate) fn end([mut sender, receiver]: [Process; 2]) {
     assert_eq!(receiver.ended(), sent);
 }
 
-fn moves_to_a_direct_path(sites: [Site; 2]) {
+fn moves_to_a_direct_path(sites: [Site; 2], limit_secs: u32) {
     let Some(pair) = pair(sites, 1) else {
         return;
     };
     let nodes = pair.start(false);
     let mut paths = Vec::new();
-    // Hole punching can fail on a busy machine, and iroh tries again only after a minute.
-    nodes[1].wait_for("a direct path", seconds(150), |report| match report {
-        Report::Path { direct, text } => {
-            paths.push(text.clone());
-            *direct
-        }
-        _ => false,
-    });
+    nodes[1].wait_for(
+        "a direct path",
+        seconds(limit_secs),
+        |report| match report {
+            Report::Path { direct, text } => {
+                paths.push(text.clone());
+                *direct
+            }
+            _ => false,
+        },
+    );
     println!("{paths:#?}");
     nodes[1].wait_numbers(seconds(60));
     end(nodes);
 }
 
 #[test]
-fn a_node_behind_nat_is_reached_directly_from_a_public_address() {
-    moves_to_a_direct_path([Site::Nat, Site::Public]);
+fn timed_a_node_behind_nat_is_reached_directly_from_a_public_address() {
+    moves_to_a_direct_path([Site::Nat, Site::Public], 50);
 }
 
 // Guarantees: N1
 #[test]
 fn two_nodes_behind_nat_upgrade_to_a_direct_path_without_loss() {
-    moves_to_a_direct_path([Site::Nat, Site::Nat]);
+    // Punching through two NATs can fail at first, and iroh tries again only after a minute.
+    moves_to_a_direct_path([Site::Nat, Site::Nat], 150);
 }
 
 #[test]

@@ -62,13 +62,13 @@ fn check_failover(faults: &[RelayFault]) {
 
 // Guarantees: N1
 #[test]
-fn nodes_fail_over_and_back_when_a_relay_process_dies() {
+fn timed_nodes_fail_over_and_back_when_a_relay_process_dies() {
     check_failover(&[RelayFault::Process; 3]);
 }
 
 // Guarantees: N1
 #[test]
-fn nodes_fail_over_and_back_when_a_relay_machine_vanishes() {
+fn timed_nodes_fail_over_and_back_when_a_relay_machine_vanishes() {
     check_failover(&[
         RelayFault::Machine,
         RelayFault::Process,
@@ -94,7 +94,7 @@ fn a_relay_with_a_wrong_certificate_does_not_block_others() {
 }
 
 #[test]
-fn a_restarted_relay_is_reused_promptly() {
+fn timed_a_restarted_relay_is_reused_promptly() {
     let Some(mut pair) = pair([Site::SymmetricNat; 2], 1) else {
         return;
     };

@@ -1,10 +1,11 @@
 //! Tests that applications still work in networks so large that each node knows only some peers.
 
 use {
-    super::{Catalog, Config, close, fresh, long_timeout, until},
+    super::{Catalog, Config, close, fresh, until},
     crate::{Network, NetworkId, functions::Caller, network::Preset},
     futures::SinkExt,
     mosaik_primitives::{Limits, UniqueId},
+    testkit::seconds,
 };
 
 /// The network size up to which every node keeps an entry for every peer in these tests.
@@ -31,7 +32,7 @@ fn team_mates(catalog: &Catalog) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partial_views_stay_small_and_topic_peers_are_found() {
+async fn timed_partial_views_stay_small_and_topic_peers_are_found() {
     let id = fresh();
     let first = member(id, None, 0).await;
     let others = (1..NODES).map(|number| member(id, Some(&first), number));
@@ -39,7 +40,7 @@ async fn partial_views_stay_small_and_topic_peers_are_found() {
     nodes.insert(0, first);
     for node in &nodes {
         let mates = NODES / TEAMS - 1;
-        let limit = long_timeout();
+        let limit = seconds(60);
         until(node.discovery(), limit, "all team members", |catalog| {
             team_mates(catalog) == mates && catalog.peers_count() <= LIMIT
         })
@@ -55,7 +56,7 @@ async fn partial_views_stay_small_and_topic_peers_are_found() {
     let _handler = handler
         .serve(|number, _| async move { Ok(2 * number) })
         .unwrap();
-    let answer = tokio::time::timeout(long_timeout(), caller.call(21)).await;
+    let answer = tokio::time::timeout(seconds(30), caller.call(21)).await;
     assert_eq!(answer.expect("a handler is found").unwrap(), 42);
 
     let (makes, takes) = (&nodes[7], &nodes[21]);
@@ -71,7 +72,7 @@ async fn partial_views_stay_small_and_topic_peers_are_found() {
         .build()
         .unwrap();
     producer.send(7).await.unwrap();
-    let item = tokio::time::timeout(long_timeout(), consumer.recv()).await;
+    let item = tokio::time::timeout(seconds(30), consumer.recv()).await;
     assert_eq!(item.expect("a producer is found"), Some(7));
     close(nodes).await;
 }

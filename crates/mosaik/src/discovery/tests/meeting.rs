@@ -30,7 +30,7 @@ async fn nodes_given_one_peer_discover_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_bootstrap_peer_is_found() {
+async fn timed_late_bootstrap_peer_is_found() {
     let id = fresh();
     let secret = SecretKey::generate();
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -47,7 +47,7 @@ async fn late_bootstrap_peer_is_found() {
         .await
         .unwrap();
     nodes.push(late);
-    until_complete(&nodes, long_timeout()).await;
+    until_complete(&nodes, seconds(30)).await;
     close(nodes).await;
 }
 
@@ -283,7 +283,7 @@ async fn timed_round_trips_are_measured() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn concurrently_started_nodes_converge_from_one_bootstrap_peer() {
+async fn timed_concurrently_started_nodes_converge_from_one_bootstrap_peer() {
     let id = fresh();
     let count = 25;
     let mut nodes = vec![node(id).await];
@@ -291,7 +291,7 @@ async fn concurrently_started_nodes_converge_from_one_bootstrap_peer() {
     let rest = futures::future::join_all(rest).await;
     nodes.extend(rest);
     let started = tokio::time::Instant::now();
-    until_complete(&nodes, long_timeout()).await;
+    until_complete(&nodes, seconds(30)).await;
     println!("complete {:?} after the last start", started.elapsed());
     close(nodes).await;
 }
@@ -335,7 +335,7 @@ async fn timed_duplicate_nodes_are_both_notified_and_peers_keep_the_first() {
         let entry = catalog.get_signed(&key.public());
         entry.map(|entry| entry.address().clone())
     };
-    until(hub.discovery(), seconds(30), "the first", |c| {
+    until(hub.discovery(), seconds(10), "the first", |c| {
         known(c).is_some()
     })
     .await;
@@ -349,7 +349,7 @@ async fn timed_duplicate_nodes_are_both_notified_and_peers_keep_the_first() {
         assert_eq!(reported.was_first, reported.address == first.local().addr());
     }
     let address = first.local().addr();
-    until(hub.discovery(), seconds(30), "the older node", |catalog| {
+    until(hub.discovery(), seconds(10), "the older node", |catalog| {
         known(catalog).as_ref() == Some(&address)
     })
     .await;
@@ -358,7 +358,7 @@ async fn timed_duplicate_nodes_are_both_notified_and_peers_keep_the_first() {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restarted_beacon_is_found_by_existing_and_new_nodes() {
+async fn timed_restarted_beacon_is_found_by_existing_and_new_nodes() {
     let id = fresh();
     let key = SecretKey::generate();
     let beacon = || async {
@@ -374,7 +374,7 @@ async fn restarted_beacon_is_found_by_existing_and_new_nodes() {
     })
     .await;
     first.close().await;
-    until(there.discovery(), long_timeout(), "departure", |c| {
+    until(there.discovery(), seconds(10), "departure", |c| {
         c.peers_count() == 0
     })
     .await;
@@ -382,6 +382,6 @@ async fn restarted_beacon_is_found_by_existing_and_new_nodes() {
     let again = beacon().await;
     assert_eq!(again.local().addr(), configured, "the address is unchanged");
     let nodes = [again, there, join().await];
-    until_complete(&nodes, long_timeout()).await;
+    until_complete(&nodes, seconds(30)).await;
     close(nodes).await;
 }

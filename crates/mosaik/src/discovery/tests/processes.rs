@@ -170,7 +170,7 @@ fn timed_processes_meet_by_name_and_detect_a_killed_one() {
     let mut processes: Vec<_> = (0..3)
         .map(|_| Process::start(&network, scratch.0.path()))
         .collect();
-    let limit = Instant::now() + long_timeout();
+    let limit = Instant::now() + seconds(15);
     for process in &processes {
         let mut found = [
             process.report("discovered ", limit),
@@ -196,7 +196,7 @@ fn timed_processes_meet_by_name_and_detect_a_killed_one() {
 
     // A new node ignores and removes the killed process's rendezvous file.
     let newcomer = Process::start(&network, scratch.0.path());
-    let limit = Instant::now() + long_timeout();
+    let limit = Instant::now() + seconds(15);
     let found = [
         newcomer.report("discovered ", limit),
         newcomer.report("discovered ", limit),
@@ -272,7 +272,7 @@ fn timed_duplicate_processes_are_both_notified_and_the_first_stays_discoverable(
     drop(second.child.stdin.take());
     second.report("closed", Instant::now() + long_timeout());
     let newcomer = Process::start(&network, scratch.0.path());
-    let limit = Instant::now() + long_timeout();
+    let limit = Instant::now() + seconds(15);
     assert_eq!(newcomer.report("discovered ", limit), first.id);
     assert_eq!(first.report("discovered ", limit), newcomer.id);
 }
@@ -293,7 +293,7 @@ fn timed_clock_skew_is_reported_and_processes_meet_once_corrected() {
         })
         .collect();
     let short = |process: &Process| process.id[..10].to_owned();
-    let limit = Instant::now() + long_timeout();
+    let limit = Instant::now() + seconds(20);
     for (process, differs) in wrong.iter().zip(["10 minutes behind", "24 hours ahead of"]) {
         let warning = process.report("warned ", limit);
         assert!(warning.contains(differs), "{warning}");

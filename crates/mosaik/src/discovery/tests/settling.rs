@@ -29,7 +29,7 @@ async fn timed_settled_node_knows_the_existing_consumers() {
         wanting
     };
     let hub = nodes[0].discovery();
-    until(hub, seconds(10), "all consumers", |catalog| {
+    until(hub, seconds(5), "all consumers", |catalog| {
         wanting(catalog) == [1, 2, 3, 4, 5]
     })
     .await;
@@ -55,7 +55,7 @@ async fn timed_settled_node_knows_the_existing_consumers() {
     for node in &nodes[2..] {
         node.discovery().unwant_stream(stream);
     }
-    until(hub, seconds(10), "fewer consumers", |catalog| {
+    until(hub, seconds(5), "fewer consumers", |catalog| {
         wanting(catalog) == [1, 1, 2, 3, 4]
     })
     .await;
