@@ -73,6 +73,34 @@ fn three_keepers_are_upgraded_one_at_a_time_under_writes() {
         )
     });
     run_all(jobs.collect());
+    if old != TOOL {
+        let job = |world: &World| old_keeper_joins_after_a_merge(world, old);
+        run_all(vec![("old keeper".to_owned(), Layout::OneMachine, job)]);
+    }
+}
+
+/// An older version would misread the times to live that a merge carries over. Such a keeper must
+/// fall behind instead of diverging, and catch up once it is upgraded.
+fn old_keeper_joins_after_a_merge(world: &World, old: &str) {
+    let keep = |name| world.keeper(0, &["--data-dir", &world.path(name)]);
+    let first = keep("first");
+    world.shell("set", &["a", "1", "--ttl", "600"]);
+    world.end(first, "TERM");
+    let second = keep("second");
+    world.shell("set", &["b", "2", "--ttl", "600"]);
+    let first = keep("first");
+    until("the sides merge", || world.shell("ls", &[]).len() == 2);
+    let outdated = map(world, old, "keep", &["--data-dir", &world.path("third")]);
+    until("the status names the old keeper", || {
+        let status = world.group(0, &["status"]).concat();
+        status.contains("until it is upgraded")
+    });
+    world.shell("set", &["c", "3"]);
+    assert!(!is_ready(&outdated));
+    world.end(outdated, "TERM");
+    let _upgraded = keep("third");
+    assert_eq!(world.shell("ls", &[]), ["a\t1", "b\t2", "c\t3"]);
+    drop((first, second));
 }
 
 fn map(world: &World, tool: &str, verb: &str, rest: &[&str]) -> Process {
