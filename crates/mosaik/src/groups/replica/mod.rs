@@ -129,7 +129,9 @@ impl<M: StateMachine> Replica<M> {
     pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<usize, Halted> {
         loop {
             let (mut commands, end) = self.decode(entries)?;
-            self.check_gapless(entries, commands.is_empty())?;
+            if !commands.is_empty() || matches!(end, End::Unreadable { .. }) {
+                self.check_gapless(entries)?;
+            }
             self.keep(&commands)?;
             while let Some(digests) = &self.digests {
                 let until_next = digests.until_next(self.committed().index());
@@ -219,10 +221,10 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Fails if there is a gap between the last applied command and `entries`.
-    fn check_gapless(&self, entries: &[CommittedEntry], is_known: bool) -> Result<(), Halted> {
+    fn check_gapless(&self, entries: &[CommittedEntry]) -> Result<(), Halted> {
         let applied = self.committed().index();
         let first = entries.first().map(|first| Index::from(first.before));
-        if is_known || first.is_none_or(|before| before <= applied) {
+        if first.is_none_or(|before| before <= applied) {
             return Ok(());
         }
         let why = format!("commands are missing after {applied}: the state is inconsistent");
