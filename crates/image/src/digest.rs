@@ -27,7 +27,7 @@ pub(crate) fn read_checked(path: &Path, expected: &str) -> Result<Vec<u8>, Error
 
 /// Finds the digest of `name` in a checksum file, which holds `sha256sum` output or a bare digest.
 pub(crate) fn published(list: &str, name: &str) -> Option<String> {
-    let lines = list.trim_start_matches('\u{feff}').lines();
+    let lines = mosaik_primitives::text::strip_bom(list).lines();
     let mut lines = lines.map(str::trim).filter(|line| !line.is_empty());
     lines.find_map(|line| {
         let (digest, file) = line.split_once(char::is_whitespace).unwrap_or((line, name));

@@ -1,19 +1,18 @@
 //! [`Backoff`]: the delays between the library's own retries.
-//!
-//! The policy that programs configure for consumers is in [`backoff`](super::backoff).
 
-use {core::time::Duration, mosaik_primitives::Digest};
+use core::time::Duration;
 
 /// A delay that doubles from a minimum up to a maximum.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     min: Duration,
     max: Duration,
     doublings: u32,
 }
 
 impl Backoff {
-    pub(crate) const fn new(min: Duration, max: Duration) -> Self {
+    /// Creates a backoff whose current delay is `min`.
+    pub const fn new(min: Duration, max: Duration) -> Self {
         Self {
             min,
             max,
@@ -21,29 +20,33 @@ impl Backoff {
         }
     }
 
-    pub(crate) fn delay(&self) -> Duration {
+    /// Returns the current delay.
+    pub fn delay(&self) -> Duration {
         self.after(self.doublings)
     }
 
     /// Returns the delay after `doublings` steps from the minimum.
-    pub(crate) fn after(&self, doublings: u32) -> Duration {
+    pub fn after(&self, doublings: u32) -> Duration {
         self.min
             .saturating_mul(2_u32.saturating_pow(doublings))
             .min(self.max)
     }
 
     /// Returns the current delay plus up to 100% of random jitter, and doubles the next delay.
-    pub(crate) fn next_jittered(&mut self) -> Duration {
+    #[cfg(feature = "random")]
+    pub fn next_jittered(&mut self) -> Duration {
         let delay = self.delay();
         self.double();
-        delay + delay * u32::from(Digest::random().as_bytes()[0]) / 256
+        delay + delay * u32::from(crate::Digest::random().as_bytes()[0]) / 256
     }
 
-    pub(crate) const fn double(&mut self) {
+    /// Doubles the delay, up to the maximum.
+    pub const fn double(&mut self) {
         self.doublings = self.doublings.saturating_add(1);
     }
 
-    pub(crate) const fn reset(&mut self) {
+    /// Returns the delay to the minimum.
+    pub const fn reset(&mut self) {
         self.doublings = 0;
     }
 }

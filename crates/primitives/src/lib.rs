@@ -3,6 +3,7 @@
 //! This crate uses no async runtime, sockets or clock, and no entropy unless the `random` feature
 //! is enabled. State machines that depend on it therefore stay deterministic.
 
+pub mod backoff;
 pub mod codec;
 pub mod datum;
 mod digest;

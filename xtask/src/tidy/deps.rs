@@ -32,7 +32,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("testkit", &[]),
     ("near-intents-core", &[]),
     ("mosaik-attest", &["mosaik-primitives"]),
-    ("mosaik-image", &["mosaik-attest"]),
+    ("mosaik-image", &["mosaik-attest", "mosaik-primitives"]),
     ("mosaik-jwt", &["mosaik-primitives"]),
     ("mosaik-relay", &["mosaik-jwt", "mosaik-primitives"]),
     ("mosaik-protocol", &["mosaik-primitives"]),

@@ -53,16 +53,9 @@ pub(crate) fn wait_id(tool: &Process) -> String {
 
 /// Returns deterministic pseudo-random bytes, including line feeds.
 pub(crate) fn noise(len: usize) -> Vec<u8> {
-    let mut state = 0x2545_f491_4f6c_dd1du64;
-    let mut bytes = Vec::with_capacity(len + 8);
-    while bytes.len() < len {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        bytes.extend_from_slice(&state.to_le_bytes());
-    }
-    bytes.truncate(len);
-    bytes
+    let mut random = mosaik_primitives::prng::Prng::new(0);
+    let words = core::iter::repeat_with(|| random.next().to_le_bytes());
+    words.flatten().take(len).collect()
 }
 
 /// Asserts that the file contains exactly `expected`, reporting the first difference.

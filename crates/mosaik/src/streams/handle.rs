@@ -8,7 +8,7 @@ use {
     crate::{
         discovery::Discovery,
         transport::links::{Links, Protocol},
-        util::{PeerId, StreamId},
+        util::{PeerId, Quota, StreamId},
     },
     core::{any::TypeId, fmt},
     mosaik_primitives::ShortFmtExt,
@@ -27,8 +27,8 @@ pub(super) struct Inner {
     pub(super) config: Config,
     /// This node's producers. One stream id can have producers of several item types.
     pub(super) producers: Mutex<HashMap<StreamId, Vec<(TypeId, Registered)>>>,
-    /// The number of subscriptions that each peer has on this node.
-    pub(super) subscribers: Mutex<HashMap<PeerId, usize>>,
+    /// Limits each peer's subscriptions, so that some of its sub-streams remain for other protocols.
+    pub(super) subscriptions: Arc<Quota<1>>,
     /// Tracks the tasks that serve subscriptions, which may still run after a producer is dropped.
     pub(super) served: TaskTracker,
     /// Cancelled on shutdown, which stops all consumers and closes any new producer.
@@ -43,12 +43,14 @@ impl fmt::Debug for Streams {
 
 impl Streams {
     pub(crate) fn start(links: &Links, discovery: &Discovery, config: Config) -> Self {
+        let substreams = links.limits().substreams_per_peer as usize;
+        let reserved = (substreams / 64).max(4).min(substreams / 2);
         let streams = Self(Arc::new(Inner {
             links: links.clone(),
             discovery: discovery.clone(),
             config,
             producers: Mutex::default(),
-            subscribers: Mutex::default(),
+            subscriptions: Quota::new([substreams - reserved], [usize::MAX]),
             served: TaskTracker::new(),
             closing: CancellationToken::new(),
         }));
@@ -63,21 +65,6 @@ impl Streams {
             }
         });
         streams
-    }
-
-    /// Acquires a permit for one more subscription from `peer`. Returns `None` if the peer's
-    /// remaining sub-streams are all reserved for other protocols.
-    pub(super) fn subscriber(&self, peer: PeerId) -> Option<Subscriber> {
-        let all = self.0.links.limits().substreams_per_peer as usize;
-        let others = (all / 64).max(4).min(all / 2);
-        let mut subscribers = self.0.subscribers.lock();
-        let count = subscribers.entry(peer).or_default();
-        if *count >= all - others {
-            return None;
-        }
-        *count += 1;
-        let streams = self.clone();
-        Some(Subscriber { streams, peer })
     }
 
     /// Stops advertising the stream if no local producer accepts subscriptions.
@@ -153,23 +140,5 @@ impl Streams {
             ("network", self.0.links.network_id().short().to_string()),
             ("stream", stream_id.short().to_string()),
         ]
-    }
-}
-
-/// A permit for one subscription of a peer.
-pub(super) struct Subscriber {
-    streams: Streams,
-    peer: PeerId,
-}
-
-impl Drop for Subscriber {
-    fn drop(&mut self) {
-        let mut subscribers = self.streams.0.subscribers.lock();
-        if let Some(count) = subscribers.get_mut(&self.peer) {
-            *count -= 1;
-            if *count == 0 {
-                subscribers.remove(&self.peer);
-            }
-        }
     }
 }

@@ -5,15 +5,14 @@ mod ids;
 pub(crate) mod late;
 mod log_once;
 mod quota;
-mod retry;
 mod short;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use {
     late::{ByReason, metrics},
     log_once::LogOnce,
+    mosaik_primitives::backoff::Backoff,
     quota::{Permit, Quota},
-    retry::Backoff,
     short::show_short,
 };
 

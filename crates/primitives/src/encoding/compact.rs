@@ -178,12 +178,9 @@ impl Serializer for &mut Compact<'_> {
         Ok(())
     }
 
-    fn serialize_u128(self, mut value: u128) -> Result<()> {
-        while value >= 0x80 {
-            self.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.push(value as u8);
+    fn serialize_u128(self, value: u128) -> Result<()> {
+        self.append();
+        varint::put_wide(self.out, value);
         Ok(())
     }
 

@@ -26,7 +26,7 @@ use {
         types::{Authority, NodeKey, Record, Topic},
     },
     core::time::Duration,
-    mosaik_primitives::{Digest, time::Instant},
+    mosaik_primitives::{Digest, backoff::Backoff, time::Instant},
     std::{
         collections::{BTreeMap, BTreeSet, VecDeque},
         ops::Bound::{Excluded, Unbounded},
@@ -82,7 +82,7 @@ pub(super) struct PartialView {
     calls: VecDeque<Instant>,
     next_call: Instant,
     /// The current backoff between repeated topic broadcasts.
-    backoff: Duration,
+    backoff: Backoff,
     next_round: Instant,
     /// Peers that did not answer `CompareShared` and are assumed to run an older version.
     legacy: BTreeSet<NodeKey>,
@@ -104,7 +104,7 @@ impl PartialView {
             must_call: false,
             calls: VecDeque::new(),
             next_call: Instant::FAR_FUTURE,
-            backoff: CALL_BACKOFF_MIN,
+            backoff: Backoff::new(CALL_BACKOFF_MIN, CALL_BACKOFF_MAX),
             next_round: Instant::FAR_FUTURE,
             legacy: BTreeSet::new(),
         }
@@ -544,12 +544,13 @@ impl<A: Authority> Catalog<A> {
                 if !is_again || (may_call <= now && self.has_lowest_key_in_a_topic()) {
                     self.call(now, out);
                 }
-                self.view.backoff = if is_again {
-                    (self.view.backoff * 4).min(CALL_BACKOFF_MAX)
+                if is_again {
+                    self.view.backoff.double();
+                    self.view.backoff.double();
                 } else {
-                    CALL_BACKOFF_MIN
-                };
-                self.view.next_call = now + self.prng.jittered(self.view.backoff, 0.25);
+                    self.view.backoff.reset();
+                }
+                self.view.next_call = now + self.prng.jittered(self.view.backoff.delay(), 0.25);
                 self.view.must_call = false;
             }
         }

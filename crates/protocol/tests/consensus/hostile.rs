@@ -46,12 +46,7 @@ fn forgetful(seq: u64) -> bytes::Bytes {
     bytes.extend_from_slice(&[1, 0]);
     bytes.extend_from_slice(&peer(1).0);
     bytes.put_u64_le(1);
-    let mut rest = seq;
-    while rest >= 0x80 {
-        bytes.put_u8(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    bytes.put_u8(rest as u8);
+    mosaik_primitives::varint::put(&mut bytes, seq);
     bytes.put_u8(0);
     bytes.freeze()
 }

@@ -5,6 +5,7 @@ use {
         client::Exit,
         world::{DESK, Layout},
     },
+    mosaik_primitives::prng::Prng,
     std::time::Duration,
 };
 
@@ -52,29 +53,17 @@ pub(super) enum State {
     Paused,
 }
 
-/// The `SplitMix64` generator.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
-    }
-
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())]
-    }
+fn pick<T: Copy>(random: &mut Prng, choices: &[T]) -> T {
+    choices[random.below(choices.len())]
 }
 
 impl Plan {
     pub(super) fn new(seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = Prng::new(seed);
         let layout = [Layout::OneMachine, Layout::Lan][(seed % 2) as usize];
         // Choose whether none (0), about half (1) or all (2) of the members have a data directory.
         let durable = random.below(3);
-        let roles: Vec<_> = (0..random.pick(&[1, 2, 2, 3, 3, 3, 4, DESK]))
+        let roles: Vec<_> = (0..pick(&mut random, &[1, 2, 2, 3, 3, 3, 4, DESK]))
             .map(|member| Role {
                 votes: member == 0 || random.below(3) > 0,
                 is_durable: random.below(2) < durable,
@@ -91,7 +80,10 @@ impl Plan {
         let mut sides = 0;
         for _ in 0..STEPS {
             let member = random.below(roles.len());
-            let exit = random.pick(&[Exit::Close, Exit::Return, Exit::Kill, Exit::Kill]);
+            let exit = pick(
+                &mut random,
+                &[Exit::Close, Exit::Return, Exit::Kill, Exit::Kill],
+            );
             let can_restore = roles[member].votes
                 && roles[member].is_durable
                 && sides == 0
@@ -119,7 +111,7 @@ impl Plan {
             };
             states[member] = state;
             // 0 s triggers no timeout, 3 s triggers an election, and 7 s gets a peer declared dead.
-            let seconds = random.pick(&[None, Some(0), Some(0), Some(3), Some(7)]);
+            let seconds = pick(&mut random, &[None, Some(0), Some(0), Some(3), Some(7)]);
             steps.push((action, seconds.map(Duration::from_secs)));
         }
         Self {

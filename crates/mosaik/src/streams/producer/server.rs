@@ -48,7 +48,7 @@ struct Admitted {
 
 /// Admits or refuses a consumer, and serves it until the subscription ends.
 pub(in crate::streams) async fn subscribe(streams: Streams, incoming: Incoming) {
-    let Some(_permit) = streams.subscriber(incoming.peer) else {
+    let Some(_permit) = streams.0.subscriptions.try_acquire(incoming.peer, [1]) else {
         return incoming.refuse(TooManyConnections).await;
     };
     match admit(&streams, &incoming).await {

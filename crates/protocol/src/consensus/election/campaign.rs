@@ -20,7 +20,7 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
-    mosaik_primitives::time::Instant,
+    mosaik_primitives::{backoff::Backoff, time::Instant},
     std::collections::BTreeSet,
 };
 
@@ -270,7 +270,7 @@ impl Core {
     fn candidate(&mut self, standing: Standing) -> Candidate {
         // Back off exponentially, so that a round eventually outlasts network and disk latency.
         let wait = self.retry_interval() + self.rng.upto(self.config.heartbeat_interval);
-        let wait = wait * (1 << self.campaigns.min(6));
+        let wait = Backoff::new(wait, wait * 64).after(self.campaigns);
         Candidate {
             standing,
             votes: BTreeSet::new(),

@@ -15,7 +15,7 @@ use {
         },
         peer::Life,
         transport::links::Links,
-        util::{NetworkId, PeerId},
+        util::{Backoff, NetworkId, PeerId},
     },
     bytes::Bytes,
     iroh::{Endpoint, EndpointAddr, SecretKey},
@@ -118,7 +118,7 @@ impl Watcher {
     async fn run(self, first_scan: Step) {
         let mut first_scan = Some(first_scan);
         let started = Instant::now();
-        let mut delay = POLL_MIN;
+        let mut poll = Backoff::new(POLL_MIN, POLL_MAX);
         let mut written: Option<(EndpointAddr, Instant)> = None;
         let mut seen = Seen::new();
         loop {
@@ -151,9 +151,9 @@ impl Watcher {
             }
             drop(first_scan.take());
             if started.elapsed() > FAST_POLL_PERIOD {
-                delay = (delay * 3 / 2).min(POLL_MAX);
+                poll.double();
             }
-            tokio::time::sleep(delay).await;
+            tokio::time::sleep(poll.delay()).await;
         }
     }
 
