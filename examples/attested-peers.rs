@@ -70,7 +70,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     secrets.send("the cake is in the oven".into()).await?;
     println!("honest: {:?}", reader.recv().await);
 
-    // The forger has the right measurements, but an untrusted vendor's processor signs them.
+    // The forger reports the right measurements, but its processor is from an untrusted vendor.
     let forger = join(&name).await?;
     let device = Vendor::new()
         .device()

@@ -22,8 +22,8 @@ pub(crate) enum Side {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Instruction {
-    /// Matches resting orders at `price` or better, and adds any remainder to the book. The order's
-    /// number is the index of this command.
+    /// Places an order: matches it against resting orders at `price` or better, and adds any
+    /// remainder to the book. This command's log index becomes the order's number.
     Place {
         trader: String,
         side: Side,

@@ -10,7 +10,7 @@ use mosaik_attest::{
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     if let Ok(report) = Report::parse(bytes) {
         let now = "2026-01-01T00:00:00Z".parse().expect("it is a time");
-        // Either result is fine, because the seed corpus may contain a genuine report.
+        // Only panics matter here. Success is valid too, as the corpus may hold a genuine report.
         let _ = snp::verify(&report, now, &Requirements::DEFAULT);
     }
     let key = PlatformKey {

@@ -1,4 +1,4 @@
-//! Parses arbitrary bytes as a ticket with evidence.
+//! Parses arbitrary bytes as a ticket that carries attestation evidence.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `catalog_gossip`.
+//! Fuzzes the decoder for the gossip that discovery broadcasts to the network.
 
 #![no_main]
 

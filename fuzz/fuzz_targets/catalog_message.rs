@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `catalog_message`.
+//! Fuzzes the decoder for the messages that two peers exchange to sync their peer catalogs.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `codec`.
+//! Fuzzes the size-bounded binary decoder, using a sample type.
 
 #![no_main]
 

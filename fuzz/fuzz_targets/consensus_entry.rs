@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `consensus_entry`.
+//! Fuzzes the decoder for the body of a consensus log entry.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `consensus_message`.
+//! Fuzzes the decoder for consensus messages.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `criteria_text`.
+//! Fuzzes the parser for the text form of subscription criteria.
 
 #![no_main]
 

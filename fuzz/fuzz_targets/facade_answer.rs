@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `answer`.
+//! Fuzzes the decoder for the reply to the header that opens a sub-stream.
 
 #![no_main]
 

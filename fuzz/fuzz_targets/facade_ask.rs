@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `ask`.
+//! Fuzzes the decoder for the request header of a function call.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `call_frame`.
+//! Fuzzes the decoder for the header of a frame in a function call's response.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `call_reply`.
+//! Fuzzes the decoder for a handler's initial reply to a function call.
 
 #![no_main]
 

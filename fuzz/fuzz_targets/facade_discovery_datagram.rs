@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `discovery_datagram`.
+//! Fuzzes the decoder for discovery's liveness probes and their acknowledgements.
 
 #![no_main]
 

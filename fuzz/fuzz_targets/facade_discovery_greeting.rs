@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `discovery_greeting`.
+//! Fuzzes the decoder for the handshake of a discovery sub-stream.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `frames`.
+//! Fuzzes the decoder for the frames of a stream subscription.
 
 #![no_main]
 

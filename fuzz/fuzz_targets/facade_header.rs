@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `header`.
+//! Fuzzes the decoder for the header that opens a sub-stream.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `lane_greeting`.
+//! Fuzzes the decoder for the handshake of a stream that carries group traffic.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `note`.
+//! Fuzzes the decoder for the files through which nodes on one machine discover each other.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `record`.
+//! Fuzzes the decoder for the record that a node publishes in the DHT.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `replay`.
+//! Fuzzes the decoder for the messages that replay a log to a lagging group member.
 
 #![no_main]
 

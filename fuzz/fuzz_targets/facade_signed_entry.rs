@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `signed_entry`.
+//! Fuzzes the decoder for signed discovery entries.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `subscribe`.
+//! Fuzzes the decoder for a consumer's request to subscribe to a stream.
 
 #![no_main]
 

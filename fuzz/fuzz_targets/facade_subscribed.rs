@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `subscribed`.
+//! Fuzzes the decoder for a producer's reply to a subscription request.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `shape`.
+//! Fuzzes the decoder for `Shape`, the runtime description of a type.
 
 #![no_main]
 

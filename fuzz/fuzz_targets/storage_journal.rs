@@ -1,4 +1,4 @@
-//! Fuzzes the store's decoder `journal`.
+//! Fuzzes the decoder for the disk store's journal files.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the store's decoder `record`.
+//! Fuzzes the decoders for the disk store's database records.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the ticket parser `keys`.
+//! Fuzzes the parsers for JWT keys and key sets.
 
 #![no_main]
 

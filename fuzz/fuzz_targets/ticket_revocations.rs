@@ -1,4 +1,4 @@
-//! Fuzzes the ticket parser `revocations`.
+//! Fuzzes the parser for JWT revocation lists.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the ticket parser `token`.
+//! Fuzzes the JWT parser.
 
 #![no_main]
 

@@ -20,7 +20,8 @@ const FLAGS: &str = "--cfg fuzzing -Zsanitizer=address -Cpasses=sancov-module \
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 /// The memory limit per fuzz target. Exceeding it indicates an unbounded allocation in a decoder.
 const RSS_LIMIT_MIB: u32 = 2_048;
-/// Maximum input size in bytes. An input can still hit larger limits by declaring a large length.
+/// Maximum input size in bytes. Size limits above this are still tested, because a short
+/// input can declare a large length in a length prefix.
 const MAX_LEN: u32 = 65_536;
 
 /// Runs each fuzz target whose name contains `filter` for `seconds` seconds.

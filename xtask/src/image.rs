@@ -47,7 +47,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     }
     let built = cargo::fresh()
         .current_dir(root)
-        // Selecting the whole workspace reuses the dependencies that are already built.
+        // Use `--workspace`, because a subset would change features and rebuild dependencies.
         .args([
             "build",
             "--workspace",
@@ -111,7 +111,8 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     Ok(())
 }
 
-/// If the host runs Debian 12, writes apt sources for Debian 13, whose signing keys it trusts.
+/// If the host runs Debian 12, writes an apt source list for Debian 13 and returns its
+/// path. Debian 12 already trusts the signing keys of Debian 13.
 fn next_release(directory: &Path) -> Result<Option<PathBuf>> {
     // A system without this file is not Debian.
     let system = fs::read_to_string("/etc/os-release").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `cargo xtask lifecycles` and `cargo xtask upgrade`: the long forms of the tests in
+//! `cargo xtask lifecycles` and `cargo xtask upgrade`: extended runs of the tests in
 //! `crates/cli/tests/tool/lifecycles`.
 
 use {

@@ -1,4 +1,4 @@
-//! Packs the crates as for a registry, and compiles the README's programs against the packages.
+//! Runs `cargo package`, and compiles the README's programs against the packaged crates.
 
 use {
     crate::cargo,
@@ -23,7 +23,7 @@ const PACKAGES: [&str; 8] = [
 /// The packages that only the command-line tool needs.
 const TOOL: [&str; 2] = ["mosaik-cli", "mosaik-relay"];
 
-/// Packs the packages and compiles the README's programs with them, with and without features.
+/// Packages the crates, and compiles the README's programs with and without features.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
     let mut pack = vec![
         "package",

@@ -85,7 +85,8 @@ fn targets(root: &Path) -> Result<()> {
         .env("RUSTC", sysroot.join("bin/rustc"))
         .args(["check", "--locked", "--keep-going", "--all-features"])
         .args(["--package", "mosaik", "--package", "mosaik-cli"])
-        // Use a separate directory, so real builds never link the stub libraries `no-cc.sh` writes.
+        // Use a separate directory, because `no-cc.sh` (a fake C compiler) writes stub libraries
+        // that real builds must never link.
         .args(["--target-dir", "target/type-check"]);
     let no_cc = root.join("xtask/no-cc.sh");
     for target in TARGETS {

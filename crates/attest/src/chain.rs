@@ -1,5 +1,5 @@
-//! Minimal X.509 certificate and revocation list support, for our own checks and for diagnosing
-//! refusals.
+//! Minimal parsing of X.509 certificates and revocation lists. This crate uses it to check
+//! certificates itself, and to find out why `dcap-qvl` rejected a quote.
 
 use {
     chrono::{DateTime, Utc},

@@ -6,7 +6,8 @@ use {
     ring::digest::{SHA512, digest},
 };
 
-/// Versioned hash domain, distinct from that of statements.
+/// Domain separation prefix for the channel hash. It differs from the prefix that
+/// `Statement` uses, so evidence for a channel is never valid for a ticket.
 const DOMAIN: &[u8; 32] = b"mosaik attestation channel v1\0\0\0";
 
 /// Identifies one connection between two peers, so that evidence can be bound to it.

@@ -22,7 +22,8 @@ pub enum Refusal {
     #[error("the evidence comes from {0}")]
     OtherPlatform(Platform),
 
-    /// The report data in the evidence do not match the ticket's statement or the channel.
+    /// The evidence's report data does not match the ticket's statement or the channel, so the
+    /// evidence was produced for another ticket or connection.
     #[error("the evidence does not cover the statement (report data differ)")]
     ReportData,
     /// The ticket belongs to another peer.
@@ -44,7 +45,7 @@ pub enum Refusal {
     #[error("the ticket was issued at {0}, too long ago")]
     TooOld(DateTime<Utc>),
 
-    /// The peer did not generate its own key, so others may know the key.
+    /// The peer did not generate its secret key itself, so others may know the key.
     #[error("the peer did not generate its own key")]
     ProvidedKey,
 
@@ -89,10 +90,11 @@ pub enum Refusal {
     /// The vendor has revoked the authority that certified the processor.
     #[error("the vendor has revoked the authority that certified the processor")]
     AuthorityRevoked,
-    /// A certificate of the evidence is not valid at this time.
+    /// A certificate in the evidence is expired or not valid yet.
     #[error("a certificate of the evidence is not valid at this time")]
     CertificateExpired,
-    /// The quoting enclave is not the vendor's.
+    /// The quoting enclave, which signs quotes, does not match the identity that the vendor
+    /// publishes.
     #[error("the quoting enclave is not the vendor's: {0}")]
     QuotingEnclave(&'static str),
     /// The quoting enclave is older than every version that the vendor lists.

@@ -7,7 +7,7 @@ use {
     ring::digest::{SHA512, digest},
 };
 
-/// Versioned hash domain for statements.
+/// Domain separation prefix for the hash of a statement. It includes the format version.
 const DOMAIN: &[u8; 32] = b"mosaik attestation statement v1\0";
 
 /// The origin of a peer's secret key, as reported by the peer.
@@ -78,7 +78,7 @@ impl Statement {
         &self.network
     }
 
-    /// When the peer started.
+    /// Returns the time at which the peer's node started, as reported by the peer.
     pub const fn started(&self) -> &DateTime<Utc> {
         &self.started
     }

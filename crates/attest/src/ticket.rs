@@ -6,8 +6,8 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Maximum evidence size in bytes. Real evidence has about 5,000 bytes, or up to 8,000 with
-/// padding.
+/// Maximum evidence size in bytes. This is about twice the size of real evidence, which is
+/// about 5,000 bytes, or up to 8,000 with padding.
 pub const MAX_EVIDENCE: usize = 16 << 10;
 
 /// The first byte of every ticket.

@@ -58,7 +58,8 @@ pub trait Source: Send + Sync + 'static {
     /// Returns the platform that produces the evidence.
     fn platform(&self) -> Result<Platform, Error>;
 
-    /// Produces signed evidence of the measurements and `report_data`. This may block for a second.
+    /// Produces signed evidence that contains the guest's measurements and `report_data`. The
+    /// call may block for about a second.
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, Error>;
 }
 

@@ -8,7 +8,8 @@ use {
 
 /// How far the clock of a peer may be ahead of ours.
 const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::minutes(5);
-/// Default maximum lifetime of a ticket. Intel's verification data (collateral) lasts equally long.
+/// Default maximum lifetime of a ticket. It equals the validity period of the data that
+/// Intel publishes for verifying quotes (collateral).
 pub const MAX_LIFETIME: TimeDelta = TimeDelta::days(30);
 
 /// A policy's limits on the age and lifetime of tickets.

@@ -45,8 +45,8 @@ pub(crate) const FIGURES: &[Figure] = &[
 ];
 
 const MEGABYTE: f64 = 1e6;
-/// Target calls per second on a machine whose bare transport reaches [`RAW_BYTES_AT_GOAL`]. The
-/// target is scaled by the throughput actually measured.
+/// Target calls per second on a machine where raw iroh reaches [`RAW_BYTES_AT_GOAL`]. On
+/// other machines, the target is scaled in proportion to the measured raw throughput.
 const CALL_RATE_GOAL: f64 = 60_000.0;
 const CONCURRENCY: usize = 64;
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -186,7 +186,8 @@ async fn killed() -> f64 {
             let handler = handler.serve(|_, _| std::future::pending());
             (node, handler.expect("the function has no other handler"))
         });
-        // A dropped sender also counts as the signal to stop.
+        // Block until told to crash. An error means that the sender was dropped, which is treated
+        // the same way.
         let _ = told.recv();
         std::mem::forget(held);
         runtime.shutdown_background();

@@ -61,8 +61,8 @@ impl Counter {
 pub(crate) struct Rate {
     /// Events per second of wall-clock time.
     pub(crate) a_second: f64,
-    /// Events per tick of this process's CPU time, if available. This rate stays comparable when
-    /// other programs load the machine.
+    /// Events per clock tick of CPU time used by this process, if CPU time is available. Unlike
+    /// the wall-clock rate, this stays comparable when other programs load the machine.
     pub(crate) a_tick: Option<f64>,
 }
 

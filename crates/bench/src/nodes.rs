@@ -118,7 +118,7 @@ async fn idle_node() -> f64 {
     taken / IDLE_NODES as f64
 }
 
-/// Measures the KiB per idle subscription, counting both the producer and the consumer.
+/// Measures the memory per idle subscription in KiB, for producer and consumer together.
 async fn idle_subscription() -> f64 {
     let producing = start(None).await;
     let consuming = start(Some(&producing)).await;

@@ -96,7 +96,8 @@ impl Pair {
         rate
     }
 
-    /// Measures the median round trip of 64 bytes from the calling task, in microseconds.
+    /// Measures the median round-trip time of a 64-byte message, in microseconds. The calling
+    /// task sends the message, and a spawned task echoes it.
     async fn round_trip(&self, window: Duration) -> f64 {
         let (mut send, mut recv) = self
             .dialled

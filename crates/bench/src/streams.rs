@@ -53,7 +53,8 @@ impl Numbered for [f64; 8] {
     }
 }
 
-/// All items share one buffer to avoid allocation, so they carry no sequence number.
+/// The item for large payloads. To avoid allocations, all items are clones of one buffer,
+/// so they cannot carry a sequence number.
 impl Numbered for Bytes {
     fn number(&self, _: u64) -> Self {
         self.clone()

@@ -62,7 +62,7 @@ pub(crate) const FIGURES: &[Figure] = &[
 /// The number of peers that request admission simultaneously.
 const PEERS: usize = 1_000;
 
-/// The number of iterations per clock reading.
+/// The number of ticket checks that are timed together as one batch.
 const ROUNDS: u32 = 100;
 
 /// Runs the benchmark `name`. Returns `None` if it is not in [`FIGURES`].

@@ -32,14 +32,14 @@ pub(crate) struct NetworkArgs {
     /// Do not use the DHT, even if the preset does.
     #[arg(long)]
     pub(crate) no_dht: bool,
-    /// A node of a private DHT to use instead of BitTorrent's. Repeatable. Never use a public DHT
-    /// here, because this option publishes private addresses.
+    /// A node of a private DHT to use instead of BitTorrent's. Repeatable. Never name a node of
+    /// a public DHT: with this option, private IP addresses are published too.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_dht", value_parser = parse_host)]
     pub(crate) private_dht: Vec<String>,
     /// A relay for peers that cannot be reached directly. Replaces the preset's relays. Repeatable.
     #[arg(long = "relay", value_name = "URL", value_parser = parse_relay)]
     pub(crate) relays: Vec<RelayUrl>,
-    /// A file with the access token for these relays, such as a ticket.
+    /// A file with the access token, such as a ticket, for the relays given with --relay.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "relays")]
     pub(crate) relay_token: Option<PathBuf>,
 }

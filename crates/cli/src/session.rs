@@ -35,7 +35,8 @@ static QUIET: AtomicBool = AtomicBool::new(false);
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 /// How long an operation may take before a progress message is printed.
 const PROGRESS_DELAY: Duration = Duration::from_secs(2);
-/// Signals within this time count as one, because programs such as `timeout` send two.
+/// Signals that arrive within this interval count as one, because programs such as
+/// `timeout(1)` send the same signal twice.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Starts logging to standard error. Logs are suppressed if the command `draws` a full-screen view
@@ -46,7 +47,8 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     if draws && is_terminal {
         return;
     }
-    // Mute gossip and QUIC warnings about exiting peers, and those that `mosaik map` prints itself.
+    // Mute the warnings that gossip and QUIC log when a peer exits. Also mute the library's
+    // warnings about stalls and discarded writes, because `mosaik map` reports these itself.
     let muted = "iroh_gossip=error,noq_proto=error,mosaik::groups::stall=error,\
                  mosaik::collections::displaced=error";
     let default = if quiet { "error" } else { "warn" };
@@ -123,8 +125,8 @@ impl NetworkArgs {
         }
     }
 
-    /// Like [`Self::preset`], but with the library's default, so that diagnostic commands see the
-    /// network as an application would.
+    /// Like [`Self::preset`], but falls back to the library's default preset instead of
+    /// `local`, so that diagnostic commands see the network as an application would.
     pub(crate) fn preset_of_programs(&self) -> Result<Preset, Failure> {
         if self.preset.is_none() && std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty())
         {

@@ -93,7 +93,8 @@ impl Apt {
 
     /// Downloads a package (`name` or `name=version`) unless it is cached, and returns its path.
     fn download(&self, name: &str) -> Result<PathBuf, Error> {
-        // Run outside the cache: apt prints no URI if the package is in the working directory.
+        // Run outside the cache directory, because apt prints no URI for a package that is already
+        // in its working directory.
         let elsewhere = Path::new("/");
         let found = self.run_in(elsewhere, "apt-get", &["--print-uris", "download", name])?;
         let unreadable = || Error::Command {
@@ -108,7 +109,8 @@ impl Apt {
         let digest = digest.strip_prefix("SHA256:").ok_or_else(unreadable)?;
         let path = self.directory.join(file);
         if !path.exists() || read_checked(&path, digest).is_err() {
-            // Delete any corrupt cached file: apt skips the download if the file's length is right.
+            // Delete a corrupt cached file first. apt would keep it and skip the download if it has
+            // the expected length.
             match fs::remove_file(&path) {
                 Err(why) if why.kind() != ErrorKind::NotFound => {
                     return Err(Error::file(&path)(why));

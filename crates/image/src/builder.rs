@@ -509,7 +509,8 @@ impl<R: Root> ImageBuilder<R> {
     }
 }
 
-/// Access to distribution packages. Sets up apt on first use, so builds from local files need none.
+/// Provides distribution packages through apt. Sets up apt on first use, so that a build
+/// that uses only local files works without apt.
 struct Packages {
     directory: PathBuf,
     sources: Option<PathBuf>,

@@ -30,7 +30,8 @@ pub(crate) fn is_inner() -> bool {
 
 /// Prints a cargo directive if running in a build script.
 fn emit(instruction: &str, value: impl Display) {
-    // Print only in a build script. One variable is not proof, as `cargo run` sets some too.
+    // Print only in a build script. Require both variables, because `cargo run` also sets some
+    // of the variables that a build script gets.
     if env::var_os("HOST").is_some() && env::var_os("OUT_DIR").is_some() {
         println!("cargo:{instruction}={value}");
     }

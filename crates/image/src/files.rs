@@ -238,7 +238,8 @@ fn parts(path: &str) -> Option<Vec<String>> {
     Some(parts)
 }
 
-/// Always fails, because a guessed file mode could give different measurements than a Unix build.
+/// Always fails on systems other than Unix, which have no executable bit. Guessing the mode
+/// could give the image different measurements than the same build on Unix.
 #[cfg(not(unix))]
 fn is_executable(path: &Path) -> Result<bool, Error> {
     let error = std::io::Error::other("adding a file to an image needs Unix file permissions");

@@ -48,7 +48,8 @@ pub(crate) fn script(name: &str, machine: &Machine) -> Result<String, Error> {
 /// Generates a self-extracting launch script that contains `files`.
 pub(crate) fn bundle(name: &str, files: &[(String, Vec<u8>)]) -> Vec<u8> {
     let script = include_str!("bundle.sh").replace("@NAME@", &quoted(name));
-    // Pad to the length of `@OFFSET@`, so that substitution does not move the archive.
+    // The archive is appended to the script, so its offset depends on the script's length. Pad
+    // the number to the width of `@OFFSET@`, so that substituting it keeps that length.
     let offset = format!("{:<8}", script.len() + 1);
     let script = script.replace("@OFFSET@", &offset);
     let mut archive = tar::Builder::new(script.into_bytes());

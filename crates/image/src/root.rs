@@ -105,8 +105,9 @@ impl sealed::Root for Ubuntu {
 }
 
 impl Archive {
-    /// Extracts the archive into `files` and returns the archive's path. First verifies it against
-    /// `digest` or a checksum file next to it. Only a user-supplied archive may have neither.
+    /// Extracts the archive into `files` and returns the archive's path. First verifies the
+    /// archive against `digest`, or else against a checksum file next to it. If neither exists,
+    /// fails unless the user set the archive's path explicitly.
     pub(crate) fn unpack(
         self,
         downloads: Option<&Path>,

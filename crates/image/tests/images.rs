@@ -54,7 +54,8 @@ impl Workshop {
             .with_artifacts_output_path(self.path(output))
     }
 
-    /// Writes a root file system archive with merged directories, symlinks and a hard link.
+    /// Writes a root file system archive with symlinks, a hard link, and a merged `/usr` layout
+    /// in which `/bin` links to `/usr/bin`.
     fn root(&self, name: &str) -> PathBuf {
         let mut archive = tar::Builder::new(Vec::new());
         let mut add = |kind, path: &str, target: &str, content: &[u8]| {
@@ -98,7 +99,8 @@ fn built(outcome: Result<Option<BuilderOutput>, Error>) -> BuilderOutput {
         .expect("nothing says that there is to be none")
 }
 
-/// Returns the mode and content of each file in the initramfs, checking their common headers.
+/// Returns the mode and content of each file in the initramfs. Also asserts that the
+/// entries are sorted, belong to root and have a timestamp of zero.
 fn files(image: &BuilderOutput) -> BTreeMap<String, (u32, Vec<u8>)> {
     let mut archive = Vec::new();
     let packed = fs::read(&image.initramfs_path).unwrap();
@@ -346,7 +348,8 @@ fn the_build_script() {
         assert!(matches!(refused, Err(Error::NoDirectory)));
         return;
     };
-    // End the test harness's line, so that cargo's directives start on a new one.
+    // The test harness has printed the test's name without a newline. End that line, because
+    // cargo recognizes a directive only at the start of a line.
     println!();
     let image = debian()
         .with_custom_vmlinuz(shop.join("vmlinuz"))

@@ -15,8 +15,9 @@ use {
 
 /// Parses a JSON object, rejecting duplicate keys at any depth.
 pub(crate) fn object(text: &[u8]) -> Result<Map<String, Value>, serde_json::Error> {
-    // Parse twice: first to find duplicate keys, then to build the values. The latter is left to
-    // `serde_json`, whose number handling depends on Cargo features that any crate can enable.
+    // Parse twice: first to find duplicate keys, then to build the values. Building them in
+    // the visitor would be fragile, because `serde_json` represents numbers differently
+    // depending on Cargo features that any crate in the build can enable.
     serde_json::from_slice::<Checked>(text)?;
     serde_json::from_slice(text)
 }

@@ -89,7 +89,8 @@ impl KeySet {
         &self.name
     }
 
-    /// Returns a local version number, which starts at 1 and increases with each replacement.
+    /// Returns the set's version, which starts at 1 and increases each time the keys are
+    /// replaced. Versions are not comparable between nodes.
     pub fn version(&self) -> u64 {
         self.keys.read().0
     }
@@ -169,7 +170,7 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
 }
 
 pub(crate) enum Unusable {
-    /// The key has another purpose or an unsupported type.
+    /// The key is not meant for verifying signatures, or its type is not supported.
     Other(String),
     Wrong(&'static str),
 }

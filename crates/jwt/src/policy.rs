@@ -101,8 +101,9 @@ impl Jwt {
 
     /// Also accepts tokens signed by `key`.
     ///
-    /// The keys affect the id of the resource that this policy protects, so all nodes need the same
-    /// keys. Use [`Jwt::with_jwks`] for keys that rotate.
+    /// All nodes need the same keys, because the id of a protected resource, such as a group,
+    /// is derived from its policy, including the keys. Use [`Jwt::with_jwks`] for keys that
+    /// rotate.
     #[must_use]
     pub fn add_key(mut self, key: impl Into<VerifyingKey>) -> Self {
         self.keys.push(key.into());
@@ -118,7 +119,8 @@ impl Jwt {
         self
     }
 
-    /// Requires this subject (`sub`). Tokens then identify their peer with the `cnf` claim.
+    /// Requires this subject (`sub`). Because `sub` then no longer holds the peer's key, tokens
+    /// must name their peer in the confirmation claim (`cnf`).
     #[must_use]
     pub fn require_subject(mut self, subject: impl Into<String>) -> Self {
         self.subject = Some(subject.into());

@@ -24,7 +24,7 @@ pub enum Refusal {
     /// The token's type (`typ`) is not supported.
     #[error("unsupported token type {0:?}")]
     OtherType(String),
-    /// No candidate key uses the token's algorithm (`alg`).
+    /// None of the trusted keys that match the token's key id uses its algorithm (`alg`).
     #[error("no key matches the token's algorithm {0:?}")]
     Algorithm(String),
     /// No trusted key has the token's key id (`kid`).

@@ -100,8 +100,9 @@ pub enum RevocationsError {
     TooMany(usize),
 }
 
-/// Splits off a trailing `issued before TIME`. A trailing time without those keywords is an error,
-/// because it would be read as part of the target's name, which would then match nothing.
+/// Splits off a trailing `issued before TIME`. A trailing time without those keywords is an
+/// error. Otherwise it would become part of the target's name, and the entry would silently
+/// revoke nothing.
 fn split_time(text: &str) -> Result<(&str, Option<DateTime<Utc>>), &'static str> {
     fn split(text: &str) -> Option<(&str, &str)> {
         text.trim_end().rsplit_once(char::is_whitespace)

@@ -33,15 +33,17 @@ pub(crate) type Side = usize;
 
 /// Maps a key and its optional side prefix to a method call on one or both builders.
 pub(crate) enum Rule {
-    /// A requirement that one side must meet and the other side checks. A side prefix on the key
-    /// names who must meet it, so the other side's builder is called. Without one, both are.
+    /// A requirement that one side must meet and the other side checks. A prefix such as
+    /// `producer` names the side that must meet it, so the method is called on the other side's
+    /// builder. Without a prefix, it is called on both builders.
     Enforced(&'static str),
     /// Applies to the side named before the key, or to both sides if none is named.
     Named(&'static str),
     /// Applies only to the given side. A prefix naming the other side is an error.
     Only(Side, &'static str),
-    /// The key applies to both sides' builders. Without a side prefix, it calls the method
-    /// `unnamed`. With one, `named` gives that side's method, or the error to report.
+    /// Always calls a method on both sides' builders. Without a side prefix, that method is
+    /// `unnamed`. With a prefix, `named[side]` holds the method, or the error to report if that
+    /// prefix is not allowed.
     Both {
         unnamed: &'static str,
         named: [Result<&'static str, &'static str>; 2],

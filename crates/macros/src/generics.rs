@@ -26,8 +26,8 @@ pub(crate) fn definition(
     }
 }
 
-/// Generates the type for `PhantomData`: one parameter, or a tuple of several. Const parameters are
-/// omitted, because they may stay unused.
+/// Generates the type for `PhantomData`: one parameter, or a tuple of several. Const
+/// parameters are omitted, because Rust allows a struct to leave them unused.
 fn phantom_params(generics: &Generics) -> TokenStream {
     let mut params: Vec<_> = generics
         .params

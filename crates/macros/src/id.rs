@@ -21,7 +21,7 @@ pub(crate) fn from_text(facade: &TokenTree, text: &str) -> TokenStream {
     quote!(#facade::UniqueId::from_bytes([#(#bytes),*]))
 }
 
-/// Expands `$crate; "text"`.
+/// Expands `unique_id!`. The input is the crate's path (`$crate`), a `;`, and a string.
 pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let parse = |input: syn::parse::ParseStream<'_>| {
         let facade = crate::input::facade(input)?;

@@ -54,7 +54,8 @@ fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
     let network = Ident::new("network", Span::mixed_site());
     let opened = Ident::new("opened", Span::mixed_site());
     let when = Ident::new("when", Span::mixed_site());
-    // The mutex below is never locked. It makes the future `Sync` even if the datum is only `Send`.
+    // The generated future must be `Sync` even if the stream's item type is only `Send`. It
+    // therefore holds the producer or consumer in a mutex, which is never locked.
     let whole = quote!(<Self as #facade::streams::#trait_name>);
     quote! {
         #(#cfgs)*
@@ -116,7 +117,7 @@ fn opening(stream: &Declaration<Type>, side: Side) -> TokenStream {
     }
 }
 
-/// Expands `$crate;` followed by the declaration.
+/// Expands `stream!`. The input is the crate's path (`$crate`), a `;`, and the declaration.
 pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let parse = |input: syn::parse::ParseStream<'_>| Declaration::parse(input, &GRAMMAR);
     let stream: Declaration<Type> = parse.parse2(input)?;

@@ -375,10 +375,12 @@ fn stream_requirements_go_to_the_enforcing_side() {
 
 stream!(producer OnlyProducer = u8, "one-sided", max_consumers: 1);
 stream!(consumer OnlyConsumer = u8, "one-sided");
-// `producer` is an ordinary type name unless another identifier follows it.
+// Here `producer` is the name of the declared type. The macro treats it as a side prefix
+// only if another identifier follows it.
 stream!(producer = u8, "called producer");
 
-/// Proves that the macro did not generate a method: if it had, calling it would be ambiguous.
+/// Provides fallback methods for checking that the macro did not generate a side. If it
+/// had, a call to that side's method would be ambiguous and fail to compile.
 trait Absent {
     fn producer() {}
     fn consumer() {}

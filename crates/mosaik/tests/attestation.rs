@@ -192,7 +192,8 @@ async fn ticket_expiry_ends_a_subscription_unless_renewed() {
     assert_eq!(within("both get it", kept.recv()).await, Some(2));
     dropped(&mut cut_events).await;
     assert!(Utc::now() >= ends_at(ends));
-    // The first ticket of `kept` has also expired by now, but was renewed.
+    // By now the original ticket of the `kept` consumer has expired too. That ticket was
+    // renewed, so `kept` must still be connected.
     vault.gives(&mut kept, 3).await;
     let event = futures::FutureExt::now_or_never(kept_events.next());
     assert!(event.is_none(), "{event:?}");
@@ -524,7 +525,7 @@ async fn a_ticket_is_bound_to_its_peer() {
     assert!(matches!(refused, Err(NetworkTdxError::ExpirationInThePast)));
 }
 
-/// Uses a nonexistent path, so that the test also passes on TDX hardware.
+/// Reads quotes from a nonexistent path, so that the test also passes on real TDX hardware.
 #[tokio::test]
 async fn missing_hardware_is_reported() {
     let network = node(network_id()).await;

@@ -163,8 +163,8 @@ enum Of {
 
 use Of::{Group as G, Network as N, Stream as S};
 
-/// Each metric's name, scope and minimum value after [`eventful`]. The values of gauges that
-/// several nodes set are not checked, because the last writer is unknown.
+/// Each metric's name, scope and minimum value after [`eventful`]. If several nodes set the
+/// same gauge, its value is not checked, because it depends on which node wrote last.
 const COUNTERS: &[(&str, Of, f64)] = &[
     ("mosaik.network.connections.opened", N, 1.0),
     ("mosaik.network.egress.bytes", N, 1.0),
@@ -386,7 +386,8 @@ async fn networks_that_started_before_the_first_exporter_are_counted_from_their_
     let serving = start_node(isolated(network_id()).with_prometheus_addr(address)).await;
     shows(&scrape(address).await, id, &expected);
 
-    // The thread that drains histogram samples must outlive the network, or they would pile up.
+    // The thread that drains histogram samples must keep running after the network closes.
+    // Otherwise the samples would pile up.
     serving.close().await;
     let threads = std::fs::read_dir("/proc/self/task").unwrap();
     let mut names =

@@ -53,7 +53,8 @@ pub trait Datum: Sized + Send + 'static {
     #[doc(hidden)]
     fn encode_into(&self, buffer: &mut BytesMut) -> Result<(), EncodeError> {
         let bytes = self.encode().map_err(|error| {
-            // `EncodeError` cannot wrap other error types, so they become `SerdeSerCustom`.
+            // `EncodeError` cannot wrap another error type. Return the error as it is if it already
+            // is an `EncodeError`, and `SerdeSerCustom` otherwise.
             let error: &dyn Any = &error;
             let same: Option<&EncodeError> = error.downcast_ref();
             same.cloned().unwrap_or(EncodeError::SerdeSerCustom)
@@ -81,8 +82,8 @@ pub trait Datum: Sized + Send + 'static {
         Self::decode(bytes).map(drop).map_err(Unreadable::new)
     }
 
-    /// Returns `true` if `bytes` use the compact encoding but this type needs field names to
-    /// decode. Earlier versions wrote such values.
+    /// Returns `true` if `bytes` use the compact encoding (without field names), but this type
+    /// needs field names to decode. Earlier mosaik versions wrote such values.
     #[doc(hidden)]
     fn lacks_names(bytes: &[u8]) -> bool {
         let _ = bytes;

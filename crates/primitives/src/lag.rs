@@ -8,14 +8,15 @@ use {crate::time::Instant, core::time::Duration};
 
 /// The time after which a measured delay counts half as much.
 const HALF_LIFE: Duration = Duration::from_secs(2);
-/// The factor from measured delay to timeout extension. A request and its response pass through
-/// this many queues on the two nodes, and may be delayed in each.
+/// A measured delay is multiplied by this factor to get the timeout extension. A request
+/// and its response pass through this many queues, and may be delayed in each.
 const QUEUES: u32 = 8;
-/// The maximum timeout extension. It is capped because a process that was suspended for minutes is
-/// healthy as soon as it resumes.
+/// The maximum timeout extension. Without it, a process that was suspended for minutes
+/// would extend its timeouts by minutes, although it runs normally as soon as it resumes.
 const GRACE_MAX: Duration = Duration::from_secs(3);
 
-/// The longest recent delay of this process's timers. It fades over time.
+/// Tracks how late this process's timers fire. Holds the longest recent delay, which decays
+/// over time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lag {
     worst: Duration,

@@ -14,11 +14,11 @@ pub struct Limits {
     pub handshake_timeout: Duration,
     /// Incoming connections that can be in their handshake at the same time. Default: 512.
     pub pending_handshakes: usize,
-    /// With more pending handshakes than this, a new source address must first prove that it can
-    /// receive (QUIC Retry). Default: 128.
+    /// When more handshakes than this are pending, a new source address must first prove that
+    /// it can receive packets (QUIC Retry). Default: 128.
     pub retry_above: usize,
-    /// Open connections with all peers together: links, and incoming connections of protocols that
-    /// manage their own (gossip). Default: 4,096.
+    /// Open connections with all peers together. This counts mosaik's own connections (links),
+    /// and incoming connections of protocols that do not use links (gossip). Default: 4,096.
     pub connections: usize,
     /// Open connections with one peer, counted separately for links and for other protocols.
     /// Usually there is one link, or two if both nodes dialled at the same time. At least 2.
@@ -28,12 +28,12 @@ pub struct Limits {
     pub substreams_per_peer: u32,
     /// Size of a sub-stream's header and handshake message, in bytes. Default: 64 KiB.
     pub greeting_bytes: usize,
-    /// Size of the first answer on a sub-stream, in bytes. A complete discovery entry must fit.
-    /// Default: 2 MiB.
+    /// Size of the reply to a sub-stream's handshake, in bytes. It must be large enough for a
+    /// complete discovery entry. Default: 2 MiB.
     pub reply_bytes: usize,
-    /// How many unread bytes a peer can send on a sub-stream. Default and maximum: 640 KiB. With a
-    /// larger window, unread data could be split into more than 1,024 pieces, which makes iroh
-    /// close the whole connection.
+    /// How many unread bytes a peer can send on a sub-stream. Default and maximum: 640 KiB.
+    /// iroh closes the whole connection if a stream's unread data is split into more than 1,024
+    /// pieces, which a larger window would make possible.
     pub substream_window_bytes: u32,
     /// Size of a frame on any sub-stream, and therefore of one encoded datum, in bytes.
     /// Default: 64 MiB.
@@ -157,8 +157,8 @@ impl Limits {
 const MAX_COUNT: usize = u32::MAX as usize;
 /// Maximum for limits on message size, in bytes. Lengths must fit well within 32 bits.
 const MAX_UNIT_BYTES: usize = 1 << 30;
-/// Highest value of [`Limits::entry_bytes`]: a message with an entry must fit into discovery's
-/// buffers.
+/// The highest allowed value of [`Limits::entry_bytes`]. A message that carries a larger
+/// entry would not fit into discovery's buffers.
 const MAX_ENTRY_BYTES: usize = 16 << 20;
 /// The highest allowed value of [`Limits::substream_window_bytes`].
 const MAX_WINDOW_BYTES: usize = 640 << 10;

@@ -1,11 +1,13 @@
-//! Compares the cost of discovery with partial views in two simulated networks of different sizes.
+//! Compares the cost of discovery with partial views in two simulated networks of different
+//! sizes.
 //!
-//! Prints the entries and traffic per node, and the time to find the other nodes of a service.
-//! Fails if a figure grows with the network. Arguments: nodes in the larger network (10000), nodes
-//! per service (20), seed (1).
+//! Prints the entries and traffic per node, and the time to find the other nodes of a
+//! service. Fails if a figure grows with the network. Arguments: nodes in the larger
+//! network (10000), nodes per service (20), seed (1).
 //!
-//! `crowd_above` is 256 here, because simulating more nodes with full catalogs is slow. With the
-//! default of 1,024, each node keeps 48 more landmark entries.
+//! `crowd_above` is 256 here, because simulating more nodes with full catalogs is slow.
+//! With the default of 1,024, each node would keep 48 more entries, because the number of
+//! landmarks (peers that every node keeps) depends on that limit.
 
 #[path = "../tests/integration/catalog/world/mod.rs"]
 #[allow(dead_code, reason = "used by tests")]

@@ -10,8 +10,8 @@ use {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub enum Access {
-    /// Admits every client. A mosaik node reaches only members of its own network. Clients that
-    /// name no network share a default one.
+    /// Admits every client. A mosaik node can still reach only members of its own network. All
+    /// clients that do not name a network are put into one default network.
     #[default]
     Everyone,
     /// Admits clients that know the id of one of these networks.

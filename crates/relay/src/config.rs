@@ -23,8 +23,9 @@ pub struct Config {
     pub address_discovery: Option<SocketAddr>,
     /// The address on which to serve `GET /metrics`.
     pub metrics: Option<SocketAddr>,
-    /// The relay's public URLs. If any are set, handshake signatures are bound to this relay.
-    /// Otherwise, another relay that a node uses could impersonate the node here.
+    /// The relay's public URLs. If any are set, a client's handshake signature must cover one
+    /// of them. Without this, a malicious relay that a node also uses could pass our challenge
+    /// on to the node, and use the signature to impersonate the node on this relay.
     pub urls: Vec<String>,
     /// The access policy.
     pub access: Access,
@@ -70,8 +71,9 @@ pub struct Limits {
     pub bytes_per_second: Option<NonZeroU32>,
     /// Maximum number of concurrent clients per network. If `None`, only the other limits apply.
     pub connections_per_network: Option<usize>,
-    /// Maximum combined send rate of a network's clients. The relay delays reads, and drops
-    /// messages once the network is a second's worth of bytes over the limit. Unlimited if `None`.
+    /// Maximum combined send rate of a network's clients, or `None` for no limit. The relay
+    /// enforces it by delaying reads. If the network exceeds it by one second's worth of bytes,
+    /// the relay also drops messages.
     pub bytes_per_second_per_network: Option<NonZeroU32>,
 }
 

@@ -178,7 +178,8 @@ mod tests {
     fn seeded_input_passes_both_fuzz_targets() {
         for seed in 0..200 {
             let mut prng = Prng::new(seed);
-            // Favour message types, boundary lengths and WebSocket opcodes.
+            // Prefer bytes that are likely to matter: message types, lengths near the size checks,
+            // and WebSocket opcodes.
             let common = [0, 4, 5, 9, 10, 33, 34, 35, 36, 0x80, 0x82, 0x88, 0x89];
             let byte = |_| match common.get(prng.below(16)) {
                 Some(byte) => *byte,
@@ -204,7 +205,8 @@ mod tests {
         let claims = serde_json::json!({ "sub": peer, "iat": now, "exp": now + 900, "jti": "1" });
         let ticket = sign(&issuer.into(), claims.as_object().unwrap());
 
-        // A one-byte pipe blocks the relay in the middle of writing its confirmation.
+        // The pipe buffers only one byte, so the relay blocks while writing the message that
+        // confirms the client's admission.
         let mut client = Client::connect(&shared, 1);
         client.authenticate(&ticket).await;
         assert_eq!(client.pipe.read_u8().await.unwrap(), 0x82);

@@ -24,7 +24,8 @@ impl TokenBucket {
     pub(crate) fn take(&mut self, amount: usize, now: Instant) -> Option<Duration> {
         let grown = now.saturating_duration_since(self.at).as_secs_f64() * self.per_second;
         self.left = (self.left + grown).min(self.per_second) - amount as f64;
-        // Never move `at` backwards: another task may already have passed a later `now`.
+        // Never move `at` backwards: another task may already have called `take` with a later
+        // value of `now`.
         self.at = self.at.max(now);
         (self.left < 0.0).then(|| Duration::from_secs_f64(-self.left / self.per_second))
     }

@@ -13,8 +13,8 @@ use {
 /// Limits of a client's outgoing queue. Excess messages are dropped, as delivery is best effort.
 const MAX_QUEUED_MESSAGES: usize = 512;
 const MAX_QUEUED_BYTES: usize = 1 << 20;
-/// A client may reconnect before the relay notices that its previous connection is dead, so allow a
-/// few connections at once.
+/// Maximum number of simultaneous connections per client. More than one is allowed, because
+/// a client may reconnect before the relay notices that the previous connection is dead.
 const MAX_CONNECTIONS_PER_CLIENT: usize = 4;
 
 /// A client's routing address: its network and its public key.

@@ -40,7 +40,8 @@ const MAX_NOTIFIED_PEERS: usize = 1_024;
 mod kind {
     pub(super) const TO_CLIENT: u8 = 4;
     pub(super) const BATCH_TO_CLIENT: u8 = 5;
-    /// The relay adds this offset to a message's type byte when it forwards the message.
+    /// Added to `TO_CLIENT` or `BATCH_TO_CLIENT` to get the type of the forwarded message that
+    /// the recipient receives.
     pub(super) const RECEIVED: u8 = 2;
     pub(super) const GONE: u8 = 8;
     pub(super) const PING: u8 = 9;
@@ -82,7 +83,7 @@ pub(crate) async fn write(socket: &mut Socket, message: Bytes) -> Result<(), Err
 pub(crate) struct Client {
     pub(crate) key: [u8; 32],
     pub(crate) admission: Admission,
-    /// How many times the access policy had changed when this client was last checked against it.
+    /// The access policy's change counter at the time when this client was last validated.
     pub(crate) changes: u64,
     pub(crate) token: Option<String>,
     pub(crate) version: Version,
@@ -111,7 +112,8 @@ pub(crate) async fn serve(mut socket: Socket, client: Client, shared: Arc<Shared
     notify_disconnect(&shared.registry, name, sent_to, &shared);
 }
 
-/// Tells the peers that a client sent to that it has disconnected, if this was its last connection.
+/// Notifies the peers in `sent_to` that the client `name` has disconnected. Does nothing if
+/// the client still has another connection.
 fn notify_disconnect(
     registry: &Registry,
     name: crate::registry::Name,

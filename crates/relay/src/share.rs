@@ -77,7 +77,8 @@ impl QuotaPermit {
             return Verdict::Pass(None);
         };
         let mut sends = sends.lock();
-        // Drop the message if it needs a pause of 1 s or more: long pauses risk an idle timeout.
+        // If the network is already 1 s or more in debt, drop the message. Forwarding it would
+        // lengthen the pause in reading, and a long pause could trigger the idle timeout.
         match sends.owes(now) {
             Some(wait) if wait >= Duration::from_secs(1) => Verdict::Drop(wait),
             _ => Verdict::Pass(sends.take(bytes, now)),

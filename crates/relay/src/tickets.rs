@@ -40,8 +40,8 @@ impl Tickets {
         shown.get(client).map(|ticket| ticket.text.clone())
     }
 
-    /// Stores a validated ticket. If the store is full, evicts the ticket that expires first. The
-    /// affected client submits its ticket again when its next connection is rejected.
+    /// Stores a validated ticket. If the store is full, evicts the ticket that expires first.
+    /// The owner of the evicted ticket submits it again when its next connection is rejected.
     pub(crate) fn keep(
         &self,
         client: [u8; 32],

@@ -14,7 +14,8 @@ use {
 pub struct Line {
     /// Every committed entry, from index 1.
     pub entries: Vec<CommittedEntry>,
-    /// For each entry, the term in which it was first applied: an upper bound on its commit term.
+    /// For each entry, the term in which a member first applied it. The entry was committed in
+    /// that term or an earlier one.
     pub known_in: Vec<Term>,
     /// Every committed command in order, with its proposer and that proposer's sequence number.
     pub commands: Vec<(Origin, u64, Command)>,
@@ -57,7 +58,8 @@ pub struct Chronicle {
     pub lineages: BTreeMap<Lineage, Line>,
     /// For each lineage that began with the log of an earlier one, that earlier lineage.
     pub parents: BTreeMap<Lineage, Lineage>,
-    /// The last disk content of former members, whose votes and acknowledgements still count.
+    /// The final disk content of each former member. It is kept because the votes and
+    /// acknowledgements stored there still count towards past quorums.
     pub graves: BTreeMap<Member, Image>,
     /// Every vote that was ever persisted, keyed by voter, lineage and term.
     pub votes: BTreeMap<(Member, Lineage, Term), Member>,
@@ -83,8 +85,8 @@ impl Chronicle {
         self.parents.insert(into, from);
     }
 
-    /// Copies the committed entries of `from`, up to the index `applied`, to the record of `into`.
-    /// Returns `false` if the log of `into` does not then begin with those entries.
+    /// Copies the committed entries of `from`, up to the index `applied`, to the recorded log
+    /// of `into`. Returns whether the log of `into` begins with those entries afterwards.
     pub fn inherit(&mut self, from: Lineage, into: Lineage, applied: LogIndex) -> bool {
         let entries = self.line(from).into_iter().flat_map(|line| &line.entries);
         let entries: Vec<_> = entries.take(applied.0 as usize).cloned().collect();

@@ -147,9 +147,9 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates a disk from a backup. `hard.member` is cleared until the node next writes its hard
-    /// state, so that the invariant checks do not mistake the backup for that member's current
-    /// disk.
+    /// Creates a disk from a backup. Clears `hard.member`, so that the invariant checks do not
+    /// mistake the backup for the current disk of the member that it was taken from. The node
+    /// sets the field again when it next writes its hard state.
     pub fn put_back(mut copy: Image) -> Self {
         copy.hard.member = Member::default();
         Self {

@@ -44,7 +44,8 @@ pub struct Operation {
     /// The time and content of the response. If `None`, the operation may take effect at any time
     /// after `invoked`, or never.
     pub answered: Option<(Nanos, Reply)>,
-    /// A guess at the operation's position in the sequential order, which the checker verifies.
+    /// The operation's expected position in the linearization. It is only a hint, which the
+    /// checker verifies.
     pub place: Option<Place>,
 }
 
@@ -129,8 +130,9 @@ impl History {
         &self.operations
     }
 
-    /// Returns the history as one lineage saw it. Operations for which `answered` is true keep
-    /// their replies. Other operations in `held`, the lineage's log, are included without a reply.
+    /// Returns the history as seen by one lineage, whose log contains the operations in `held`.
+    /// An operation keeps its reply if `answered` returns `true` for it. Any other operation in
+    /// `held` is included without a reply.
     ///
     /// The remaining operations had no effect on this lineage and are omitted.
     #[must_use]

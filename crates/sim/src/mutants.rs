@@ -13,7 +13,8 @@ use {
     mosaik_protocol::consensus::mutants::MUTANTS,
 };
 
-/// [`hunt`] tries the seeds below `SEEDS[0]`, then the scenarios, then the seeds up to `SEEDS[1]`.
+/// The seed ranges for [`hunt`], which first tries the seeds `0..SEEDS[0]`, then the
+/// scripted scenarios, and finally the seeds `SEEDS[0]..SEEDS[1]`.
 const SEEDS: [u64; 2] = [24, 600];
 
 /// Whether this build includes mutants.

@@ -70,7 +70,8 @@ pub enum Fault {
     /// A second process starts with a node's key and a copy of its disk. The second field selects
     /// the current content or a backup, and wraps around if it is out of range.
     Duplicate(usize, usize),
-    /// While two processes run with the same key, the given node reconnects from one to the other.
+    /// While two processes run with the same key, the given node switches its connection from
+    /// one of those processes to the other.
     Mislead(usize),
     /// The duplicate process stops permanently.
     EndDuplicate,
@@ -126,7 +127,8 @@ enum Kind {
     Disk,
 }
 
-/// The fault kinds that a run enables at random, except `Duplicate`, which has its own odds.
+/// The fault kinds from which each run picks a random subset. `Duplicate` is not listed,
+/// because it is enabled with a separate probability.
 const KINDS: [Kind; 11] = [
     Kind::Divide,
     Kind::Weather,

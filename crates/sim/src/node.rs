@@ -111,7 +111,8 @@ pub struct WaitingRead {
     pub operation: OperationId,
     /// The key of the register to read.
     pub key: u8,
-    /// The lineage and its commit index when the read began. The read must not see an older state.
+    /// The node's lineage, and the highest index committed in that lineage when the read began.
+    /// The read must not return an older state.
     pub floor: (Lineage, LogIndex),
     /// The client to notify, if any.
     pub client: Option<usize>,
@@ -122,7 +123,7 @@ pub struct WaitingRead {
 pub struct Sync {
     /// The number of the last disk record that the sync covers.
     pub record: u64,
-    /// The notification for the core when the sync completes.
+    /// The data that this sync makes durable, which is reported to the core on completion.
     pub confirms: Confirms,
 }
 
@@ -190,7 +191,8 @@ pub struct Node {
     pub overdue: usize,
     /// When the core's timer next fires, in simulation time rather than by the node's own clock.
     pub wake_at: Option<Nanos>,
-    /// Detects busy loops: `(millisecond, count)` of how often the core set a deadline already due.
+    /// Used to detect busy loops. Holds the latest millisecond of simulation time in which the
+    /// core set an already expired deadline, and how often it did so again in that millisecond.
     pub haste: (Nanos, u32),
     /// Inputs that arrived while the process was paused.
     pub backlog: Vec<Input>,

@@ -62,8 +62,8 @@ impl Trace {
         }
     }
 
-    /// Records an event. Different events must have different keys. `text` is called only if the
-    /// trace is printed or kept.
+    /// Records an event by mixing `at` and `key` into the hash, so different events must have
+    /// different keys. `text` is called only if the trace prints or stores its text.
     pub fn event(&mut self, at: Nanos, key: u64, text: impl FnOnce() -> String) {
         self.mix(at);
         self.mix(key);

@@ -1,10 +1,14 @@
-//! Model-checks bootstrap, elections and one membership change, over every order of deliveries,
-//! losses and timeouts of three nodes.
+//! Model-checks bootstrap, elections and one membership change among three nodes, over
+//! every order of message deliveries, losses and timeouts.
 //!
-//! The simulator tests the core's code; this model tests its rules. A genesis is accepted once and
-//! counts as a vote in term 1. Votes require an up-to-date log. A membership takes effect when it
-//! is appended. A leader changes the membership only after committing in its own term, and counts
-//! replicas only for entries of that term. Disabling a rule must produce a counterexample.
+//! The simulator tests the consensus code, whereas this model tests the protocol's rules:
+//! - A node accepts only one genesis (bootstrap proposal), which is its vote in term 1.
+//! - A node votes only for a candidate with an up-to-date log.
+//! - A membership takes effect when it is appended.
+//! - A leader changes the membership only after committing in its own term, and counts
+//!   replicas only for entries of that term.
+//!
+//! Disabling a rule must produce a counterexample.
 
 use {
     stateright::{Checker, HasDiscoveries, Model, Property},
@@ -32,7 +36,7 @@ struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Message {
-    /// The founder `from` proposes a genesis with `members` as voters.
+    /// Node `from` proposes to bootstrap a group with `members` as voters.
     Genesis {
         from: Id,
         to: Id,
@@ -71,7 +75,7 @@ enum Message {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Node {
-    /// The founder of the node's lineage, or `None` if the node has not joined one.
+    /// The node that bootstrapped this node's Raft history, or `None` if it has not joined one.
     lineage: Option<Id>,
     term: u8,
     vote: Option<Id>,
@@ -81,7 +85,7 @@ struct Node {
     standing: bool,
     votes: Set,
     matched: [usize; 3],
-    /// Whether the node may continue the group alone.
+    /// Whether the node is the tie-breaker: the one of two voters that may go on alone.
     breaks_ties: bool,
 }
 
@@ -109,8 +113,9 @@ enum Action {
 
 #[derive(Clone, Copy, PartialEq)]
 enum TieBreaker {
-    /// The correct rule: once a two-voter membership is committed, its leader may continue alone,
-    /// until it votes for another node or adds a voter.
+    /// The correct rule: once a two-voter membership is committed, its leader is the
+    /// tie-breaker and may go on without the other voter, until it votes for another node or
+    /// adds a voter.
     Sound,
     /// A deliberate bug: the node stays tie-breaker after voting for the other voter.
     Fixed,
@@ -300,7 +305,7 @@ impl World {
     fn append(&mut self, from: Id, to: Id, term: u8, log: Vec<Entry>, commit: usize) {
         let lineage = self.nodes[usize::from(from)].lineage;
         let node = &mut self.nodes[usize::from(to)];
-        // A node without a lineage joins the lineage of the leader that sent the append.
+        // A node that has no Raft history (lineage) yet adopts that of the sending leader.
         if node.lineage.is_none() {
             *node = Node {
                 lineage,
@@ -540,8 +545,8 @@ impl Model for Group {
                     })
                 })
             }),
-            // A node that may continue alone must hold every committed entry. Actually continuing
-            // is not modelled, because to the other nodes it looks like message loss.
+            // The tie-breaker may continue without the other voter, so it must hold every committed
+            // entry. Continuing itself is not modelled, because other nodes see only message loss.
             Property::always(TIE_BREAKER, |_, world: &World| {
                 world
                     .nodes

@@ -59,7 +59,7 @@ struct Spent {
 }
 
 impl Spent {
-    /// Returns the fsyncs per second of time spent in writes and syncs, and resets the counters.
+    /// Returns the fsync count divided by the seconds spent in I/O, and resets the counters.
     fn take_rate(&self) -> f64 {
         let syncs = self.syncs.swap(0, Ordering::Relaxed) as f64;
         syncs * 1e9 / self.nanos.swap(0, Ordering::Relaxed) as f64

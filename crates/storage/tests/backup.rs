@@ -120,7 +120,7 @@ fn backup_restored_over_its_original_gets_a_new_location_id() {
     let store = DiskStore::open(directory.path()).expect("opens");
     assert!(places.insert(store.place().expect("known")));
     drop(store);
-    // Each restore of the same backup gets a new location id (`place`).
+    // Each restore of the same backup gets a new place id, which marks it as a separate copy.
     for number in 0..2 {
         let restored = backup.file("..").join(format!(
             "{}-{number}",
@@ -150,7 +150,7 @@ fn kill_during_a_backup(
     );
     let output = BufReader::new(writer.stdout.take().expect("its output is a pipe"));
     let (mut acknowledged, mut before) = ([0; GROUPS as usize], Vec::new());
-    // The lines left to read before the kill, counted from the start of the second backup.
+    // The number of output lines to read before the kill. Set when the second backup starts.
     let mut left = None;
     for line in output.lines() {
         let line = line.expect("the pipe is read");

@@ -185,7 +185,8 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
         &acknowledged,
     );
 
-    // Leave space for the reserve and some table growth, so that the store itself fills the disk.
+    // Free just enough space for the store's reserve file and some growth of its database, so
+    // that the store's own writes fill the disk.
     let file = File::create(&filler).expect("emptied");
     let room = 4 * load.journal_bytes + (7 << 20);
     file.set_len(0).expect("emptied");

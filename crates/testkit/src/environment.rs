@@ -20,7 +20,8 @@ pub fn seconds(count: impl Into<f64>) -> Duration {
     Duration::from_secs_f64(count.into() * factor.unwrap_or(1.0).max(0.1))
 }
 
-/// Returns the runnable threads per processor, excluding the caller. Requires `/proc/loadavg`.
+/// Returns the number of runnable threads per processor, not counting the calling thread.
+/// Returns `None` if `/proc/loadavg` is unavailable.
 pub fn load() -> Option<f64> {
     let text = std::fs::read_to_string("/proc/loadavg").ok()?;
     let runnable: f64 = text.split([' ', '/']).nth(3)?.parse().ok()?;
@@ -62,7 +63,8 @@ mod tests {
             return;
         }
         let test = "environment::tests::a_skip_is_visible_and_fails_where_skips_are_forbidden";
-        // Unlike `test_command`, this leaves output capturing on.
+        // Do not use `test_command`, which disables output capturing: the skip message must be
+        // visible even when the harness captures output.
         let mut command = Command::new(env::current_exe().unwrap());
         piped(&mut command).args(["--exact", test]).env(CHILD, "1");
 

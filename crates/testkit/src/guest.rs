@@ -1,7 +1,8 @@
 //! Minimal boot files of a confidential guest, for tests of measurements and images.
 
-/// Returns TDX firmware with four kinds of section: one whose content is measured, one whose data
-/// fills half of its memory, one without data, and one whose memory is added after launch.
+/// Returns a TDX firmware image with four sections: a measured one, one whose data fills
+/// only half of its memory range, one without data, and one whose memory is added after
+/// launch.
 pub fn firmware() -> Vec<u8> {
     const META: usize = 0x3000;
     let mut image: Vec<u8> = (0..0x4000)

@@ -15,9 +15,10 @@ use {
 #[derive(Debug)]
 pub struct Namespace {
     holder: ChildGuard,
-    /// The standard input of the process that keeps the namespace alive. Closing it ends both.
+    /// The standard input of the process that keeps the namespace alive. Closing this pipe ends
+    /// the process, and with it the namespace.
     _input: ChildStdin,
-    /// Whether a user namespace owns this namespace.
+    /// Whether this namespace belongs to a newly created user namespace, not to the caller's.
     users: bool,
 }
 
@@ -34,7 +35,7 @@ impl Namespace {
         })
     }
 
-    /// Creates another namespace with the same owner, so that the two can be linked.
+    /// Creates another network namespace in the same user namespace, so the two can be linked.
     pub fn inner(&self) -> Result<Self, String> {
         let mut command = self.enter();
         command.args(["unshare", "--net"]);

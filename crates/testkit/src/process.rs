@@ -101,7 +101,7 @@ impl Process {
         self.err.lines.lock().expect("lines").clone()
     }
 
-    /// Returns a function that reads standard error, even after the process is dropped.
+    /// Returns a closure that yields the lines of standard error, even after `self` is dropped.
     pub fn log(&self) -> impl Fn() -> Vec<String> + use<> {
         let text = self.err.clone();
         move || text.lines.lock().expect("lines").clone()

@@ -86,7 +86,8 @@ impl Router {
         self.cut.clone_from(ways);
     }
 
-    /// Sets a member's link up or down. Unlike a [`cut`](Self::cut), the member can detect this.
+    /// Sets a member's link up or down. The member can detect this, but not a
+    /// [`cut`](Self::cut).
     pub fn plug(&self, member: usize, plugged: bool) {
         let state = if plugged { "up" } else { "down" };
         let command = format!("link set n{member} {state}\n");

@@ -1,4 +1,4 @@
-//! Locates test data that others published, which is kept out of this repository.
+//! Locates third-party test vectors, which are not stored in this repository.
 //!
 //! `docs/testing.md` lists the files and their authors.
 

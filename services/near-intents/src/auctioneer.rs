@@ -208,8 +208,8 @@ impl Auctioneer {
     async fn take_order(self, order: Order) -> Result<(), Failure> {
         let signed = Signed::from_json(&order.signed)?;
         let hash = signed.hash();
-        // A repeated order means that the user missed the status or that solvers missed the intent,
-        // so both are sent again below.
+        // A user resends an order after missing its status, or because solvers missed the intent.
+        // So if the intent is already known, publish its status and announce it again.
         let known = self.ask(Question::Status(hash)).await?;
         meter::received(!matches!(&known, Reply::Status(Status::Unknown, _)));
         match known {
@@ -241,8 +241,8 @@ impl Auctioneer {
     }
 
     /// Verifies a message's signature, so that other members need not, and proposes it to the
-    /// group. A follower waits `FOLLOWER_DELAY` first, and skips a message that the group has by
-    /// then.
+    /// group. A follower first waits `FOLLOWER_DELAY`, and skips the message if another member
+    /// has committed it in the meantime.
     async fn propose(&self, hash: Hash, signed: Signed, purpose: Purpose) -> Result<(), Failure> {
         if !self.group.is_leader() {
             tokio::time::sleep(FOLLOWER_DELAY).await;

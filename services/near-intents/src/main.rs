@@ -101,7 +101,7 @@ enum Role {
         #[arg(long)]
         again: bool,
     },
-    /// Publish the intents of `load`
+    /// Generate the traffic for a load test. Started by the `load` command
     #[command(hide = true)]
     Traders {
         #[command(flatten)]
@@ -138,7 +138,8 @@ async fn main() -> ExitCode {
             Role::Traders { node, plan } => load::trade(&node, &plan).await,
         }
     };
-    // Handle signals only in nodes, so that a signal still terminates `demo` and `load` at once.
+    // Install signal handlers only for node roles, which shut down gracefully. `demo` and
+    // `load` keep the default behaviour, so a signal terminates them at once.
     let shutdown = OptionFuture::from(is_node.then(mosaik::shutdown_signal));
     // Dropping `node` closes its network and waits for the shutdown to finish.
     let done = tokio::select! {

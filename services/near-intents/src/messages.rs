@@ -40,9 +40,10 @@ pub(crate) struct Ask {
     pub(crate) get: String,
     /// `true` if `amount` refers to `give`, and `false` if it refers to `get`.
     pub(crate) is_given: bool,
-    /// The amount that the solver must sign, in the token's smallest unit, as a decimal string.
+    /// The fixed amount of the trade as the solver must sign it, that is, adjusted for the fee.
+    /// It is a decimal string in the token's smallest unit.
     pub(crate) amount: String,
-    /// How long the quote has to be valid.
+    /// How long a quote must remain valid, in milliseconds from when the request was accepted.
     pub(crate) min_deadline_ms: u64,
     /// The request's id, which a [`Bid`] refers to.
     pub(crate) request: Hash,

@@ -1,7 +1,7 @@
 //! [`Meter`]: the auction's metrics.
 //!
-//! Auction events are measured in the group's committed time, so all members record the same
-//! values. The free functions record events that are local to one node.
+//! Auction events are timed by the commit timestamps in the group's log, so all members
+//! record the same values. The free functions record events that are local to one node.
 
 use {
     crate::machine::Machine,
@@ -15,8 +15,8 @@ use {
     tokio::sync::broadcast::error::RecvError,
 };
 
-/// Tracks when each open request or intent was accepted, to measure latencies. The auction's limits
-/// bound its size.
+/// Tracks when each open request or intent was accepted, to measure latencies. The map
+/// stays bounded because the auction limits the number of open requests and intents.
 #[derive(Default)]
 pub(crate) struct Meter {
     opened: HashMap<Hash, u64>,

@@ -1,10 +1,12 @@
-//! The relayer role: submits settlements to the verifier and reports the results to the auction.
+//! The relayer role: submits settlements to the verifier and reports results to the
+//! auction.
 //!
-//! Only the relayer that holds the lease submits. If it fails to renew the lease, another takes
-//! over and may submit a settlement again, which the nonces make harmless.
+//! Only the relayer that holds the lease submits. If it fails to renew the lease, another
+//! one takes over and may resubmit a settlement. That is harmless: the verifier rejects
+//! used nonces.
 //!
 //! In the demo, each relayer simulates the verifier with its own ledger and verifies every
-//! signature again. Standby relayers replay the executed settlements to keep their ledgers in sync.
+//! signature again. Standby relayers replay the executed settlements to stay in sync.
 
 use {
     crate::{

@@ -42,7 +42,8 @@ impl fmt::Display for Test {
     }
 }
 
-/// Returns `cargo test` for the whole workspace. A subset would change features and force rebuilds.
+/// Returns a `cargo test` command for the whole workspace. Selecting only some packages
+/// would change the enabled features and force rebuilds.
 pub(crate) fn cargo_test(root: &Path) -> Command {
     let mut command = cargo::fresh();
     command

@@ -25,8 +25,8 @@ use {
 const TIMEOUT_SECONDS: u32 = 600;
 const MAX_TESTS_PER_PROCESSOR: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// CPU load is sampled repeatedly. A test beyond the minimum concurrency starts only once the CPU
-/// has been seen idle this many more times than busy.
+/// How many more idle than busy CPU load samples are required before starting a test beyond
+/// the minimum concurrency.
 const IDLE_SAMPLES: usize = 8;
 
 struct Outcome {

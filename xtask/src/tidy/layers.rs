@@ -24,7 +24,8 @@ const LAYERS: &[&[&str]] = &[
     &["lib"],
 ];
 
-/// Modules that belong to `peer/` but are declared elsewhere for compatibility. See `peer/mod.rs`.
+/// Modules in the `peer/` layer that are declared under another parent, because stream and
+/// function ids depend on the module paths of their types. See `peer/mod.rs`.
 const PART_OF_PEER: &[[&str; 2]] = &[
     ["discovery", "entry"],
     ["discovery", "signed"],
@@ -80,8 +81,8 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<Violation> {
             folder_of(&path)
         };
         let problem = match layer(to) {
-            // Exempt the `declare` module: exported macros can only be imported from the crate
-            // root.
+            // The `declare` module may import from the crate root, because `#[macro_export]`
+            // macros are available only there.
             None if from == "declare" => continue,
             None => "import it from its own module, not from the crate root".to_owned(),
             target if to == from || target < layer(&from) => continue,

@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 
-/// Maximum nesting depth. Tokens use three levels.
+/// Maximum nesting depth, with a margin above the three levels that tokens need.
 const MAX_DEPTH: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,8 @@ fn read_value<'a>(rest: &mut &'a [u8], depth: usize) -> Option<Value<'a>> {
         *rest = after;
         Some(piece)
     };
-    // A huge declared length cannot exhaust memory, because each element consumes an input byte.
+    // A huge declared length cannot exhaust memory: arrays and maps grow one element at a
+    // time, and each element consumes at least one input byte.
     Some(match kind {
         0 => Value::Integer(i64::try_from(number).ok()?),
         1 => Value::Integer(-1 - i64::try_from(number).ok()?),

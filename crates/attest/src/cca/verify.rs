@@ -85,7 +85,8 @@ pub fn verify(token: &[u8], keys: &[PlatformKey]) -> Result<Claims, Refusal> {
     let key = keys.iter().find(is_named).ok_or(Refusal::QuoteIssuer)?;
     let platform = platform.verify(&key.key)?;
 
-    // The platform token's challenge must be the hash of the realm's key.
+    // The platform vouches for the realm's key by signing the key's hash as the challenge of
+    // the platform token. Check that hash before trusting the key.
     let stated = realm.unverified()?;
     let key = bytes(&stated, KEY, "the realm's key")?;
     let algorithm: &'static Algorithm = match stated.get(KEY_HASH).and_then(Value::text) {

@@ -83,8 +83,8 @@ impl Snp {
     /// Rejects a processor by its id ([`Claims::processor`]), for example because its keys have
     /// leaked.
     ///
-    /// The deny list affects the id of the resource that this policy protects, so all nodes need
-    /// the same list.
+    /// All nodes need the same deny list, because the id of a protected resource, such as a
+    /// group, is derived from its policy, including this list.
     #[must_use]
     pub fn deny_processor(mut self, processor: impl Into<String>) -> Self {
         self.denied.insert(processor.into().to_ascii_lowercase());

@@ -2,7 +2,7 @@
 
 use {super::Product, crate::Refusal};
 
-/// Maximum certificate size in bytes. Real certificates have about 1,400 bytes.
+/// Maximum certificate size in bytes, well above the roughly 1,400 bytes of a real one.
 pub const MAX_CERTIFICATE: usize = 8 << 10;
 
 const LENGTH: usize = 0x4a0;
@@ -61,7 +61,8 @@ impl Report {
         if !(2..=5).contains(&report.number(0)) {
             return Err(malformed("the report is of an unknown version"));
         }
-        // Require ECDSA P-384 (offset 0x34) and the VCEK as signing key (bits 2 to 4 at 0x48).
+        // The signature algorithm (offset 0x34) must be ECDSA P-384, and the signing key (bits 2
+        // to 4 at offset 0x48) must be the processor's own key, the VCEK.
         if report.number(0x34) != 1 || report.number(0x48) >> 2 & 7 != 0 {
             return Err(malformed(
                 "the report was signed with a key of an unknown kind",

@@ -13,7 +13,8 @@ use {
     std::{collections::BTreeMap, sync::Arc},
 };
 
-/// Maximum size of a revocation list in bytes. AMD's lists have about 1,000 bytes.
+/// Maximum size of a revocation list in bytes. AMD's lists, at about 1,000 bytes, are far
+/// below this limit.
 const MAX_LIST: usize = 1 << 20;
 
 /// The newest certificate revocation list for each AMD product line. Clones share their state.
@@ -174,8 +175,8 @@ mod tests {
 
     #[test]
     fn tampered_and_foreign_lists_are_refused() {
-        // Locate the signed DER element. It starts at byte 4 with a 3-byte header, whose last byte
-        // (byte 6 of the file) is the length of its content.
+        // Flip each bit of the list's signed part. That DER element starts at byte 4 with a 3-byte
+        // header, whose last byte (byte 6 of the file) is the length of the content.
         let signed = 4..4 + 3 + usize::from(REVOKED[6]);
         for bit in 8 * signed.start..8 * signed.end {
             let mut changed = REVOKED.to_vec();

@@ -56,7 +56,7 @@ impl Product {
                 include_bytes!("turin-ask.der"),
             ),
         };
-        // The certificates are embedded, so verify them only once.
+        // The embedded certificates never change, so verify them once and cache the result.
         let check = || {
             let (root, authority) = (Certificate::read(root)?, Certificate::read(authority)?);
             let algorithm = &RSA_PSS_2048_8192_SHA384;

@@ -12,7 +12,7 @@ use {
     ring::signature::{ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_FIXED, UnparsedPublicKey},
 };
 
-/// Maximum collateral size in bytes. Real collateral has up to 25,000 bytes.
+/// Maximum collateral size in bytes, about ten times the largest real size (25,000 bytes).
 pub const MAX_COLLATERAL: usize = 256 << 10;
 
 /// Intel's verification data for one processor family: the status of each firmware version (TCB

@@ -7,10 +7,11 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Maximum event log size in bytes. The firmware reserves 64 KiB.
+/// Maximum event log size in bytes. This leaves a wide margin, because the firmware
+/// reserves only 64 KiB for the log.
 pub const MAX_EVENT_LOG: usize = 1 << 20;
 
-/// Type of informational events, which extend no register.
+/// The event type of informational events, which do not extend any measurement register.
 const NO_ACTION: u32 = 3;
 /// The Trusted Computing Group's algorithm id for SHA-384.
 const SHA_384: u16 = 0x0c;
@@ -110,7 +111,8 @@ impl EventLog {
             if kind == NO_ACTION {
                 continue;
             }
-            // The log numbers the RTMRs from 1. Index 0 is MRTD, which events cannot extend.
+            // In the log, indices 1 to 4 mean RTMR0 to RTMR3. Index 0 means MRTD, which events
+            // cannot extend.
             let register = register.checked_sub(1).filter(|register| *register < 4);
             let register =
                 register.ok_or_else(|| malformed("an event has an invalid register index"))?;

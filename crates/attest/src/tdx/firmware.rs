@@ -9,7 +9,7 @@ use {
     ring::digest::{Context, SHA384},
 };
 
-/// Maximum firmware size in bytes. Real images have 2 to 4 MiB.
+/// Maximum firmware size in bytes, well above the 2 to 4 MiB of real images.
 pub const MAX_FIRMWARE: usize = 64 << 20;
 /// Maximum total memory size of the firmware's sections, in bytes.
 const MAX_MEMORY: u64 = 256 << 20;

@@ -71,7 +71,7 @@ impl Tdx {
         Self::new()
     }
 
-    /// Admits guests that meet these criteria.
+    /// Creates a policy that admits guests whose measurements meet the `baseline` criteria.
     pub const fn baseline(baseline: MeasurementsCriteria) -> Self {
         Self {
             baseline,
@@ -166,8 +166,8 @@ impl Tdx {
         Ok(self.require_rtmr(index, own.rtmr(index)))
     }
 
-    /// Adds an alternative set of criteria. A guest must match the baseline and at least one
-    /// variant.
+    /// Adds a variant, which is an alternative set of criteria. A guest must match at least one
+    /// variant, in addition to the baseline criteria that the `require_*` methods set.
     #[must_use]
     pub fn allow_variant(mut self, criteria: MeasurementsCriteria) -> Self {
         self.variants.push(criteria);
@@ -213,8 +213,8 @@ impl Tdx {
     /// Rejects a processor by its id ([`Claims::processor`]), for example because its keys have
     /// leaked.
     ///
-    /// The deny list affects the id of the resource that this policy protects, so all nodes need
-    /// the same list.
+    /// All nodes need the same deny list, because the id of a protected resource, such as a
+    /// group, is derived from its policy, including this list.
     #[must_use]
     pub fn deny_processor(mut self, processor: impl Into<String>) -> Self {
         self.denied.insert(processor.into().to_ascii_lowercase());

@@ -8,12 +8,14 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// The debug attribute bits. Bit 0 lets the host inspect the guest.
+/// Mask of the guest attributes that enable debugging. Bit 0, for example, lets the host
+/// inspect the guest.
 const UNDER_DEBUG: u64 = 0xff;
 const SERVICE_GUEST: u64 = 1 << 17;
 const NO_MEMORY_FAULTS: u64 = 1 << 28;
 const MIGRATABLE: u64 = 1 << 29;
-/// Lets the guest read performance counters, which other workloads on the machine also affect.
+/// Attribute that lets the guest read performance counters. It is refused by default,
+/// because other workloads on the machine also affect these counters.
 const PERFORMANCE_COUNTERS: u64 = 1 << 63;
 /// Attributes allowed by default: single-stepping defence, linear address space separation,
 /// `SEPT_VE_DISABLE` and protection keys.
@@ -70,8 +72,8 @@ impl Requirements {
         self
     }
 
-    /// Accepts out-of-date processors for a grace period, counted from the date of their firmware's
-    /// TCB level.
+    /// Accepts processors that lack security updates for a grace period. The period starts at
+    /// the date that Intel gives for the processor's installed firmware version (TCB level).
     #[must_use]
     pub const fn allow_out_of_date_for(mut self, grace: TimeDelta) -> Self {
         self.out_of_date = grace;
@@ -114,8 +116,8 @@ impl Requirements {
         }
     }
 
-    /// Checks the processor's TCB status. Returns the end of the grace period if one applies, and
-    /// the maximum time otherwise.
+    /// Checks the processor's security (TCB) status, and returns until when it is acceptable:
+    /// the end of the grace period for an out-of-date processor, and `MAX_UTC` otherwise.
     pub(super) fn check_platform(
         &self,
         claims: &QuoteClaims,

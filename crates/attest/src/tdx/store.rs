@@ -105,7 +105,8 @@ impl CollateralStore {
                 return Err(Refusal::CollateralRolledBack { what, have, seen });
             }
         }
-        // If the version numbers are equal, keep the collateral that expires later.
+        // Lower version numbers were rejected above, so different numbers mean newer collateral.
+        // If the numbers are equal, keep the collateral that expires later.
         let is_newer = |old: &Arc<Collateral>| {
             collateral.numbers() != old.numbers() || collateral.ends() > old.ends()
         };
@@ -154,7 +155,8 @@ impl CollateralStore {
         }
         let taken = self.add(Collateral::from_json(json)?, now);
         if let Err(Refusal::CollateralFromTheFuture(_)) = taken {
-            // The collateral may become valid soon, so do not ignore its next offer as a repeat.
+            // The collateral is not valid yet but may be soon. Forget its hash, so that the next
+            // offer of the same collateral is not ignored as a duplicate.
             self.state.lock().offers.remove(&digest);
         }
         taken

@@ -34,7 +34,7 @@ const FEATURES: [u8; 8] = [0xe7, 0x02, 0x06, 0, 0, 0, 0, 0];
 pub struct Device {
     vendor: Vendor,
     serial: u64,
-    /// The processor's own key, which vouches for the quoting enclave.
+    /// The processor's own key, which signs the quoting enclave's report.
     key: KeyPair,
     /// The quoting enclave's key, which signs quotes.
     enclave_key: KeyPair,

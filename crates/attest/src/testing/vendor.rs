@@ -77,7 +77,8 @@ impl Publication {
     }
 }
 
-/// Panic message for key and certificate generation, which fails only without system entropy.
+/// The `expect` message for generating keys and certificates, which can fail only if the
+/// system provides no randomness.
 const WORKS: &str = "test certificates can be generated";
 
 fn named(name: &str) -> CertificateParams {
@@ -204,7 +205,8 @@ fn revocations(
     serials: &[u64],
     issuer: &CertifiedIssuer<'_, impl SigningKey>,
 ) -> Vec<u8> {
-    // Widen the revocation list's validity, so that it covers that of the other collateral.
+    // The revocation list's dates are rounded down to whole days. Add a margin at both ends,
+    // so that the list is valid for at least as long as the rest of the collateral.
     let day =
         |time: DateTime<Utc>| date_time_ymd(time.year(), time.month() as u8, time.day() as u8);
     let starts = day(publication.starts - TimeDelta::days(1));

@@ -125,7 +125,7 @@ fn guests_with_unsafe_attributes_are_refused() {
     assert_eq!(refused(VALID_ATTRIBUTES | 1 << 29), Refusal::Migratable);
     assert_eq!(refused(VALID_ATTRIBUTES | 1 << 17), Refusal::ServiceGuest);
     assert_eq!(refused(0), Refusal::MemoryFaults);
-    // This attribute is refused even though the quote verification library accepts it.
+    // Bit 63 (performance counters) is refused by default, although `dcap-qvl` accepts it.
     assert_eq!(
         refused(VALID_ATTRIBUTES | 1 << 63),
         Refusal::Attributes(1 << 63)

@@ -175,7 +175,7 @@ fn only_allowed_measurements_are_admitted() {
         .allow_variant(kernel(other))
         .allow_variant(kernel(KERNEL));
     assert_eq!(validate(both), None);
-    // A policy with an empty variant is refused, because that variant would match every guest.
+    // A variant without criteria would match every guest, so the policy rejects all tickets.
     let open = Tdx::new()
         .allow_variant(kernel(other))
         .allow_variant(MeasurementsCriteria::new());

@@ -51,7 +51,8 @@ fn damaged_logs_are_refused_or_give_other_registers() {
             Err(why) => assert!(matches!(why, Refusal::Malformed(_)), "{why:?}"),
         }
     }
-    // Cutting the log just before an event leaves a valid log, so there is one such log per event.
+    // A truncated log is valid only if it ends just before an event, so the number of valid
+    // truncations equals the number of events.
     assert_eq!(shorter, whole.events().len());
     let no_register = br#"[{"imr": 4, "type": 1, "digest": ""}]"#;
     assert!(EventLog::from_json(no_register).is_err());

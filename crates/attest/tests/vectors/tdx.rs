@@ -94,7 +94,7 @@ fn a_machine_below_every_tcb_level_is_refused() {
     assert_eq!(refused, Refusal::BelowAllLevels);
 }
 
-/// Verifies the older sample's quote against the newer sample's collateral.
+/// The older quote, checked against newer collateral, models a machine that missed updates.
 #[test]
 fn a_machine_that_gets_no_updates_is_refused_a_year_later() {
     let refused = validate(&V4.quote(), &V5.collateral(), V5.at()).unwrap_err();
@@ -116,7 +116,8 @@ fn padding_does_not_change_a_quote() {
 
 #[test]
 fn every_truncation_is_refused() {
-    // Truncate only within the unpadded length, because removing padding leaves a quote valid.
+    // Every truncated quote must be refused. Stop before the trailing padding, because a quote
+    // that lacks only padding is still valid.
     for sample in [V4, V5, WITH_LOG] {
         let (collateral, now) = (sample.collateral(), sample.at());
         let quote = sample.quote();

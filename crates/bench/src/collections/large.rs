@@ -19,7 +19,8 @@ use {
 
 /// Background writes per second during the read benchmark.
 const WRITES: u64 = 50_000;
-/// Reads per sample. A single read is as fast as reading the clock, so it cannot be timed alone.
+/// Reads per latency sample. One read takes about as long as reading the clock, so reads
+/// are timed in batches.
 const READS: u32 = 16;
 /// Number of background writers, low enough not to saturate the machine.
 const BACKGROUND_TASKS: usize = 16;
@@ -73,8 +74,8 @@ pub(super) async fn get(window: Duration) -> f64 {
     took
 }
 
-/// Measures a late reader's catch-up time in seconds, and the write rate during catch-up relative
-/// to the rate before.
+/// Measures the seconds that a newly opened reader needs to catch up. Also returns the
+/// write rate during the catch-up, relative to the rate before it.
 pub(super) async fn late(window: Duration) -> (f64, Outcome) {
     let maps = Maps::open(3, 1, None).await;
     maps.fill(0..MANY).await;
@@ -105,7 +106,8 @@ pub(super) fn memory() -> Outcome {
     )
 }
 
-/// Measures the memory use of a map with `10 * MANY` entries, relative to linear growth.
+/// Measures the memory use of a map with `10 * MANY` entries. The baseline is ten times the
+/// memory use of a map with `MANY` entries.
 pub(super) fn tenfold_memory() -> Outcome {
     let few = nodes::memory_of("collections-memory");
     let many = nodes::memory_of("collections-memory-10");
@@ -120,8 +122,8 @@ pub(super) fn tenfold_time() -> Outcome {
     Outcome::against(many / 1e3, few * 10.0 / 1e3)
 }
 
-/// Runs in the child process. Depending on `what`, returns KiB per replica, or the milliseconds to
-/// fill a map and sync a reader.
+/// Runs the measurement named `what` in the child process. Returns either the memory per
+/// replica in KiB, or the milliseconds to fill a map and sync a reader.
 pub(super) async fn here(what: &str) -> f64 {
     let count = if what.ends_with("-10") {
         10 * MANY

@@ -69,8 +69,9 @@ async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -
     rate
 }
 
-/// Measures the entries written per second on three nodes, and compares that with the target rate
-/// `goal`, scaled by this machine's raw iroh throughput.
+/// Measures the entries written per second to a map on three nodes. The baseline is the
+/// target rate `goal`, scaled by this machine's raw iroh throughput. `what` holds the
+/// number of writer tasks and the number of entries per call.
 async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Duration) -> Outcome {
     let raw = raw_rate(None, window).await;
     let maps = Maps::open(3, 0, None).await;

@@ -38,7 +38,7 @@ pub(super) async fn read(group: Group<Count>) {
         .expect("answered");
 }
 
-/// Measures the median latency of sequential calls, relative to the raw round trip.
+/// Measures the median latency of sequential calls, relative to raw iroh's round-trip time.
 pub(super) async fn one_by_one<F>(
     window: Duration,
     at_leader: bool,
@@ -64,8 +64,9 @@ where
     Outcome::against(median(&mut samples), raw)
 }
 
-/// Measures the throughput of concurrent calls of `each` commands in a group of `count` members.
-/// The result is compared with the target rate `goal`, scaled to this machine's speed.
+/// Measures the throughput of a group of `count` members under concurrent calls, with
+/// `each` commands per call. The baseline is the target rate `goal`, scaled by this
+/// machine's raw iroh throughput.
 pub(super) async fn waiting<F>(
     (count, at_leader, each): (usize, bool, usize),
     goal: f64,

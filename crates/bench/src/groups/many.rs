@@ -10,8 +10,8 @@ use {
 /// Number of groups that all three nodes join.
 const GROUPS: usize = 1_000;
 
-/// Runs in the child process. Depending on `what`, returns the seconds to form all groups, KiB per
-/// member, or idle CPU use in percent.
+/// Runs the measurement named `what` in the child process. Returns the seconds to form all
+/// groups, the memory per group member in KiB, or the idle CPU use in percent.
 pub(crate) async fn many_here(what: &str) -> f64 {
     const SETTLE_TIME: Duration = Duration::from_secs(8);
     let nodes = nodes_that_know_each_other(3, None).await;

@@ -15,7 +15,7 @@ use {
 /// Timeout for any single operation.
 pub(super) const TIMEOUT: Duration = Duration::from_mins(2);
 
-/// A state machine that sums the first word of each command.
+/// A state machine that adds the first `u64` of each command to a running total.
 #[derive(Default)]
 pub(super) struct Count(u64);
 

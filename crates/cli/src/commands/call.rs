@@ -65,7 +65,8 @@ pub(crate) async fn run(args: CallArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let answer = answer.map_err(|error| match error {
         CallError::Application(text) => Failure::new(text),
-        // Unreachable handlers are retried until the deadline, so these are all timeouts.
+        // The library retries unreachable handlers until the deadline, so `Unavailable` and
+        // `Transport` also mean that the call timed out.
         CallError::Timeout | CallError::Unavailable | CallError::Transport(_) => {
             Failure::timeout(error.to_string())
         }

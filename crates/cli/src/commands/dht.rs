@@ -141,7 +141,8 @@ fn addresses(peer: &DhtPeer) -> Vec<String> {
     ips.chain(relays).collect()
 }
 
-/// Returns the seconds since the peer published itself. Clock skew affects the result.
+/// Returns the seconds since the peer published its DHT record. The record's time comes
+/// from the peer's clock, so clock skew affects the result.
 fn age(peer: &DhtPeer) -> u64 {
     let published = SystemTime::from(peer.published_at);
     let age = SystemTime::now().duration_since(published);

@@ -35,9 +35,11 @@ Exits with 0 if at least one peer was reached, including every peer given with -
 /// Advice for a peer whose address is unknown.
 const LOCATE: &str = "If the peer is running, give its address: --peer ID@HOST:PORT";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Extra wait once the result seems final: more peers may appear, or a refusal may be reversed.
+/// How long to keep searching once the result seems final, because more peers may appear,
+/// or a peer that refused this node may still admit it.
 const GRACE: Duration = Duration::from_millis(500);
-/// How long after the start to wait for a relay, even if peers have already been reached.
+/// How long to wait for a connection to a `--relay`, counted from the start of the search.
+/// The wait applies even if peers have already been reached.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lists of addresses, networks and peers are truncated to this length.
 const MAX_LISTED: usize = 8;
@@ -493,7 +495,8 @@ fn conclude(facts: &Facts) -> String {
     {
         return format!("no address is known for {}", attempt.address.id);
     }
-    // Report a peer that refused us first, because an unreachable peer may simply have exited.
+    // Prefer reporting a peer that refused this node over an unreachable peer, which may
+    // simply have exited.
     let obstacle = failed
         .clone()
         .filter_map(|attempt| Some((attempt.address.id, attempt.obstacle.as_ref()?)))

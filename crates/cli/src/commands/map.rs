@@ -105,7 +105,8 @@ pub(crate) enum MapCommand {
         #[command(flatten)]
         map: MapArgs,
     },
-    /// Retire a stopped keeper: give up its vote and erase its copy. The other keepers must be running.
+    /// Retire a stopped keeper: remove it from the voters and erase its copy of the map. The
+    /// other keepers must be running.
     Leave {
         #[command(flatten)]
         map: MapArgs,
@@ -186,7 +187,8 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
         ..ConsensusConfig::default()
     };
     let config = CollectionConfig::default().with_consensus(consensus);
-    // Only the map's keepers vote, so that a majority never depends on short-lived commands.
+    // Only keepers (`mosaik map keep`) vote, so that a majority never depends on short-lived
+    // commands. `leave` also opens the map as a voter, because it acts as the retiring keeper.
     let config = if is_kept || retired.is_some() {
         config
     } else {
@@ -198,7 +200,8 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
             warn_other_settings(directory, store, *min_keepers).await;
         }
         if retired.is_some_and(|node| node.groups.iter().all(|group| group.id != *map.group_id())) {
-            // Opening the map added it to the directory, so remove it again.
+            // The data directory did not hold this map, but opening the map has created it there.
+            // Remove it again before reporting the error.
             map.leave().await?;
             return Err(Failure::new(format!(
                 "the directory holds no map {store:?} with --min-keepers {min_keepers}"
@@ -234,10 +237,11 @@ async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
     Ok(node)
 }
 
-/// Warns if the directory holds this map with a different `--min-keepers`. The library warns too,
-/// but knows neither the map's name nor the flag.
+/// Warns if the directory holds this map with a different `--min-keepers`. The library logs
+/// a similar warning, but cannot mention the map's name or the command-line flag.
 async fn warn_other_settings(directory: &Path, name: &str, min_keepers: u32) {
-    // Without a control socket, skip this warning. The library logs that error and its own warning.
+    // If the node's status cannot be read through its control socket, skip this warning. The
+    // library logs both the socket error and its own warning about the settings.
     let node = control::status(directory).await.unwrap_or_default();
     let others = node.groups.iter().flat_map(|group| &group.other_settings);
     for stored in others
@@ -253,8 +257,9 @@ async fn warn_other_settings(directory: &Path, name: &str, min_keepers: u32) {
     }
 }
 
-/// Prints map events, such as stalls and merges, to standard error. Write conflicts are printed
-/// only if `with_conflicts` is set, because each new process would repeat all past conflicts.
+/// Prints map events, such as stalls and merges, to standard error. Write conflicts are
+/// printed only if `with_conflicts` is set. Short-lived commands leave it unset, because
+/// each of them would print all past conflicts again.
 async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
     let mut events = map.events();
     let current = || map.status().stall.map(Event::Stalled);
@@ -268,8 +273,9 @@ async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
             Event::Mismatch { differs, .. } => {
                 *differs != [Mismatch::Consensus] || std::mem::replace(&mut has_mismatch, true)
             }
-            // Skip the event if it repeats the last `Apart`, or if the map is stalled, in which
-            // case the stall message gives better advice.
+            // `Apart` reports a second instance of the map that cannot be merged with this one.
+            // Skip it if it repeats the last one, or during a stall, whose message gives better
+            // advice.
             Event::Apart(other) => {
                 current().is_some() || apart_from.replace(*other) == Some(*other)
             }
@@ -366,7 +372,8 @@ async fn execute(
     map: &JsonMap,
     timeout: &TimeoutArgs,
 ) -> Result<(), Failure> {
-    // Wait until the map is online. `leave` must wait too, or it could erase the only copy.
+    // Every command but `keep` first waits until the map is online. That includes `leave`,
+    // which could otherwise erase the only copy of the map.
     if !matches!(command, MapCommand::Keep { .. }) {
         online(map, timeout).await?;
     }
@@ -411,7 +418,8 @@ async fn execute(
     }
 }
 
-/// Prints when the map goes online or offline, so an operator can replace keepers one at a time.
+/// Prints a message whenever the map goes online or offline. An operator who replaces
+/// keepers one at a time can wait for it before replacing the next one.
 async fn keep(map: &JsonMap) -> Result<(), Failure> {
     loop {
         map.when().online().await;

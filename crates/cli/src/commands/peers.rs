@@ -29,8 +29,8 @@ pub(crate) struct PeersArgs {
     /// How long to search for nodes before listing them.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_time)]
     pub(crate) wait: Duration,
-    /// A stream or tag name to show in place of its id. Repeatable. Not needed for names that
-    /// `mosaik pub` and `mosaik beacon` use.
+    /// A stream or tag name to show in place of its id. Repeatable. Not needed for the names
+    /// given to `mosaik pub` and `mosaik beacon`, which announce them.
     #[arg(long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) known: Vec<String>,
     /// Keep running, and report nodes that join or leave.
@@ -60,7 +60,8 @@ async fn list(network: &Network, args: &PeersArgs) -> io::Result<()> {
     let catalog = network.discovery().catalog();
     let mut names = Names::default();
     names.learn(args.known.iter().cloned());
-    // Collect all names first: one peer may announce the name of a stream that others produce too.
+    // Learn the names from all peers before printing any peer, because a stream's name may be
+    // announced by only one of its producers.
     catalog.peers().for_each(|peer| names.learn_from(peer));
     let mut out = io::stdout().lock();
     for peer in catalog.peers() {

@@ -29,9 +29,9 @@ use {
     tokio::sync::mpsc,
 };
 
-/// The maximum number of items that a subscriber may leave unacknowledged, and so how far the
-/// others can get ahead while it reconnects. The producer also limits the total size of these
-/// items.
+/// The maximum number of items that a subscriber may leave unacknowledged. While one
+/// subscriber reconnects, the other subscribers can therefore get at most this far ahead.
+/// The producer also limits the total size of these items.
 const BUFFER: usize = 100_000;
 
 pub(crate) const HELP: &str = "\

@@ -52,8 +52,8 @@ pub(crate) struct RelayArgs {
     /// A file with the certificate's private key, in PEM.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "cert")]
     key: Option<PathBuf>,
-    /// A public URL of this relay. Prevents replay of handshakes signed for another relay.
-    /// Repeatable.
+    /// A public URL of this relay. If set, the relay rejects handshakes that were signed for
+    /// another relay's URL, so they cannot be replayed here. Repeatable.
     #[arg(long = "url", value_name = "URL")]
     urls: Vec<String>,
     /// A network to serve: its name, or its id as 64 hex digits. Repeatable [default: all]

@@ -100,7 +100,7 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         outcome = copy(&mut consumer, &output, args) => outcome,
         () = opaque.listen() => Ok(()),
         () = output::reader_left() => return Ok(()),
-        // `output.finish()` below returns the error.
+        // Writing failed. Just stop here, because `output.finish()` below returns the error.
         () = output.failed() => Ok(()),
         () = interrupted() => {
             let is_done = args.count.is_none() && !args.until_end;

@@ -18,7 +18,7 @@ pub(crate) enum Part {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct GroupSample {
-    /// The readings counted, summed over all members.
+    /// The number of sensor readings that the group has counted, summed over all members.
     pub(crate) counted: u64,
     /// The node index of the current leader.
     pub(crate) leader: Option<usize>,
@@ -45,7 +45,8 @@ pub(crate) struct NodeSample {
     pub(crate) items: u64,
     /// The total encoded size of the items sent or received.
     pub(crate) bytes: u64,
-    /// The round-trip time to the producer or, for the producer, to its slowest consumer.
+    /// For a consumer, the round-trip time to the producer. For the producer, the round-trip
+    /// time to its slowest consumer.
     pub(crate) rtt: Option<Duration>,
     /// Whether all readings so far arrived intact and in order.
     pub(crate) clean: bool,
@@ -108,7 +109,8 @@ impl Board {
     /// Updates the board from a sample, which must have one node per row.
     pub(crate) fn update(&mut self, sample: Sample) {
         assert_eq!(sample.nodes.len(), self.rows.len(), "one sample a node");
-        // Keep only one sample that is at least `WINDOW` old, as the baseline for the rates.
+        // Drop old samples, but keep the newest one that is at least `WINDOW` old. Rates are
+        // computed relative to that sample.
         while self
             .past
             .get(1)
@@ -152,7 +154,8 @@ impl Board {
         })
     }
 
-    /// Returns the number of discovered peers, summed over all nodes, and the maximum possible.
+    /// Returns the number of discovered peers summed over all nodes, and the value of that sum
+    /// once every node knows every other.
     pub(crate) fn acquaintance(&self) -> (usize, usize) {
         let known = self
             .rows

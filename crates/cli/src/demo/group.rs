@@ -38,7 +38,8 @@ struct Received {
     readings: u64,
 }
 
-/// The number of readings per member. Commands are idempotent.
+/// The group's state machine: the number of readings that each member has received. A
+/// command carries a total rather than an increment, so repeating it is harmless.
 #[derive(Default)]
 struct Counts(BTreeMap<usize, u64>);
 
@@ -91,7 +92,7 @@ pub(crate) struct Counting {
 }
 
 pub(crate) struct GroupReport {
-    /// The readings counted, summed over all members.
+    /// The number of sensor readings that the group has counted, summed over all members.
     pub(crate) counted: u64,
     pub(crate) killed: Option<usize>,
     /// The new leader and the failover time.
@@ -106,8 +107,9 @@ impl Counting {
     ) -> Result<Self, Failure> {
         let key = GroupKey::random();
         let nodes: Vec<_> = nodes.collect();
-        // Form the group only once all members are present. On a slow host they could otherwise
-        // form separate groups, and merging those needs a reset, which `Counts` does not support.
+        // Form the group only once all members are present. On a slow host, they could otherwise
+        // form separate groups. Merging those would require resetting the state machine, which
+        // `Counts` does not support.
         let consensus = ConsensusConfig::builder()
             .with_min_voters(nodes.len().max(1) as u32)
             .build()
@@ -177,7 +179,8 @@ impl Counting {
                 member: member.node,
                 readings: member.acknowledged.load(Ordering::Relaxed),
             };
-            // The old leader may have replied just before it died, so also check for a new leader.
+            // A successful command does not prove a failover, because the old leader may have
+            // replied just before it died. Also check that a new leader exists.
             if member.group.execute(again).await.is_ok()
                 && let Some(next) = self.leader()
             {

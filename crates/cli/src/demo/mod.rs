@@ -80,7 +80,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
     let mut board = Board::new(length, nodes.names());
     let report = show(&nodes, &mut board, &args).await;
     let outcome = report.and_then(|report| conclude(&board, &report));
-    // A timeout is expected: closing waits for the killed node to acknowledge its items.
+    // Ignore a timeout: closing waits for acknowledgements that the killed node never sends.
     let _ = timeout(CLOSE_TIMEOUT, nodes.close()).await;
     outcome?;
     if args.draws() {

@@ -34,8 +34,9 @@ use {
 
 /// The timeout for each step, such as discovery, failover or delivery of the remaining items.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How many seconds of traffic the producer buffers, within the two limits below. It must last
-/// until the consumer that the demo kills has timed out, or the other consumers would stall.
+/// How many seconds of traffic the producer buffers, within the two limits below. The demo
+/// kills a consumer, whose items pile up until its connection times out. If the buffer
+/// filled up before then, the other consumers would stall.
 const BUFFER_SECONDS: u64 = 20;
 const MAX_BUFFER_ITEMS: u64 = 2_000_000;
 const MAX_BUFFER_BYTES: usize = 128 << 20;
@@ -71,7 +72,8 @@ pub(crate) struct Report {
     /// The group's result, or `None` if there are too few nodes for a group.
     pub(crate) group: Option<GroupReport>,
     pub(crate) map: MapReport,
-    /// Peers discovered when sending began, summed over all nodes, and the maximum possible sum.
+    /// The number of peers discovered when sending began, summed over all nodes, and the value
+    /// of that sum if every node knew every other.
     pub(crate) acquaintance: (usize, usize),
     /// The time from the start until sending began.
     pub(crate) acquainted_after: Duration,
@@ -190,8 +192,9 @@ impl Nodes {
         let consumers = self.consume(stream_id);
         let others = consumers.len();
         let held = u64::from(rate) * BUFFER_SECONDS;
-        // Kill the group's leader a third of the way through, if the producer can buffer the items
-        // that pile up for the dead node. Otherwise, kill it at the end.
+        // Kill the group's leader, which is also a consumer, a third of the way through the run.
+        // If the producer cannot buffer the items that then pile up for that node, kill the leader
+        // at the end instead.
         let (buffer, strike) = if (1..=MAX_BUFFER_ITEMS).contains(&held) {
             (held.max(1_024), length / 3)
         } else {
@@ -326,7 +329,8 @@ impl Nodes {
         }
     }
 
-    /// Returns the number of discovered peers, summed over all nodes, and the maximum possible.
+    /// Returns the number of discovered peers summed over all nodes, and the value of that sum
+    /// once every node knows every other.
     fn acquaintance(&self) -> (usize, usize) {
         let count = self.networks.len();
         let known = self

@@ -64,8 +64,8 @@ struct Splitter {
     framing: Framing,
     /// Bytes that do not form a complete item yet.
     pending: BytesMut,
-    /// True until a zero byte is read. After that the input counts as binary, and carriage returns
-    /// and byte-order marks are preserved.
+    /// True until a zero byte is read. From then on, the input is treated as binary, so
+    /// carriage returns and byte-order marks are no longer stripped.
     is_text: bool,
 }
 
@@ -103,7 +103,8 @@ impl Splitter {
         }
     }
 
-    /// Returns how many pending bytes form complete items. Searches for newlines from offset `old`.
+    /// Returns how many pending bytes form complete items. The first `old` bytes are known to
+    /// contain no newline, so the search skips them.
     fn whole(&self, old: usize) -> usize {
         match self.framing {
             Framing::Frames(size) => self.pending.len() / size * size,
@@ -129,7 +130,8 @@ impl Splitter {
         }
     }
 
-    /// Strips the line ending and any byte-order mark. Concatenated files can have a mark per line.
+    /// Strips the line ending and any byte-order mark. A mark can start any line, not only the
+    /// first, because the input may consist of concatenated files.
     fn content<'l>(&self, line: &'l [u8]) -> &'l [u8] {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         if !self.is_text {

@@ -21,8 +21,8 @@ use {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
-    /// The line without its line ending. If it is not valid UTF-8, a newline is appended here,
-    /// because subscribers print raw bytes unchanged.
+    /// The line's bytes. Valid UTF-8 is stored without a line ending. Any other line ends with
+    /// a newline, because subscribers add one only to text and print raw bytes unchanged.
     content: Bytes,
     /// Whether this line is already included in [`OPAQUE`], the count of lines that are not JSON.
     opaque: Cell<bool>,
@@ -72,7 +72,8 @@ impl<'de> Deserialize<'de> for Line {
         let content = deserializer.deserialize_string(Content)?;
         Ok(Self {
             content,
-            // Keep this line out of the count of non-JSON lines: its original sender counts it.
+            // Mark the line as already counted. If it is not JSON, the publisher that first sent it
+            // includes it in its own count of non-JSON lines.
             opaque: Cell::new(true),
         })
     }

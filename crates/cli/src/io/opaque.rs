@@ -73,7 +73,8 @@ impl<'n> Announcer<'n> {
             if published.await.is_err() {
                 return;
             }
-            // Sync twice: the first sync only prompts the subscriber to request the new entry.
+            // Sync catalogs twice. In the first sync, the subscriber only learns that this node's
+            // entry has changed and requests it, so the entry may not have arrived yet.
             for _ in 0..2 {
                 let addresses = selecting.iter().map(|one| one.peer().address().clone());
                 let syncs = addresses.map(|address| discovery.sync_with(address));
@@ -122,12 +123,14 @@ impl Listener {
         listener
     }
 
-    /// Tracks the publishers' counts of non-JSON lines, warning on the first. Never resolves.
+    /// Tracks each publisher's count of non-JSON lines, and prints a warning when the first
+    /// count arrives. Never resolves.
     pub(crate) async fn listen(&mut self) {
         loop {
             match self.events.recv().await {
                 Ok(Event::PeerDiscovered(peer) | Event::PeerUpdated(peer)) => self.note(&peer),
-                // A missed count is superseded by the next announcement or the final one.
+                // Missed events are harmless, because the publisher's next announcement has a newer
+                // count.
                 Ok(Event::PeerDeparted(_)) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return std::future::pending().await,
             }

@@ -74,7 +74,8 @@ impl Five {
     }
 
     fn all_report(&self, dead: &str, since: Instant) {
-        // Detection usually takes 3 s, but allow for load. The library's own tests are stricter.
+        // Detecting a dead peer usually takes 3 s, but allow more time for a loaded machine. The
+        // library's own tests check a tighter limit.
         let limit = seconds(15);
         let line = format!("peer {dead} is gone");
         self.each(|id, tool| {

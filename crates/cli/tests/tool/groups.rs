@@ -67,7 +67,8 @@ fn member() {
     runtime.block_on(live(directory.into()));
 }
 
-/// Runs a member until it is killed. The writer prints the group's state and each number it adds.
+/// Runs a member until it is killed. If `WRITES` is set, the member prints the group's
+/// state, then keeps appending numbers and prints each one.
 async fn live(directory: PathBuf) {
     let network = Network::builder("operators")
         .with_preset(Preset::Local)

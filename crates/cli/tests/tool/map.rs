@@ -72,7 +72,8 @@ impl Shell {
         }
     }
 
-    /// Returns an `env` command that resets SIGHUP, in case the test runner ignores that signal.
+    /// Returns an `env` command that restores the default handling of SIGHUP. If the test
+    /// runner ignores that signal, the child process would otherwise ignore it too.
     fn env(&self) -> Command {
         let mut command = Command::new("env");
         piped(&mut command)
@@ -304,7 +305,8 @@ fn adding_min_keepers_later_names_the_stored_map_and_its_settings() {
     let keeper = shell.keeper("MAP --data-dir a");
     shell.output("map set MAP apple 45");
     stop(keeper);
-    // The first run creates a second map in the directory. The next run must still warn.
+    // The first run creates a second map with the new `--min-keepers` in the data directory.
+    // The second run must still warn about the original map.
     for _ in 0..2 {
         let keeper = shell.start("map keep MAP --data-dir a --min-keepers 2");
         says(&keeper, "min_voters = 1 (now 2)");

@@ -84,7 +84,8 @@ fn a_ticket_is_issued_shown_and_checked() {
         "token 7",
     );
 
-    // Mixing up the private key and the key set is an error, which must not reveal the secret.
+    // Passing the key set in place of the private key, or the reverse, must fail. The error
+    // message must not reveal the secret.
     let secret = fs::read_to_string(&key).expect("a key");
     let secret = secret.split("\"d\":\"").nth(1).expect("it is secret")[..43].to_owned();
     refused(

@@ -15,7 +15,7 @@ macro_rules! ecdsa {
         pub struct $public([u8; $point]);
 
         impl $public {
-            /// Creates a key from a compressed point. If the point is invalid, nothing verifies.
+            /// Creates a key from a compressed point. An invalid point rejects all signatures.
             pub const fn new(key: [u8; $point]) -> Self {
                 Self(key)
             }

@@ -157,7 +157,7 @@ refused! {
     algorithm_in_other_letters: signed(r#"{"alg":"eddsa"}"#, &claims().to_string()) => Refusal::Algorithm(_),
     algorithm_that_is_a_number: signed(r#"{"alg":1}"#, &claims().to_string()) => Refusal::Malformed(_),
     algorithm_named_twice: signed(r#"{"alg":"none","alg":"EdDSA"}"#, &claims().to_string()) => Refusal::Malformed(_),
-    // The header's other fields
+    // Tokens with unacceptable header fields other than `alg`.
     critical_extension: signed(r#"{"alg":"EdDSA","crit":["x"],"x":1}"#, &claims().to_string()) => Refusal::Critical,
     no_critical_extension: signed(r#"{"alg":"EdDSA","crit":[]}"#, &claims().to_string()) => Refusal::Critical,
     payload_that_is_not_encoded: signed(r#"{"alg":"EdDSA","b64":false}"#, &claims().to_string()) => Refusal::Critical,
@@ -180,7 +180,7 @@ refused! {
         let parts: Vec<_> = good.split('.').collect();
         [parts[0], other.split('.').nth(1).expect("claims"), parts[2]].join(".")
     } => Refusal::Signature,
-    // Time claims
+    // Tokens with missing or invalid time claims.
     no_end: without("exp") => Refusal::Missing(_),
     end_in_the_past: saying("exp", json!(NOW - 200)) => Refusal::Expired { .. },
     end_that_is_negative: saying("exp", json!(-1)) => Refusal::Claim { .. },
@@ -212,7 +212,7 @@ refused! {
     no_role: without("role") => Refusal::Missing(_),
     other_role: saying("role", json!("admin")) => Refusal::Claim { .. },
     role_among_others: saying("role", json!(["solver"])) => Refusal::Claim { .. },
-    // Binding to the peer
+    // Tokens that are not bound to the peer that presents them.
     token_of_another_peer: saying("sub", json!(hex(&[8; 32]))) => Refusal::OtherPeer,
     token_of_nobody: without("sub") => Refusal::OtherPeer,
     subject_that_begins_like_the_peer: saying("sub", json!(hex(&PEER) + "00")) => Refusal::OtherPeer,

@@ -57,7 +57,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         });
         let has_free = || self.shared.store.read().state.has_free();
         if !has_free() {
-            // Our replica may lag, so refresh it. Just trying a claim would wake all idle workers.
+            // The local replica may lag, so let it catch up before returning `None`. Submitting a
+            // claim instead would count as an update to the queue, which wakes all idle workers.
             self.shared.refreshed().await?;
             if !has_free() {
                 return Ok(None);
@@ -130,8 +131,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
-/// Returns the id `claim` if it still holds the entry that `token` was issued for, or else the
-/// invalid id 0. The entry is checked because ids can be reused after a merge or recovery.
+/// Returns `claim` if that claim still holds the entry for which `token` was issued, and
+/// otherwise 0, which is never a valid claim id. Comparing the entry is necessary because a
+/// claim id can be reused for another entry after a merge or recovery.
 fn current<P: OrderedKey>(shared: &Replicated<Queue<P>>, claim: u64, token: Token) -> u64 {
     let item = shared.store.read().state.claimed(claim).cloned();
     let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == token.lock);

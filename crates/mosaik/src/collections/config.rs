@@ -9,8 +9,8 @@ use {
     std::sync::Arc,
 };
 
-/// Settings of a collection. Nodes share a collection only if they open it with the same settings.
-/// The exceptions are `without_vote` and some fields of [`ConsensusConfig`].
+/// Settings of a collection. Nodes share a collection only if they open it with the same
+/// settings. Only `without_vote` and some fields of [`ConsensusConfig`] may differ.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
     pub(super) sync: SyncConfig,
@@ -61,13 +61,15 @@ impl CollectionConfig {
         self
     }
 
-    /// Restricts writes to nodes with a ticket that `validator` accepts, in addition to those for
-    /// [`CollectionConfig::require_ticket`]. With several validators, each must accept one of the
-    /// node's tickets. Readers need no writer ticket, but must use the same settings.
+    /// Restricts writes to nodes with a ticket that `validator` accepts. Writers also need the
+    /// tickets that [`CollectionConfig::require_ticket`] requires. With several validators,
+    /// each must accept one of the node's tickets. Readers need no writer ticket, but must use
+    /// the same settings.
     ///
-    /// Writes without a ticket fail with [`Error::NotAllowed`](super::Error::NotAllowed). If a node
-    /// sends them anyway, every member ignores them and logs the sender. Add the ticket before
-    /// opening the collection: a writer opened without one never counts towards the quorum.
+    /// Writes without a ticket fail with [`Error::NotAllowed`](super::Error::NotAllowed). If a
+    /// node sends such writes anyway, every member ignores them and logs the sender. Add the
+    /// ticket to the node before opening the collection: a writer opened without one never
+    /// counts towards the quorum.
     #[must_use]
     pub fn require_writer_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.writer_tickets.push(Arc::new(validator));
@@ -124,7 +126,8 @@ impl Default for SyncConfig {
 }
 
 impl SyncConfig {
-    /// Sets the maximum number of commands per request to a member. Default: 2,000.
+    /// Sets the maximum number of commands that a node requests from another member at a time
+    /// while it catches up. Default: 2,000.
     #[must_use]
     pub const fn with_fetch_batch_size(mut self, fetch_batch_size: u64) -> Self {
         self.fetch_batch_size = fetch_batch_size;
@@ -152,7 +155,8 @@ impl SyncConfig {
         self
     }
 
-    /// Returns text that identifies these settings, or `None` for the defaults.
+    /// Formats these settings for inclusion in the collection's description. Returns `None` if
+    /// they are the defaults.
     pub(super) fn difference(&self) -> Option<String> {
         let ms = |duration: Duration| duration.as_millis();
         (*self != Self::default()).then(|| {

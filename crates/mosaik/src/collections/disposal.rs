@@ -15,10 +15,12 @@ use {
     std::{io, sync::Arc, time::UNIX_EPOCH},
 };
 
-/// The stored bound on fencing tokens is raised this far ahead, so most tokens need no disk write.
+/// How far beyond the latest fencing token the bound stored on disk is set. The headroom
+/// lets most tokens be issued without a disk write.
 const RESERVED_TOKENS: u64 = 1 << 10;
 
-/// Keeps a lock's tokens increasing after it is erased, using the node's stored [`TokenFloor`].
+/// Keeps a lock's fencing tokens increasing after its data is erased from disk. Relies on
+/// the node's [`TokenFloor`], a stored upper bound on the tokens of all erased locks.
 #[derive(Clone)]
 pub(super) struct Disposal {
     floor: Arc<TokenFloor>,
@@ -37,7 +39,8 @@ impl Disposal {
     /// Returns `None` if the node has no `TokenFloor` to keep later tokens from going backwards.
     pub(super) fn new<S: State>(network: &Network, shared: &Replicated<S>) -> Option<Self> {
         let floor = network.groups().token_floor()?;
-        // Erase only if `min_voters` is 1. Otherwise the stored state must prevent a split brain.
+        // Erase only if `min_voters` is 1. A higher value asks for protection from split brain,
+        // which depends on the stored state.
         if shared.group.config().consensus().min_voters == 1 {
             let (store, floor) = (Arc::clone(&shared.store), Arc::clone(&floor));
             shared.group.dispose_if(move |last| {

@@ -34,8 +34,8 @@ macro_rules! handle {
                 self.shared.mismatch()
             }
 
-            /// Returns the conflicting writes that merges discarded, oldest first. Every replica
-            /// keeps the latest 65,536 of them, up to 24 MiB.
+            /// Returns the writes that were discarded as conflicts when diverged copies of the
+            /// collection merged, oldest first. Each replica keeps the latest 65,536, up to 24 MiB.
             pub fn displaced(&self) -> std::vec::Vec<$crate::collections::Displaced<$entry>> {
                 self.shared.displaced(Self::entry)
             }

@@ -16,7 +16,8 @@ use {
 pub(super) enum Deletion<O> {
     /// Deleting executes the given operation, which clears the content on every node.
     Clear(O),
-    /// The content cannot be cleared (`Once`), so only the last remaining member may delete it.
+    /// The content cannot be cleared, as with `Once`, so only the last remaining member may
+    /// delete the collection.
     IfAlone,
     /// The collection may be deleted only while empty. Used for locks, which must not be held.
     IfEmpty,

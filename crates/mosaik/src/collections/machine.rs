@@ -69,13 +69,14 @@ pub(crate) struct Store<S> {
     /// The items that commands replaced, kept to detect conflicts when two forks of the group
     /// merge. Lock this before `content`, and hold it while `content` changes.
     journal: Mutex<Journal>,
-    /// How many of the writes that merges discarded have been logged so far.
+    /// How many writes discarded by merges have already been reported in log messages.
     reported: AtomicU64,
-    /// Whether there has been a watcher. Set while the content is locked.
+    /// Whether anyone has ever subscribed to changes. Set while `content` is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
     metrics: OnceLock<Metrics>,
-    /// The schedule of clock ticks. Updated while `content` is locked.
+    /// Schedules ticks: empty commands that let entries expire while nobody writes. Updated
+    /// while `content` is locked.
     pub(crate) time: Time,
 }
 
@@ -175,8 +176,8 @@ impl<S: State> Store<S> {
         }
     }
 
-    /// Starts recording changes. Returns a receiver that signals them, and `History::epoch`, which
-    /// changes whenever the recorded changes are discarded.
+    /// Starts recording changes. Returns a receiver that is notified of new changes, and the
+    /// current `History::epoch`, a counter that increases whenever the history is reset.
     pub(crate) fn watch(&self) -> (watch::Receiver<()>, u64) {
         let content = self.content.write();
         let mut history = self.history.lock();
@@ -296,7 +297,7 @@ impl<S: State> StateMachine for Machine<S> {
     fn apply_batch(&mut self, commands: impl IntoIterator<Item = Packed>, ctx: &dyn ApplyContext) {
         let since = ctx.committed_time().duration_since(UNIX_EPOCH);
         let at = since.map_or(0, |since| since.as_millis() as u64);
-        // Taking a command from the iterator moves `ctx` to that command, so read `ctx` each time.
+        // Each step of `commands` advances the log position in `ctx`, so read it per command.
         let mut commands = commands.into_iter().map(|Packed(command)| {
             let cx = Cx {
                 index: ctx.committed().index().as_u64(),

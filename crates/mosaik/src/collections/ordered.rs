@@ -31,7 +31,8 @@ pub(super) struct IndexCache(Mutex<Option<Box<dyn Any + Send>>>);
 
 impl<S: State + Tabled> Replicated<S> {
     fn in_order<K: OrderedKey>(&self) -> OrdMap<K, Item> {
-        // Take the index out, so that a panic in user code cannot leave it half updated.
+        // Move the index out of the cache while updating it, so that a panic in the key type's
+        // code cannot leave a half-updated index behind.
         let mut kept = self.reader.order.0.lock();
         let table = self.store.read().state.table().clone();
         let before = kept

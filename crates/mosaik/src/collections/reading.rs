@@ -26,7 +26,8 @@ pub(super) struct Reader {
     pub(super) schema: Schema,
     /// Cached conversions for values written with other schemas.
     readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
-    /// How many value schemas the collection had when all were last found to be compatible.
+    /// The number of value types declared in the collection at the last successful
+    /// compatibility check. The check is skipped until this number changes.
     checked: AtomicUsize,
     error_logged: AtomicBool,
     pub(super) order: IndexCache,

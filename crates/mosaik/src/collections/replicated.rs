@@ -45,7 +45,8 @@ pub(super) struct Opening {
 
 impl Opening {
     pub(super) fn new(store: StoreId, config: CollectionConfig) -> Self {
-        // Mix the ticket requirements into the secret, so that nodes must agree on them.
+        // Mix the ticket requirements into the group's secret, so that nodes with different
+        // requirements cannot join the same group.
         let tickets = config.tickets.iter().chain(&config.writer_tickets);
         let signatures = tickets.map(TicketValidator::signature);
         let secret = signatures.fold(store, |secret, one| secret.derive(one));
@@ -143,7 +144,8 @@ impl<S: State> Replicated<S> {
         // If the collection is already open, share its existing store.
         let store = group.view().unwrap_or(store);
         store.measure(network.network_id(), group.id());
-        // Advertise the collection's types as a stream name, for peers' type mismatch errors.
+        // Publish the description of the collection's types through discovery's stream names, so
+        // that a peer with different types can show it in its mismatch error.
         network.discovery().name_stream(&description);
         let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let ticker = Ticker::of(network, &store, &group);
@@ -183,9 +185,9 @@ impl<S: State> Replicated<S> {
         self.group.ended()
     }
 
-    /// Awaits a call that has no timeout; `what` names the awaited thing in the log. Logs
-    /// periodically while the collection cannot commit. Fails if it stops or this node's tickets
-    /// are refused.
+    /// Awaits `call` without a timeout. While the collection cannot commit, periodically logs
+    /// that it is waiting for `what`. Fails if the collection stops or its members refuse this
+    /// node's tickets.
     pub(super) async fn wait_for<T>(
         &self,
         what: &str,

@@ -27,11 +27,12 @@ use {
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// When a collection needs a tick, by this node's clock.
+/// The local time at which the next tick must be committed to advance the collection's
+/// clock.
 #[derive(Clone, Copy, Debug)]
 struct Due {
     at: Instant,
-    /// The leader's term at the time when the collection's clock last advanced.
+    /// The consensus term of the last command that advanced the collection's clock.
     term: u64,
 }
 
@@ -80,8 +81,9 @@ impl<S: State> Replicated<S> {
     }
 }
 
-/// Returns whether the group was recovered before `term` and no command has recorded that yet. A
-/// tick is then needed to start the countdown on leases granted before the recovery.
+/// Returns whether `term` follows a recovery of the group, and no command has been applied
+/// since that recovery. The leader must then commit a tick, because the wait for leases
+/// granted before the recovery to expire starts only with the next command.
 fn begins_epoch<S: State>(store: &Store<S>, term: Term) -> bool {
     let is_new = |timers: &Timers| timers.is_new_epoch(term.as_u64());
     S::HAS_LEASES && store.read().state.timers().is_some_and(is_new)
@@ -126,7 +128,8 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
         match next {
             None if !begins_epoch(&store, group.status().term) => tokio::select! {
                 _ = earlier => {}
-                // An outage may end in a recovery, after which leases need a tick, so check again.
+                // If the group goes offline, it may come back through a recovery, which requires a
+                // tick. Check again once it is online.
                 () = group.when().offline(), if S::HAS_LEASES => group.when().online().await,
             },
             Some(next) if next.is_later(group.status().term) => {

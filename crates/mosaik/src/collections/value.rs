@@ -86,7 +86,7 @@ impl Encoded {
             let bytes = written.len();
             return Err(Refusal::TooLarge { bytes, max });
         }
-        // Reject data that even its writer cannot decode.
+        // Reject a value that cannot be decoded from its own encoding, as no node could read it.
         D::reads_back(written).map_err(|why| {
             tracing::warn!(%why, "a value cannot be read back from its own bytes");
             Refusal::Encoding(EncodeError::SerdeSerCustom)

@@ -86,7 +86,8 @@ pub enum Change<T> {
     Expired(T),
 }
 
-/// Maximum number of writes to unwatched keys that one poll skips before yielding to other tasks.
+/// Maximum number of writes that one poll skips, because they affect no watched key, before
+/// it yields to other tasks.
 const MAX_SKIPPED: usize = 256;
 
 /// A stream of everything that happens to a collection on this node, see [`Update`].
@@ -223,7 +224,8 @@ type Waiting = Pin<Box<dyn Future<Output = Option<watch::Receiver<()>>> + Send>>
 
 struct Watcher<S: State> {
     shared: Replicated<S>,
-    /// The version of the last update delivered, and a number that identifies its history.
+    /// The version of the last update delivered, and the `History::epoch` at that time. If the
+    /// epoch has changed since, the history was reset and the full content must be sent again.
     seen: Option<(u64, u64)>,
     steps: std::vec::IntoIter<Step>,
     /// Notified when commands are applied.
@@ -282,7 +284,8 @@ impl<S: State> Watcher<S> {
                 tokio::select! {
                     biased;
                     changed = applied.changed() => changed.is_ok().then_some(applied),
-                    // Checked last, so that changes applied before the collection stopped are seen.
+                    // Check for the end last, so that changes applied before the collection stopped
+                    // are still delivered.
                     () = ended => None,
                 }
             }));

@@ -10,7 +10,8 @@ use {
     std::sync::Arc,
 };
 
-/// A future that waits for this replica to apply all writes committed so far. `false` on failure.
+/// A future that waits for this replica to apply all writes committed so far. It yields
+/// `true` once the replica has done so, or `false` on failure.
 pub(super) type ReadBarrier = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
 
 const RETRY_DELAY: Duration = Duration::from_millis(20);

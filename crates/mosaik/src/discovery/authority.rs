@@ -18,7 +18,7 @@ use {
 
 /// Capacity of the cache of decoded entries. One catalog sync brings at most a few hundred.
 const RECENT_CAPACITY: usize = 512;
-/// Capacity of the cache of verified entry headers, about 100 bytes each.
+/// Capacity of the cache of verified entry headers. Each header takes about 100 bytes.
 const HEAD_CACHE_CAPACITY: usize = 4_096;
 
 /// Entries by the digest of their bytes, in the order they were verified.
@@ -29,8 +29,8 @@ type Recent = VecDeque<(Digest, Arc<SignedPeerEntry>)>;
 pub(super) struct Keys {
     secret: SecretKey,
     network: NetworkId,
-    /// Recently verified entries, kept to avoid decoding them again when the catalog hands back
-    /// their raw bytes.
+    /// Recently verified entries in decoded form. The catalog state machine outputs entries as
+    /// raw bytes, and this cache avoids decoding them a second time.
     recent: Arc<Mutex<Recent>>,
     heads: Mutex<HeadCache>,
     life: Life,

@@ -50,7 +50,8 @@ const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_CANDIDATES: usize = 16;
 /// Maximum number of lost peers to redial after an outage.
 const MAX_LOST_PEERS: usize = 16;
-/// How many peers are sent this node's updates directly while it has no gossip neighbour.
+/// While this node has no gossip neighbour, it sends its updates directly to at most this
+/// many peers.
 const DIRECT_FANOUT: usize = 8;
 
 /// The task that owns discovery's I/O.
@@ -68,7 +69,7 @@ pub(super) struct Driver {
     /// Addresses of peers to which the connection was lost. This node redials them after its own
     /// network outage, because by then every peer may have forgotten this node.
     pub(super) lost: VecDeque<EndpointAddr>,
-    /// Peers to ask to become gossip neighbours when the delay before joining gossip has passed.
+    /// Peers that will be asked to become gossip neighbours once the join delay has passed.
     pub(super) wanted: Vec<PeerId>,
     /// Queue of addresses to contact because a process there may be using this node's key.
     pub(super) calls: mpsc::Sender<EndpointAddr>,
@@ -196,8 +197,9 @@ impl Driver {
                     // node's key will be reported again.
                     let _ = self.calls.try_send(address);
                 }
-                // `done` must follow all earlier actions. Only broadcasts may still be waiting, so
-                // queue it behind them.
+                // `done` must be signalled after all earlier actions are dispatched. Only
+                // broadcasts can still be waiting, in the gossip task's queue, so send `done`
+                // through the same queue.
                 Action::Acknowledge(done) => self.gossip.acknowledge(done),
             }
         }
@@ -229,7 +231,8 @@ impl Driver {
         });
     }
 
-    /// Sends a broadcast directly to connected peers. The rest get it by catalog sync.
+    /// Sends a broadcast message directly to some connected peers, bypassing gossip. Other
+    /// peers receive the update through catalog syncs.
     fn send_directly(&self, gossip: &Bytes) {
         let Some(message) = self.state.as_direct(gossip) else {
             return;
@@ -290,7 +293,8 @@ impl Driver {
     fn neighbor(&mut self, change: Neighbor) {
         match change {
             Neighbor::Up(peer) => {
-                // Announce this node again, since broadcasts without a neighbour reached nobody.
+                // This is the first gossip neighbour, so earlier broadcasts reached nobody.
+                // Broadcast this node's entry again.
                 if self.neighbors.is_empty()
                     && let Some(bytes) = self.state.introduction()
                 {

@@ -21,7 +21,7 @@ pub enum Event {
     PeerDeparted(PeerId),
 }
 
-/// An announcement from a peer, reported whether or not it changed the local catalog.
+/// An announcement that a peer made about itself: a new or updated entry, or its departure.
 #[derive(Clone, Debug)]
 #[expect(
     clippy::large_enum_variant,

@@ -1,8 +1,8 @@
 //! [`EventQueue`]: buffers catalog events until the snapshot reflects them.
 //!
-//! Applications subscribe to events and then read the catalog snapshot. If an event were sent
-//! before the snapshot is updated, an application that starts in between would see the change in
-//! neither.
+//! Applications subscribe to events and then read the catalog snapshot. If an event were
+//! sent before the snapshot is updated, an application that starts in between would miss
+//! the event and also read a snapshot without the change.
 
 use {
     super::{AnnounceEvent, Event},

@@ -18,7 +18,8 @@ use {
     tokio::{sync::mpsc, time::MissedTickBehavior},
 };
 
-/// Capacity of the validation queue. Dropped entries arrive again with the next sync.
+/// Capacity of the queue of entries that await ticket validation. If it is full, further
+/// entries are dropped, and arrive again with the next catalog sync.
 const QUEUE_CAPACITY: usize = 1_024;
 /// Maximum number of unknown peers being asked for their entries at once.
 const MAX_UNKNOWN_PEERS: usize = 4_096;
@@ -90,9 +91,9 @@ impl Gate {
             .known(&PeerInfo::signed(Arc::clone(entry), None));
         let is_admitted = matches!(known, Some(Ok(_)));
         if !is_admitted {
-            // Queue even an entry that is known to be invalid, so that the validation task removes
-            // the peer's older entry from the catalog. If the queue is full, a later sync resends
-            // it.
+            // Queue the entry even if its tickets are known to be invalid, so that the validation
+            // task removes the peer's older entry from the catalog. If the queue is full, the entry
+            // is dropped and arrives again with a later sync.
             let _ = inner.waiting.try_send(Arc::clone(entry));
         }
         is_admitted

@@ -45,7 +45,8 @@ use {
 
 /// Time limit for fetching the entry of an unknown peer that contacted this node.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many nodes suspected of sharing a key with another node can be queued to be contacted.
+/// Capacity of the queue of addresses to contact because a process there may be using this
+/// node's key.
 const SUSPECT_QUEUE_CAPACITY: usize = 4;
 /// How many connected peers a node asks for their catalogs if it has not received any catalog yet.
 const INITIAL_SYNC_PEERS: usize = 3;
@@ -363,7 +364,8 @@ impl Discovery {
     /// Advertises one more local consumer of a stream, so that new producers wait for it to
     /// subscribe. Pair each call with [`Discovery::unwant_stream`].
     ///
-    /// A higher count is published within milliseconds. A lower count is delayed to batch updates.
+    /// An increase of the consumer count is published within milliseconds. A decrease is
+    /// published after a delay, so that several updates are batched.
     pub(crate) fn want_stream(&self, stream: StreamId) {
         self.0.state.consumer_opened(stream);
     }
@@ -455,7 +457,8 @@ impl Discovery {
         self.0.state.rtt(peer)
     }
 
-    /// Notifies when a peer's round-trip time is first measured, changes by 12.5%, or is forgotten.
+    /// Returns a receiver that is notified when a peer's round-trip time is first measured,
+    /// changes by 12.5%, or is forgotten.
     pub(crate) fn rtts_watch(&self) -> watch::Receiver<()> {
         self.0.state.rtts_watch()
     }
@@ -492,7 +495,8 @@ impl Discovery {
         }
     }
 
-    /// Whether a peer is near enough to be used ([`Config::max_rtt`]).
+    /// Returns whether a peer's round-trip time is low enough for it to be used. See
+    /// [`Config::max_rtt`].
     pub(crate) fn is_eligible(&self, peer: &PeerInfo) -> bool {
         match (self.0.config.max_rtt, peer.rtt()) {
             (Some(max), Some(rtt)) => rtt <= max,

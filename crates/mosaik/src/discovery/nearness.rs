@@ -16,9 +16,10 @@ const MAX_CONCURRENT: usize = 4;
 /// Lower bound on the configured measurement interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Returns whether the result of `wanted` depends on the peer's RTT.
+/// Returns whether the result of `wanted` depends on the peer's round-trip time (RTT).
 ///
-/// Finds out by calling `wanted` with trial RTTs from 16 us to 18 minutes, in factors of four.
+/// Tests this by calling `wanted` with a series of RTTs from 16 us to 18 minutes, each four
+/// times the previous one.
 pub(crate) fn decides<T: PartialEq>(peer: &PeerInfo, wanted: impl Fn(&PeerInfo) -> T) -> bool {
     let now = wanted(peer);
     (2..16)

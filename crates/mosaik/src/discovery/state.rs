@@ -1,9 +1,9 @@
-//! [`State`]: keeps the catalog state machine, this node's own entry and the catalog snapshot that
-//! readers see consistent under one lock.
+//! [`State`]: the catalog state machine, this node's own entry and the catalog snapshot for
+//! readers. One lock guards all three and keeps them consistent.
 //!
-//! Calls such as `feed`, `insert` and `me` are synchronous, so the driver task cannot own the
-//! machine. The caller that feeds an input updates the snapshot and emits events immediately, and
-//! queues network I/O for the driver.
+//! Calls such as `feed`, `insert` and `me` are synchronous, so the driver task cannot own
+//! the state machine. Instead, each caller that passes it an input also updates the
+//! snapshot, emits the events, and queues any network I/O for the driver.
 
 use {
     super::{
@@ -97,9 +97,11 @@ impl Drop for SeekGuard {
 
 struct Core {
     machine: catalog::Catalog<Keys>,
-    /// The Unix time in milliseconds that corresponds to `Instant::ZERO`. Negative if before 1970.
+    /// The wall-clock time, in milliseconds since the Unix epoch, at which the monotonic clock
+    /// read `Instant::ZERO`. Negative if before 1970.
     epoch_ms: i64,
-    /// The value of `epoch_ms` when this node's catalog entry was last timestamped.
+    /// The value of `epoch_ms` when this node's catalog entry was last timestamped. The
+    /// difference between the two shows how far the wall clock has jumped since.
     dated_epoch_ms: i64,
     outputs: Outputs,
     verified: Verified,
@@ -120,7 +122,7 @@ struct Core {
     suspended: bool,
     /// Set once the node has left. Nothing is published afterwards.
     left: bool,
-    /// The RTT last reported to watchers, for each peer in the view.
+    /// The round-trip time last reported to watchers, for each peer in the catalog.
     reported_rtts: HashMap<PeerId, Duration>,
     rtts_changed: bool,
     actions: VecDeque<Action>,
@@ -376,7 +378,9 @@ impl State {
         }
     }
 
-    /// Handles a peer's report of the entry that it holds for this node's key.
+    /// Handles a peer's reply with the catalog entry that it holds for this node's key. If the
+    /// entry may belong to another running process, contacts that process. Otherwise, concludes
+    /// that this node has no duplicate.
     pub(super) fn known_as(&self, entry: Option<&SignedPeerEntry>) {
         let mut core = self.core.lock();
         if *self.start_order.borrow() != StartOrder::Unknown {
@@ -398,7 +402,8 @@ impl State {
         self.comes_first();
     }
 
-    /// Assumes that no older process uses this node's key, if no peer has answered that in time.
+    /// Handles the timeout of the check for an older process with this node's key. If the check
+    /// is still undecided, assumes that there is no such process.
     pub(super) fn duplicate_check_timed_out(&self) {
         if *self.start_order.borrow() == StartOrder::Unknown {
             self.comes_first();
@@ -823,7 +828,7 @@ impl State {
                     warn_of_clock(&peer, theirs, ours);
                 });
             }
-            // The enum is non-exhaustive; other outputs need no I/O.
+            // The output enum is `#[non_exhaustive]`. The remaining variants need no I/O.
             _ => {}
         }
     }

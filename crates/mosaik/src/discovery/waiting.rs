@@ -85,7 +85,8 @@ impl Waiting {
     }
 }
 
-/// Publishes a stream's name if its id is derived from the datum type.
+/// If `stream` is the default id derived from the type `D`, publishes the type's name as
+/// the stream's name.
 pub(crate) fn name_by_type<D: Datum>(discovery: &Discovery, stream: &StreamId) {
     if *stream == D::derived_stream_id() {
         discovery.name_stream(core::any::type_name::<D>());

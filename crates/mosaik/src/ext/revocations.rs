@@ -14,7 +14,8 @@ use {
     },
 };
 
-/// File poll interval. Two consecutive reads must agree, since the file may be half written.
+/// How often the revocation file is read. A change is applied only after two consecutive
+/// reads agree, because a single read may see a half-written file.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Debounce interval for changes to the set.

@@ -20,7 +20,8 @@ use {
     futures::future::BoxFuture,
 };
 
-/// While another handler executes the same request, how often to check that it is still alive.
+/// How often a handler that waits for another handler to execute the same request checks
+/// that the other handler is still alive.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a stopping handler to record its unfinished calls.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,7 +75,7 @@ impl MapKeys {
             // Subscribe before reading, so that no update is missed.
             let updated = self.map.when().updated();
             match self.map.get(&key) {
-                // This is our own claim: an earlier insert with an unknown outcome did succeed.
+                // The claim is our own, so an earlier insert whose outcome was unknown did succeed.
                 Some(existing) if existing.id == claim.id => break,
                 Some(existing) if existing.request != claim.request => return Claiming::Reused,
                 Some(ClaimedCall {
@@ -136,7 +137,8 @@ impl MapClaim<'_> {
             written
         };
         let written = if was_cancelled {
-            // If this times out, other handlers report the call cancelled once this node is gone.
+            // If the write times out, the claim keeps no outcome. Other handlers still report the
+            // call as cancelled once this node has left their catalogs.
             tokio::time::timeout(SHUTDOWN_TIMEOUT, write).await.ok()
         } else {
             Some(write.await)

@@ -22,7 +22,7 @@ tokio::task_local! {
     static CURRENT: Inherited;
 }
 
-/// Context inherited by nested calls.
+/// The deadline and trace context that a handler passes on to the calls that it makes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Inherited {
     pub(super) deadline: Option<Instant>,
@@ -85,11 +85,12 @@ impl CallContext {
         Some(deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Resolves when the caller cancels or disconnects, the deadline passes, or the handler stops.
+    /// Resolves when the caller cancels or disconnects, the deadline passes, or the handler
+    /// stops.
     ///
-    /// The handler's future is usually dropped at that moment. It goes on if the handler
-    /// [runs to completion](super::handler::Builder::run_to_completion), or if the call has an
-    /// idempotency key.
+    /// The handler's future is usually dropped at that moment. The future keeps running if the
+    /// handler [runs to completion](super::handler::Builder::run_to_completion), or if the call
+    /// has an idempotency key.
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let call = self.clone();
         async move {

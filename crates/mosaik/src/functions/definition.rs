@@ -60,7 +60,7 @@ pub trait Function: Send + Sync + 'static {
 
 /// A function from `Req` to `Res`, to be served or called.
 pub struct FunctionDef<Req: Datum, Res: Datum, E: Datum = ()> {
-    /// The function's id. With `None`, the id is derived from the types of request and answer.
+    /// The function's id. If `None`, the id is derived from the request and response types.
     pub function_id: Option<FunctionId>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }

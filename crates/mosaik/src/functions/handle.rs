@@ -82,7 +82,8 @@ impl Functions {
             return Err(BuilderError::AlreadyExists);
         }
         handlers.serving.insert(*serving.id(), Arc::clone(serving));
-        // Advertise under the lock, to keep concurrent changes in order.
+        // Hold the lock while advertising, so that discovery sees concurrent registrations and
+        // removals in the order in which they happened.
         let id = *serving.id();
         self.0
             .discovery

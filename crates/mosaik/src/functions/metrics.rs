@@ -6,7 +6,7 @@ use {
     mosaik_primitives::{Digest, ShortFmtExt},
 };
 
-/// The metrics of one node's functions, looked up once.
+/// The metric handles of one node's functions, cached to avoid a registry lookup per call.
 pub(super) struct Meter {
     pub(super) handlers: Gauge,
     pub(super) accepted: Counter,

@@ -1,7 +1,8 @@
 //! Type compatibility checks between callers and handlers.
 //!
-//! Each call carries a fingerprint of the caller's types. If it differs, the handler requests the
-//! shapes and refuses incompatible calls before running them. Types without a shape always match.
+//! Each call carries a fingerprint of the caller's types. If it differs from the handler's,
+//! the handler requests the types' shapes (schemas) and refuses an incompatible call before
+//! running it. Types without a shape always match.
 
 use {
     crate::primitives::Datum,

@@ -105,7 +105,7 @@ impl Ask {
 pub(super) struct Reply {
     /// Number of calls in flight at the handler.
     pub(super) load: u32,
-    /// The handler's encoded type shapes. Empty if they equal the caller's.
+    /// The encoded schemas of the handler's types. Empty if the caller has the same types.
     pub(super) described: Bytes,
 }
 
@@ -177,8 +177,8 @@ impl Head {
 }
 
 impl Frame {
-    /// Returns two chunks to send: `front` with the frame appended, and an empty one. To avoid a
-    /// copy, a large value is not appended but becomes the second chunk.
+    /// Encodes the frame after the bytes in `front`, and returns two chunks to send in order. A
+    /// large value becomes the second chunk, to avoid a copy. Otherwise that chunk is empty.
     pub(super) fn encode(self, mut front: BytesMut) -> [Bytes; 2] {
         let (kind, value) = match self {
             Self::Answer(value) => (0, value),
@@ -220,7 +220,8 @@ impl Frames {
     }
 }
 
-/// Reads a frame with at most `max` value bytes. Cancel safe if `begun` is kept between calls.
+/// Reads a frame whose value has at most `max` bytes. `begun` holds the header of a partly
+/// read frame, so this is cancel safe as long as the next call gets the same `begun`.
 pub(super) async fn next(
     reader: &mut Reader,
     begun: &mut Option<Head>,

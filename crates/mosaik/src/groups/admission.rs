@@ -58,8 +58,9 @@ impl Admission {
         drop(tokio::join!(members, writers));
     }
 
-    /// Returns how long until the tickets must be checked again: at their expiry, or after
-    /// `RECHECK_INTERVAL` if sooner, since clocks jump, machines sleep and tickets get revoked.
+    /// Returns how long until the tickets must be checked again: when they expire, but no later
+    /// than `RECHECK_INTERVAL`. Periodic checks are needed because a ticket can be revoked, and
+    /// because a timer can miss the expiry if the clock jumps or the machine sleeps.
     pub(crate) fn revalidate_after(&self, rights: &Rights) -> Option<Duration> {
         if !self.needs_tickets() {
             return None;

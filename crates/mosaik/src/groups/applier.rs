@@ -1,10 +1,11 @@
 //! The applier: the task that runs a group's replica, and its work queue.
 //!
-//! The driver queues committed entries, outcomes and reads without waiting. The state machine runs
-//! only here, and a panic in it only halts this group on this node.
+//! The driver queues committed entries, outcomes and reads without waiting. The state
+//! machine runs only in this task, and a panic in it only halts this group on this node.
 //!
-//! Each kind of work is bounded separately: entries by the core's flow control, outcomes and reads
-//! at submission, queries by count, and state sync messages by size (excess is dropped).
+//! Each kind of work is bounded separately. The consensus core's flow control limits the
+//! entries, and proposals and reads are limited when they are submitted. The queue itself
+//! limits weak queries by count, and drops state sync messages beyond a total size.
 
 mod runner;
 #[cfg(test)]
@@ -90,9 +91,9 @@ struct Queue<M: StateMachine> {
 #[derive(Clone, Copy, Debug, Default)]
 struct Applied {
     upto: LogIndex,
-    /// Counts the state machine's resets.
+    /// How many times the state machine has been reset.
     epoch: u64,
-    /// Bytes applied since the driver last checked.
+    /// The number of bytes applied since the driver last read the applied index.
     unseen: usize,
     notified: bool,
 }
@@ -131,7 +132,8 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Sets the carrier, which rewrites the machine's commands in a merge.
+    /// Sets the hook that rewrites the state machine's commands when two forks of the group
+    /// merge.
     pub(super) fn with_carrier(mut self, carrier: Option<Arc<dyn Carrier>>) -> Self {
         self.carrier = carrier;
         self

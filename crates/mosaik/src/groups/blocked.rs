@@ -11,8 +11,8 @@ use {
 /// How long after a failure the text of `Offline` errors mentions its cause.
 const HINT_LIFETIME: Duration = Duration::from_secs(5);
 
-/// The reasons why a group is unusable, copied from its status so that pending calls can watch
-/// them.
+/// The reasons why a group is unusable. They are copied from the group's status, so that
+/// pending calls can watch for changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,
@@ -23,11 +23,11 @@ thread_local! {
     static LATEST: RefCell<Option<(Stall, Instant)>> = const { RefCell::new(None) };
 }
 
-/// Displays why the group was stalled when this thread last returned an `Offline` error, if it was.
+/// Displays the stall, if any, that caused this thread's most recent `Offline` error.
 ///
-/// The cause is kept in a thread-local, like `errno`, because adding a field to `Offline(item)`
-/// would break applications. An older error from another group may therefore display this cause
-/// too, so the text names the group that it applies to.
+/// The cause is kept in a thread-local, like `errno`, because adding a field to
+/// `Offline(item)` would break applications. An older error from another group may
+/// therefore display this cause too, so the text names the stalled group.
 pub(crate) struct Hint;
 
 impl Hint {

@@ -29,7 +29,7 @@ pub(crate) trait BondControl: Send + Sync {
     fn rtt(&self) -> Option<Duration>;
 }
 
-/// A peer's latest entry, shared by all bonds with that peer.
+/// A peer's latest discovery entry, shared by all bonds with that peer.
 #[derive(Debug)]
 pub(crate) struct PeerCell(Mutex<Arc<SignedPeerEntry>>);
 
@@ -116,7 +116,7 @@ impl<M: StateMachine> Bond<M> {
         drop(ended.await);
     }
 
-    /// Returns the peer's latest entry.
+    /// Returns the peer's latest discovery entry.
     pub fn peer(&self) -> SignedPeerEntry {
         SignedPeerEntry::clone(&self.state.peer.get())
     }
@@ -231,7 +231,8 @@ impl BondsSender {
         removed
     }
 
-    /// Returns how long this process has had no bond with the peer, or `None` if it has one.
+    /// Returns how long the peer has been disconnected from this member, or `None` if the two
+    /// are currently bonded.
     pub(crate) fn silence(&self, peer: &PeerId) -> Option<Duration> {
         if self.bonds.borrow().contains_key(peer) {
             return None;
@@ -256,7 +257,8 @@ impl BondsSender {
 
 /// A live view of this node's bonds in a group.
 pub struct Bonds<M: StateMachine> {
-    /// The current bonds. The mutex lets `&self` methods mark the channel's value as seen.
+    /// The current bonds. Marking a `watch` value as seen needs `&mut`, so the mutex is what
+    /// allows `&self` methods to do it.
     bonds: Mutex<watch::Receiver<Arc<Map>>>,
     machine: PhantomData<fn() -> M>,
 }
@@ -302,7 +304,8 @@ impl<M: StateMachine> Bonds<M> {
         self.now().get(peer).is_some_and(|bond| bond.may_write())
     }
 
-    /// Returns the current bonds, so that `changed` then waits for a later change.
+    /// Returns the current bonds and marks them as seen, so that `changed` waits for the next
+    /// change.
     fn now(&self) -> Arc<Map> {
         Arc::clone(&self.bonds.lock().borrow_and_update())
     }

@@ -110,9 +110,9 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
     /// Sets the store to which this member appends committed commands as it applies them. The
     /// application and the state sync can read them from there.
     ///
-    /// The default is [`InMemoryLogStore`], which stays empty if nothing reads it. That is the case
-    /// with [`LogReplaySync`](super::LogReplaySync), where members that fall behind are served from
-    /// the group's own log.
+    /// The default is [`InMemoryLogStore`]. With [`LogReplaySync`](super::LogReplaySync) the
+    /// default store is left empty, because nothing reads it: members that fall behind are
+    /// served from the group's own log.
     pub fn with_log_storage<S: Storage<M::Command>>(self, storage: S) -> GroupBuilder<'g, S, M> {
         GroupBuilder {
             groups: self.groups,

@@ -13,9 +13,11 @@ pub(crate) struct Handover {
     pub(crate) commands: Vec<Bytes>,
     /// The number of commands that are known to be committed in the local fork.
     pub(crate) committed: u64,
-    /// The uncommitted log entries, if `commands` includes any. The local fork never applies them.
+    /// The uncommitted log entries, if `commands` includes any of their commands. They are
+    /// passed along because the local state machine will never apply them.
     pub(crate) uncommitted: Vec<Entry>,
-    /// How many bytes rewriting the commands for the merge may add to their size.
+    /// The maximum number of bytes by which rewriting may increase the total size of
+    /// `commands`.
     pub(crate) spare: usize,
     /// Whether a connected peer runs an older mosaik version, which merges commands unchanged.
     pub(crate) has_legacy_peer: bool,
@@ -31,10 +33,12 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// Logs and counts the writes lost to merge conflicts since the last call. Returns the count.
     fn report_displaced(&self) -> u64;
 
-    /// Discards the data kept for merging forks, for the compacted commands up to index `upto`.
+    /// Discards the data needed to rewrite the commands up to index `upto`, which have been
+    /// compacted out of the log.
     fn forget(&self, upto: u64);
 
-    /// Returns whether commands contain lease numbers, which become invalid when two forks merge.
+    /// Returns whether commands refer to leases. A merge invalidates the losing fork's leases,
+    /// so that fork's pending proposals must then fail.
     fn has_leases(&self) -> bool;
 
     /// Returns whether older mosaik versions apply the commands of `term` as this version does.

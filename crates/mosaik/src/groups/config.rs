@@ -105,7 +105,7 @@ pub struct GroupConfig {
     auth: Vec<Arc<dyn TicketValidator>>,
     /// Validators for write access. If there are none, every member may write.
     writers: Vec<Arc<dyn TicketValidator>>,
-    /// Validator signatures, cached because computing them runs user code.
+    /// The combined signature of all validators, cached because computing it runs user code.
     auth_signature: UniqueId,
     /// The validator signatures that are hashed into the group id, in order.
     signatures: Vec<UniqueId>,
@@ -140,7 +140,7 @@ impl GroupConfig {
         config
     }
 
-    /// Returns the id that the group would have with `consensus`.
+    /// Returns the id that the group would have if its consensus settings were `consensus`.
     pub(crate) fn id_with(&self, consensus: &ConsensusConfig) -> GroupId {
         let id = self
             .key
@@ -222,7 +222,7 @@ impl GroupConfig {
         peer.validate_tickets(&self.auth)
     }
 
-    /// Returns the summary of this group that the node publishes in its entry.
+    /// Returns the summary of this group that the node publishes in its discovery entry.
     pub(crate) fn membership(&self) -> Membership {
         Membership::new(
             self.group_id(),

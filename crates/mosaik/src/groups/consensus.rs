@@ -56,9 +56,9 @@ pub struct ConsensusConfig {
     pub heartbeat_interval: Duration,
     /// Maximum random delay added to each heartbeat. Default: 150 ms.
     pub heartbeat_jitter: Duration,
-    /// Number of heartbeats that a voter may miss before it counts as dead. A standby member then
-    /// replaces it. If there is none, the voter is removed, provided that this lowers the quorum.
-    /// Default: 10.
+    /// Number of heartbeats that a voter may miss before it counts as dead. A standby member
+    /// then replaces it. If no member is on standby, the dead voter is removed, provided that
+    /// removing it lowers the quorum. Default: 10.
     pub max_missed_heartbeats: u32,
     /// How long a follower waits for a silent leader before it may start an election. Must exceed
     /// `heartbeat_interval` plus `heartbeat_jitter`. Default: 2 s.

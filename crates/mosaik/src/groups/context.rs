@@ -29,13 +29,13 @@ pub trait ApplyContext {
     /// Returns the network's id.
     fn network_id(&self) -> &NetworkId;
 
-    /// When a leader accepted the command being applied, according to that leader's clock, in
-    /// milliseconds. All commands of a batch have the same time.
+    /// Returns the wall-clock time at which a leader accepted the command being applied, by
+    /// that leader's clock and with millisecond precision. It is the same for a whole batch.
     ///
-    /// The time is the same on every member and never decreases, so a state machine can use it for
-    /// deadlines. It can differ from wall-clock time: if a new leader's clock is behind, it
-    /// advances slightly more slowly until the two agree. The default implementation returns the
-    /// Unix epoch.
+    /// The time is the same on every member and never decreases, so a state machine can use it
+    /// for deadlines. It can differ from real time: if a new leader's clock is behind, the
+    /// returned time advances slightly more slowly until that clock has caught up. The default
+    /// implementation returns the Unix epoch.
     fn committed_time(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH
     }

@@ -81,8 +81,8 @@ pub enum Halted {
 
 /// An error from executing commands.
 ///
-/// Most variants hand the commands back. Except for [`CommandError::Unknown`], this means that they
-/// were not and will not be executed, so it is safe to submit them again.
+/// Most variants return the commands to the caller. Except with [`CommandError::Unknown`],
+/// returned commands were not and will not be executed, so it is safe to submit them again.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {
@@ -109,8 +109,8 @@ pub enum CommandError<M: StateMachine> {
     Unknown {
         /// The commands whose outcome is unknown, returned to the caller.
         commands: Vec<M::Command>,
-        /// The first command's log position, if a leader reported one. If the group commits another
-        /// command at that index, these commands were not executed there.
+        /// The log position that a leader assigned to the first command, if it reported one. If the
+        /// group commits a different command at that index, this log entry was discarded.
         accepted: Option<Cursor>,
     },
     /// The commands are larger than the group accepts at once. They were not and will not be
@@ -121,7 +121,7 @@ pub enum CommandError<M: StateMachine> {
         commands: Vec<M::Command>,
         /// The total encoded size of the commands, in bytes.
         bytes: usize,
-        /// The limit in bytes.
+        /// The maximum total size of commands that the group accepts at once, in bytes.
         max: usize,
     },
     /// There are more commands than the group accepts at once. They were not and will not be

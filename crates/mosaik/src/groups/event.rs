@@ -96,9 +96,10 @@ pub enum Event {
         /// The number of writes that were not carried over since the previous `Displaced` event.
         writes: u64,
     },
-    /// The group continues in a new lineage, and this member keeps its state. This happens when
-    /// voters have exited, the tie-breaker continues alone, the winner of a merge has disappeared,
-    /// or [`Group::recover`](super::Group::recover) is called.
+    /// The group continues in a new lineage (Raft history), and this member keeps its state.
+    /// This happens when voters have exited, the last leader of a two-voter group continues
+    /// alone, the winning side of a merge has disappeared, or
+    /// [`Group::recover`](super::Group::recover) is called.
     Continued {
         /// The lineage that this member left.
         from: Digest,
@@ -127,8 +128,9 @@ pub enum Event {
         /// A description of the violation.
         what: String,
     },
-    /// After applying this command, a peer's state differs from this member's: the state machine is
-    /// not deterministic. Reported only if [`ConsensusConfig::digest_interval`] is set.
+    /// A peer's state differs from this member's after both applied the command at `index`, so
+    /// the state machine is not deterministic. Reported only if
+    /// [`ConsensusConfig::digest_interval`] is set.
     ///
     /// [`ConsensusConfig::digest_interval`]: super::ConsensusConfig::digest_interval
     Diverged {
@@ -137,11 +139,12 @@ pub enum Event {
         /// The index of the command.
         index: Index,
     },
-    /// The state machine panicked while applying a command, and every member skipped that command.
+    /// Every member skipped a command, because the state machine panicked while applying it or
+    /// because an older mosaik version encoded it in a form that no member can decode.
     Quarantined {
-        /// The index of the command.
+        /// The index of the skipped command, or of the last one if several were skipped together.
         index: Index,
-        /// The panic message.
+        /// The panic message, or the reason why the commands cannot be decoded.
         message: String,
     },
     /// The group has stopped on this node.

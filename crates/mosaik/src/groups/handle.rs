@@ -124,7 +124,8 @@ impl<M: StateMachine> Group<M> {
             .get_or_init(|| Box::new(can_discard));
     }
 
-    /// If a peer uses the same key with a different state machine, returns that machine's name.
+    /// If a peer has the same group key but a different state machine, returns the name of the
+    /// peer's state machine.
     pub(crate) fn other_machine(&self) -> Option<String> {
         self.0.shared.other_machine.lock().clone()
     }

@@ -22,8 +22,8 @@ pub trait Storage<C: Command>: Send + 'static {
     /// index.
     fn append(&mut self, command: C, term: Term) -> Index;
 
-    /// Like [`Storage::append`], but with the command's committed time. A store may ignore the time
-    /// if the state machine does not use it.
+    /// Like [`Storage::append`], but also takes the time at which the leader accepted the
+    /// command. A store may ignore the time if the state machine does not use it.
     fn append_at(&mut self, command: C, term: Term, _time: UnixMillis) -> Index {
         self.append(command, term)
     }
@@ -50,8 +50,8 @@ pub trait Storage<C: Command>: Send + 'static {
         self.get(index).map(|(_, term)| term)
     }
 
-    /// Returns the committed time of the command at `index`, if the command is held and the store
-    /// keeps times.
+    /// Returns the time at which the leader accepted the command at `index`, if the command is
+    /// held and the store keeps timestamps.
     fn time_at(&self, _index: Index) -> Option<UnixMillis> {
         None
     }

@@ -96,9 +96,9 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// Applies a committed command.
     fn apply(&mut self, command: Self::Command, ctx: &dyn ApplyContext);
 
-    /// Applies several committed commands, in order. All of them have the same committed time. As
-    /// the machine takes each command from the iterator, `ctx` moves on to that command. Commands
-    /// that the machine does not take are skipped.
+    /// Applies several committed commands, in order. All of them have the same timestamp. `ctx`
+    /// always describes the command that the machine last took from the iterator. Commands that
+    /// the machine leaves in the iterator are skipped.
     fn apply_batch(
         &mut self,
         commands: impl IntoIterator<Item = Self::Command>,

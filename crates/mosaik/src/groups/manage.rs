@@ -11,7 +11,8 @@ use {
 
 /// How often a pending change is checked, and requested again.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Time added to the consensus timeouts when polling the status, so that a stall can be reported.
+/// Extra time for which the status is polled beyond the consensus timeouts. A stall appears
+/// in the status only after a few seconds, and this lets the error report it.
 const STALL_REPORTED: Duration = Duration::from_secs(10);
 
 /// Why removing a member, or leaving, deleting or recovering a collection failed.
@@ -81,7 +82,8 @@ impl<M: StateMachine> Group<M> {
                 let is_certain = status.is_membership_committed && !status.members.is_empty();
                 return is_certain.then(|| was_member.then_some(()).ok_or(ManageError::NotAMember));
             }
-            // Remove the member only once it is disconnected. Noticing a crash takes seconds.
+            // Request the removal only once the member is disconnected, since a running member
+            // would rejoin. Until then keep polling, because it takes seconds to notice a crash.
             if !self.bonds().contains_peer(&peer) {
                 self.send_action(Action::Remove(peer));
                 timed_out = ManageError::Unknown;

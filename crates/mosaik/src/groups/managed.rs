@@ -1,4 +1,4 @@
-//! [`Managed`]: a group without the type of its state machine, for the control socket.
+//! [`Managed`]: a type-erased group handle, used to serve requests on the control socket.
 
 use {
     super::{Group, ManageError, StateMachine, handle::Inner},

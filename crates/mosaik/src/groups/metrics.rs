@@ -6,7 +6,7 @@ use {
     mosaik_primitives::{Digest, ShortFmtExt},
 };
 
-/// The metrics of one group on one node, looked up once.
+/// The metric handles of one group on one node, cached to avoid repeated registry lookups.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     pub(crate) active: Gauge,

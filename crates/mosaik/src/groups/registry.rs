@@ -110,7 +110,8 @@ struct Inner {
     discovery: Discovery,
     inbox: Arc<Inbox>,
     slots: Arc<AtomicU32>,
-    /// The base timeout for leaving a group.
+    /// How long a member may take to leave a group gracefully. Groups with at most two voters
+    /// get a multiple of this.
     departure_window: Duration,
     /// Whether the node has a store.
     durable: bool,
@@ -135,7 +136,7 @@ struct Joined {
 pub(crate) struct Overview {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) shared: Arc<Shared>,
-    /// Whether the program has joined it only as an observer.
+    /// Whether the application has joined the group only as an observer.
     pub(crate) is_observer: bool,
     managed: Weak<dyn Managed>,
     slot: Slot,
@@ -239,7 +240,8 @@ impl Groups {
         existing.collect()
     }
 
-    /// Returns this node's persistent minimum for fencing tokens, or `None` if it is unavailable.
+    /// Returns the persistent lower bound for the fencing tokens of this node's new locks, or
+    /// `None` if it is unavailable.
     pub(crate) fn token_floor(&self) -> Option<Arc<TokenFloor>> {
         self.0.token_floor.clone()
     }
@@ -287,7 +289,8 @@ impl Groups {
                     }
                     return Group(existing);
                 }
-                // The group was already joined with a different machine type of equal signature.
+                // This node has already joined the group with a state machine of a different Rust
+                // type that has the same signature.
                 Err(_) => Some(Halted::Other(OTHER_MACHINE.into())),
             },
         };

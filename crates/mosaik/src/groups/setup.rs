@@ -159,7 +159,8 @@ pub(crate) struct Shared {
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) blocked: watch::Sender<Blocked>,
     pub(crate) bonds: BondsSender,
-    /// Created on first subscription, so that unobserved groups keep no events.
+    /// The event channel. Created on first subscription, so that a group without subscribers
+    /// buffers no events.
     events: OnceLock<broadcast::Sender<Event>>,
     pub(crate) status: Mutex<GroupStatus>,
     pub(crate) metrics: Metrics,

@@ -19,8 +19,8 @@ pub struct Stall {
     pub missing: Vec<PeerId>,
     /// The number of voters, including the missing ones.
     pub voters: usize,
-    /// How many more writer nodes that can vote must start for the group to resume without an
-    /// operator. Zero if starting new writers would not end the stall.
+    /// How many more writers (nodes that may write and vote) must start for the group to resume
+    /// without an operator's help. Zero if starting new writers would not end the stall.
     pub writers_needed: usize,
     /// How many of the missing voters are running, but lost their vote because they started from a
     /// backup or without their data.

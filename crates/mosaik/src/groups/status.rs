@@ -96,9 +96,9 @@ pub struct GroupStatus {
     pub last: Index,
     /// The number of commands that this member knows to be committed.
     pub committed: Index,
-    /// Number of entries in its log, including those that carry no command, such as membership
-    /// changes. Entries that have been compacted away do not count; [`StateSync`](super::StateSync)
-    /// says when that happens.
+    /// Number of entries in this member's log, including those that carry no command, such as
+    /// membership changes. Entries that have been compacted away do not count;
+    /// [`StateSync`](super::StateSync) says when logs are compacted.
     pub log_entries: u64,
     /// Number of commands covered by the latest snapshot. Zero if there is none.
     pub snapshot: Index,

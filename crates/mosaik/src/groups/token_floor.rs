@@ -21,7 +21,8 @@ const FILE: &str = "token-floor";
 pub(crate) struct TokenFloor {
     directory: PathBuf,
     stored: AtomicU64,
-    /// The highest value passed to `raise`. Writing it serves all concurrent callers at once.
+    /// The highest value passed to `raise`. This is the value written to disk, so that one
+    /// write satisfies all concurrent callers.
     wanted: AtomicU64,
     writing: Mutex<()>,
 }

@@ -20,8 +20,9 @@ use {
 pub(crate) struct Leadership {
     pub(crate) leader: Option<PeerId>,
     pub(crate) term: Term,
-    /// Whether this member can execute commands: there is a leader, the member has caught up to the
-    /// first commit index that it heard of, and it has been decided whether the member votes.
+    /// Whether this member can execute commands. This requires a leader, that the member has
+    /// reached the first commit index that it learned of, and that the group has decided
+    /// whether the member is a voter.
     pub(crate) online: bool,
     /// How many more voters can fail without the group losing its majority, as the leader sees it.
     pub(crate) can_lose: Option<u32>,
@@ -107,13 +108,14 @@ impl When {
         self.until(move |state| state.leader.is_some_and(|leader| leader != local))
     }
 
-    /// Resolves when this member can execute commands: there is a leader, and the member has caught
-    /// up.
+    /// Resolves when this member can execute commands: there is a leader, and the member has
+    /// caught up.
     ///
-    /// A new member also waits until its role is settled. If a voter is unresponsive, that lasts
-    /// until the voter responds, is replaced, or has missed `max_missed_heartbeats`. You can
-    /// therefore replace nodes one by one, each as soon as the new node is online, without losing
-    /// the majority. See also [`When::resilient`].
+    /// A new member also waits until the group has decided whether it votes. If a voter is
+    /// unresponsive, that decision waits until the voter responds, is replaced, or has missed
+    /// `max_missed_heartbeats`. You can therefore replace nodes one by one without losing the
+    /// majority, if you stop each old node only once its replacement is online. See also
+    /// [`When::resilient`].
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.until(|state| state.online)
     }

@@ -81,10 +81,11 @@ impl NetworkBuilder {
         self
     }
 
-    /// Which relays to use. Default: the preset's.
+    /// Sets which relays to use. Default: the preset's.
     ///
-    /// Peers without a direct path reach the node through its nearest working relay. The node looks
-    /// for peers at all its relays, so an id is enough to find a peer that uses the same ones.
+    /// Peers without a direct path reach this node through its nearest working relay. This node
+    /// looks for peers at all of its relays, so it needs only a peer's id to reach a peer that
+    /// uses the same relays.
     pub fn with_relay_mode(mut self, value: RelayMode) -> Self {
         self.relay_mode = Some(value);
         self

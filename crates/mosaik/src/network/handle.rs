@@ -292,9 +292,9 @@ impl Network {
 impl Running {
     /// Shuts everything down and returns the addresses that iroh is about to release.
     async fn close(&self) -> Vec<SocketAddr> {
-        // Deliver remaining stream items while announcing our departure, which keeps subscriptions
-        // open. Delay that announcement until expected consumers have found this node and
-        // subscribed.
+        // Deliver the remaining stream items while we announce our departure. The two can overlap
+        // because the announcement does not end existing subscriptions. It does stop consumers from
+        // finding this node, so first wait until the expected consumers have subscribed.
         self.functions.close();
         let drain = self.streams.close();
         let leave = async {
@@ -331,8 +331,8 @@ impl Running {
 
 /// Resolves when the sockets are closed.
 ///
-/// iroh closes them in a task that cannot be awaited, so this polls by binding the addresses. Gives
-/// up after half a second, because another process may have taken them.
+/// iroh closes them in a task that cannot be awaited, so this function keeps trying to bind
+/// their addresses. It gives up after half a second, in case another process has bound one.
 async fn released(sockets: &[SocketAddr]) {
     const POLL_INTERVAL: Duration = Duration::from_millis(1);
     const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -364,7 +364,8 @@ impl Drop for Network {
             running.close().await;
             drop(done);
         });
-        // Dropping `done` ends this wait, so it also ends if runtime shutdown cancels the task.
+        // The task signals completion by dropping `done`. That also happens if runtime shutdown
+        // cancels the task, so this wait ends in either case.
         let late = waits && closed.recv_timeout(DROP_TIMEOUT) == Err(RecvTimeoutError::Timeout);
         let (consumers, items) = streams.backlog();
         if (late || one_thread) && items > 0 {

@@ -8,7 +8,8 @@ use {
     metrics::{Unit, describe_counter, describe_gauge, describe_histogram},
 };
 
-/// Registers metric descriptions on every start, since the recorder may be newly installed.
+/// Registers the metric descriptions. Called whenever a network starts, because a recorder
+/// may have been installed since the previous call.
 pub(super) fn describe() {
     let with_units = [
         links::COUNTERS,

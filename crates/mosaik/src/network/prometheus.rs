@@ -105,7 +105,8 @@ fn recorder(network_id: &Digest) -> Result<PrometheusHandle, String> {
         .add_global_label("network", network_id.short().to_string())
         .build_recorder();
     let handle = recorder.handle();
-    // Spawn the thread first: spawning can fail, and a recorder cannot be uninstalled.
+    // Spawn the thread before installing the recorder. If spawning failed afterwards, the
+    // recorder could not be uninstalled and would be left without its upkeep thread.
     let upkeep =
         spawn_upkeep(handle.clone(), UPKEEP_INTERVAL).map_err(|error| error.to_string())?;
     metrics::set_global_recorder(recorder).map_err(|error| error.to_string())?;

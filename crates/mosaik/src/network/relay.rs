@@ -49,8 +49,8 @@ impl From<ShowError> for RelayTokenError {
 
 /// Returns the relays to use, with their tokens.
 ///
-/// The default token is derived from the network id, so it tells a custom relay which nodes share a
-/// network. Public relays receive no token.
+/// If no token is configured, custom relays get one derived from the network id, from which
+/// they can tell which nodes belong to the same network. Public relays receive no token.
 pub(super) fn mode(config: &NetworkConfig) -> RelayMode {
     let map = match (&config.relay_mode, config.preset) {
         (Some(RelayMode::Custom(map)), _) => map,

@@ -86,7 +86,8 @@ mod system {
         if let Some(Ok(mask)) = mask.map(|mask| u128::from_str_radix(mask.trim(), 16)) {
             return mask & 1 == 1;
         }
-        // Without procfs, test whether a child survives SIGHUP. Children inherit ignored signals.
+        // Without procfs, start a shell that sends itself SIGHUP. A child inherits ignored signals,
+        // so the shell survives only if this process ignores SIGHUP.
         let child = Command::new("/bin/sh")
             .args(["-c", "kill -HUP $$"])
             .status();
@@ -106,8 +107,8 @@ mod system {
             for (stream, redirect) in streams {
                 let now = discard_if_closed(stream, redirect, Some(&Timespec::default()));
                 if matches!(now, Ok(false)) {
-                    // Watch for the stream closing later: the signal may also kill the pipe's
-                    // reader.
+                    // The stream is still open, but keep watching it: the signal that is stopping
+                    // this process may also kill the process that reads the pipe.
                     let later = move || discard_if_closed(stream, redirect, None);
                     // Ignore a failure to spawn: logging it could panic if the output is closed.
                     let _ = thread::Builder::new()

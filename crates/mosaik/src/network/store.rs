@@ -101,7 +101,8 @@ fn open_now(
     })
 }
 
-/// Opens the store and checks every group for damage, which opening alone can miss after a crash.
+/// Opens the store and loads every group to check it for damage. After a crash, merely
+/// opening the store may not detect the damage.
 fn checked(directory: &Path, observer: &SyncObserver) -> Result<DiskStore, OpenError> {
     let mut store = DiskStore::open_observed(directory, observer)?;
     store.claim()?;

@@ -15,7 +15,8 @@ use {
 /// KiB, so most entries still fit in one gossip message.
 const MAX_LISTED: usize = 256;
 
-/// Replaces `MAX_LISTED` on nodes with a partial view, which find peers by the streams they list.
+/// The limit used instead of `MAX_LISTED` by a node that knows only some of the peers. It
+/// is higher because such a node relies on this list to find the producers of its streams.
 const MAX_LISTED_PARTIAL_VIEW: usize = 16_384;
 
 /// The first four bytes of a stream id. If two ids share a prefix, the only harm is that a new
@@ -30,10 +31,10 @@ pub(crate) enum Consumed {
     Many,
 }
 
-/// The actual and the published counts of this node's consumers.
+/// Counts this node's consumers per stream: how many are open, and how many are advertised.
 ///
-/// Increases are published immediately. Decreases are batched, so that consumer churn does not
-/// publish an entry for each change.
+/// Increases are advertised immediately. Decreases are batched, so that short-lived
+/// consumers do not cause a new discovery entry to be published for every change.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     open: BTreeMap<StreamId, u32>,

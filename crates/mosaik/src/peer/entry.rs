@@ -47,7 +47,7 @@ pub struct PeerEntry {
         deserialize_with = "tickets_from_list"
     )]
     tickets: BTreeMap<UniqueId, Ticket>,
-    // The defaults keep older serialized entries readable.
+    // `serde(default)` lets entries that were serialized without these fields still be decoded.
     #[serde(default)]
     consumed: Consumed,
     #[serde(default)]
@@ -64,8 +64,9 @@ pub struct PeerEntry {
     times: Option<Times>,
 }
 
-/// A peer's start and update times by its own clock. Normally these are read from the entry's
-/// version. A version can never decrease, so after a clock jump they are stored here instead.
+/// When a peer started and last updated its entry, by its own clock. Both times are
+/// normally read from the entry's version. After a clock jump they are stored here instead,
+/// because the version must never decrease and so cannot follow the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Times {
     started_ms: u64,
@@ -154,7 +155,8 @@ impl PeerEntry {
         self.consumed.consumers_of(stream)
     }
 
-    /// Returns the topics used to match this peer with others in a large network.
+    /// Returns a topic for each of the peer's streams, functions, groups and tags. In a large
+    /// network, discovery uses shared topics to choose which peers a node keeps track of.
     pub(crate) fn topics(&self) -> Vec<Topic> {
         let ids = self.streams.iter().chain(&self.functions);
         let ids = ids.chain(&self.groups).chain(&self.tags);
@@ -317,12 +319,12 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Returns the id of the run of the node that created this entry. It changes on every restart.
+    /// Returns the incarnation of the node that created this entry. Each restart has a new one.
     pub(crate) const fn life(&self) -> Life {
         self.life
     }
 
-    /// Returns another run of the node that was seen using the same key, if any.
+    /// Returns the incarnation of another process that the peer saw using its key, if any.
     pub(crate) const fn other_life(&self) -> Option<Life> {
         self.other_life
     }
@@ -424,7 +426,8 @@ impl PeerEntry {
         self.renumbered(version, started_ms)
     }
 
-    /// Creates a new version after a clock jump. `started_ms` is the start time by the new clock.
+    /// Creates a new version after the wall clock has jumped. `started_ms` is the peer's start
+    /// time in Unix milliseconds, recalculated for the clock's new setting.
     pub(crate) fn redated(self, started_ms: u64) -> Self {
         let version = self.version;
         self.renumbered(version, started_ms)

@@ -80,7 +80,8 @@ impl Membership {
 pub(crate) struct Memberships(BTreeSet<Membership>);
 
 impl Memberships {
-    /// Returns whether `membership` was added. When full, evicts groups that are not in `groups`.
+    /// Adds `membership` and returns whether it was added. If the set is full, first removes
+    /// the summaries of groups that are not in `groups`.
     pub(crate) fn add(&mut self, membership: Membership, groups: &BTreeSet<GroupId>) -> bool {
         if self.0.contains(&membership) {
             return false;

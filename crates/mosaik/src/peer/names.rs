@@ -20,7 +20,8 @@ const MAX_NAME_BYTES: usize = 64;
 pub(crate) struct Names(BTreeSet<String>);
 
 impl Names {
-    /// Adds a name, and returns whether it was added. If full, evicts names that fail `is_used`.
+    /// Adds a name, and returns whether it was added. If the set is full, first removes the
+    /// names for whose stream id `is_used` returns `false`.
     pub(crate) fn add(&mut self, name: &str, is_used: impl Fn(&StreamId) -> bool) -> bool {
         if !is_printable(name) || self.0.contains(name) {
             return false;

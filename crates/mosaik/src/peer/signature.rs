@@ -18,7 +18,8 @@ pub(crate) enum Statement {
     Note,
     /// The digest of the signer's DHT record.
     Record,
-    /// Proves to a process with the same key that the signer has it too. Valid for one connection.
+    /// A proof that the signer holds the key, sent to another process that uses the same key.
+    /// It is valid only on the connection that it was made for.
     Duplicate,
 }
 

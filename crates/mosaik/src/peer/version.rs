@@ -21,7 +21,7 @@ use {
 pub struct PeerEntryVersion(u64, u64);
 
 impl PeerEntryVersion {
-    /// Placeholder for signing data that has no version.
+    /// The version to pass when signing data that, unlike an entry, has no version.
     pub(crate) const NONE: Self = Self(0, 0);
 
     pub(crate) fn starting_now() -> Self {

@@ -60,12 +60,12 @@ impl From<String> for ConfigBuilderError {
 }
 
 impl ConfigBuilder {
-    /// How consumers wait between attempts to reach a producer. Default: exponential backoff, for
-    /// at most 5 minutes.
+    /// Sets the delays between a consumer's attempts to reach a producer. Default: an
+    /// exponential backoff that runs out after 5 minutes.
     ///
-    /// A consumer never gives up on a producer. Once the backoff yields no more waits, the consumer
-    /// continues with the longest wait it yielded, but at least 1 s. It starts over when the
-    /// producer's discovery entry changes.
+    /// A consumer never gives up on a producer. Once the backoff has run out, the consumer
+    /// keeps retrying with the longest delay so far, but at least 1 s. The backoff starts over
+    /// when the producer's discovery entry changes.
     pub fn with_backoff<B>(mut self, backoff: B) -> Self
     where
         B: backoff::Backoff + Clone + Send + Sync + 'static,

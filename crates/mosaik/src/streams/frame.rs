@@ -77,8 +77,9 @@ pub(super) struct Reset {
 }
 
 impl Reset {
-    /// The final item count is sent modulo this value, to fit in the reset code. The number of
-    /// missed items can still be computed, because no buffer holds this many.
+    /// The final item count is sent modulo this value, so that it fits in the reset code. The
+    /// consumer can still compute how many items it missed, because it is never more than a
+    /// buffer behind, and no buffer holds this many items.
     const MODULUS: u64 = (1 << 30) - 1;
 
     /// Creates a reset. `end` is the subscription's final item count, including undelivered items.
@@ -101,8 +102,8 @@ impl Reset {
         }
     }
 
-    /// Returns how many items a consumer missed, given the number `received`. Returns `None` if the
-    /// producer is still open, since it then reports the loss on reconnect.
+    /// Returns how many items a consumer missed, given the number `received`. Returns `None` if
+    /// the producer is still open, in which case the producer reports the number on reconnect.
     pub(super) fn missed(self, received: u64) -> Option<u64> {
         let end = u64::from(self.end?);
         Some((end + Self::MODULUS - received % Self::MODULUS) % Self::MODULUS)

@@ -43,7 +43,8 @@ impl Since {
         self as u8
     }
 
-    /// Decodes the consumer's byte. An unknown value means `Now`, which affects only that consumer.
+    /// Decodes the byte sent by the consumer. An unknown value is treated as `Now` rather than
+    /// as an error, because a wrong choice affects only the consumer that sent it.
     pub(super) const fn from_byte(byte: u8) -> Self {
         if byte == Self::First as u8 {
             Self::First
@@ -75,7 +76,8 @@ pub(super) struct Subscribed {
     pub(super) session: u64,
     /// Identifies the subscription within the session.
     pub(super) subscription: u64,
-    /// The offset of the first item, delivered or missed. Valid only for unfiltered subscriptions.
+    /// The stream offset at which the subscription begins, where items reported as missed count
+    /// as part of the subscription. Valid only for unfiltered subscriptions.
     pub(super) start: u64,
 }
 

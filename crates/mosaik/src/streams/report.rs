@@ -1,20 +1,23 @@
 //! Progress reports (acknowledgements) from a consumer to its producer.
 //!
-//! A report is the number of items received on the subscription, as a little-endian `u64`. It has
-//! three uses:
+//! A report is the number of items received on the subscription, as a little-endian `u64`.
+//! It has three uses:
 //!
-//! - **Confirmation.** A lossless producer retains unreported items, and a closing producer waits
-//!   for them to be reported.
-//! - **Heartbeat.** A consumer with a full queue repeats its report while the application reads.
-//! - **A bound on small writes.** iroh buffers unread data as at least one chunk per packet, and
-//!   closes the whole connection if a sub-stream exceeds 1,024 chunks. Flow control counts only
-//!   bytes, so many small items sent to a stalled consumer would break the link. A producer
-//!   therefore allows at most [`SMALL_WRITES`] unreported writes below [`FULL_WRITE_BYTES`]. The
-//!   window ([`Limits::substream_window_bytes`]) holds about 570 packets at the minimum MTU.
-//!   Adding the small writes and each full write's last packet gives fewer than 910 chunks.
+//! - **Confirmation.** A lossless producer keeps items until a report covers them, and a
+//!   closing producer waits until reports cover all its items.
+//! - **Heartbeat.** A consumer whose queue is full repeats its report as long as the
+//!   application is taking items, to show that it has not stalled.
+//! - **A bound on small writes.** iroh buffers unread data as at least one chunk per
+//!   packet, and closes the whole connection if a sub-stream exceeds 1,024 chunks. Flow
+//!   control counts only bytes, so many small items sent to a stalled consumer would break
+//!   the link. A producer therefore allows at most [`SMALL_WRITES`] unacknowledged writes
+//!   that are smaller than [`FULL_WRITE_BYTES`]. This keeps the total below 910 chunks: the
+//!   receive window ([`Limits::substream_window_bytes`]) holds about 570 full packets at
+//!   the minimum MTU, and each write, small or large, can add one partly filled packet.
 //!
-//! A consumer reports after [`REPORT_ITEMS`] items, which unblocks a waiting producer; after
-//! [`REPORT_BYTES`], which limits retained data; and after [`IDLE_DELAY`] without new items.
+//! A consumer reports after [`REPORT_ITEMS`] items, to unblock a producer that has reached
+//! that limit; after [`REPORT_BYTES`], to limit the data that the producer must keep; and
+//! after [`IDLE_DELAY`] without new items.
 //!
 //! [`Limits::substream_window_bytes`]: crate::primitives::Limits::substream_window_bytes
 

@@ -1,7 +1,8 @@
 //! Checks that the item types of a producer and a consumer are compatible.
 //!
-//! The two exchange type shapes in the handshake and reach the same verdict independently. If a
-//! shape is missing, the types are assumed to match, and an undecodable item ends the subscription.
+//! In the handshake, each side sends the schema ("shape") of its item type, and both run
+//! the same check. If either schema is missing, the types are assumed to match. The
+//! subscription then ends if an item cannot be decoded.
 
 use {
     crate::{
@@ -28,7 +29,7 @@ impl Offered {
         }
     }
 
-    /// Returns the encoded shape, or no bytes if there is none.
+    /// Returns the encoded schema of the item type, or empty bytes if the type has no schema.
     pub(super) fn to_wire(&self) -> Bytes {
         self.shape
             .as_ref()
@@ -42,7 +43,8 @@ impl Offered {
         reader.reads(self.shape.as_ref()?).err()
     }
 
-    /// Returns whether this consumer's type mismatch should be reported.
+    /// Records that `consumer` has an incompatible type. Returns `true` if this has not been
+    /// reported yet.
     pub(super) fn should_log(&self, consumer: PeerId) -> bool {
         self.logged.should_log(consumer)
     }

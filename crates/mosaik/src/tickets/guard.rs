@@ -13,7 +13,8 @@ pub(crate) fn is_met(what: &'static str, predicate: impl FnOnce() -> bool) -> bo
 
 /// Runs a callback. On panic, logs an error and returns `None`, which callers treat as rejection.
 pub(crate) fn ask<T>(what: &'static str, callback: impl FnOnce() -> T) -> Option<T> {
-    // Assert unwind safety, because the callback is responsible for its own state after a panic.
+    // `AssertUnwindSafe` is acceptable here: if the callback panics, keeping its own state
+    // consistent is the application's responsibility.
     let result = catch_unwind(AssertUnwindSafe(callback));
     result
         .inspect_err(|panic| {

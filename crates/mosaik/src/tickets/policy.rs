@@ -29,17 +29,20 @@ use {
     },
 };
 
-/// Time limit for validating one peer. Once it is exceeded, waiting peers are rejected.
+/// Time limit for validating one peer. While a validation is overdue, the peers that are
+/// waiting for a verdict are rejected.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Cache lifetime of verdicts that can change without notice: rejections (a ticket may become
-/// valid), and all verdicts of validators that do not report changes.
+/// How long to cache a verdict that can change without notice. This applies to rejections,
+/// since a ticket may become valid later, and to all verdicts of validators that do not
+/// report changes.
 const VERDICT_TTL: Duration = Duration::from_secs(2);
 /// Interval at which callers must recheck admitted peers even without a notification, to catch
 /// clock jumps, suspends and unreported validator changes.
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Capacity of the verdict cache, and of the validation queue.
 const MAX_PEERS: usize = 65_536;
-/// While more peers await validation, watchers are notified once per this many validated peers.
+/// To batch wake-ups while the validation queue is not empty, watchers are notified only
+/// each time this many peers have been validated.
 const NOTIFY_BATCH: usize = 64;
 
 const PREDICATE_FAILED: Denial = Denial::fixed("predicate", "the `require` predicate is not met");
@@ -59,7 +62,8 @@ pub(crate) struct Policy(Arc<Inner>);
 struct Inner {
     /// The policy's owner, for logs.
     owner: &'static str,
-    /// Whether it is normal for peers to have no ticket, in which case that is not reported.
+    /// Whether peers are expected to sometimes lack a ticket. If so, a rejection for a missing
+    /// ticket is not reported.
     is_optional: bool,
     require: Require,
     validators: Vec<Arc<dyn TicketValidator>>,
@@ -119,7 +123,7 @@ impl Policy {
         Self::build(network, (owner, false), require, validators)
     }
 
-    /// Creates the policy that decides which admitted peers may write.
+    /// Creates the policy that decides which of a group's admitted members may also write.
     pub(crate) fn of_writers(
         network: &NetworkId,
         owner: &'static str,

@@ -130,8 +130,8 @@ impl PeerEntry {
         judge(validator, self).map_err(|_| InvalidTicket)
     }
 
-    /// Checks the peer against all `validators` and returns the earliest expiry, or `None` if
-    /// `validators` is empty.
+    /// Checks that each of `validators` accepts one of the peer's tickets. Returns the earliest
+    /// of the resulting expiry times, or `None` if `validators` is empty.
     pub fn validate_tickets(
         &self,
         validators: &[impl AsRef<dyn TicketValidator>],

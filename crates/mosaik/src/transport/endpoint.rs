@@ -29,13 +29,14 @@ use {
 
 /// Maximum unacknowledged bytes per connection, across all its sub-streams.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
-/// Base receive window of a connection, which bounds what an unadmitted peer can make us buffer.
-/// Sub-streams that this side opens or accepts extend it.
+/// A connection's initial receive window, which limits how much data a peer can make us
+/// buffer before it is admitted. It grows as this side opens or accepts sub-streams.
 pub(super) const UNREAD_BYTES: u64 = 4 << 20;
 /// Size of a connection's datagram receive buffer. It can be small: probes are nine bytes and are
 /// read immediately, and gossip connections never read datagrams.
 const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
-/// Limit on unidirectional streams. Only gossip uses them: other connections close if one opens.
+/// Maximum number of unidirectional streams per connection. Only gossip uses them. Any
+/// other connection is closed if the peer opens one.
 const UNI_STREAMS: u32 = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -150,9 +151,9 @@ fn mtu_discovery() -> MtuDiscoveryConfig {
 /// if the frame with that request does not fit into its packet.
 fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
     let window = VarInt::from_u32(limits.substream_window_bytes);
-    // Set QUIC's stream limit above our per-peer quota, so that we refuse an excess stream instead
-    // of QUIC blocking it. The margin allows for QUIC granting new streams only after an eighth of
-    // the limit have ended.
+    // Set QUIC's stream limit above our per-peer quota, so that an excess stream gets a refusal
+    // from us instead of being blocked by QUIC. The margin is needed because QUIC lets the peer
+    // open new streams only in batches, once an eighth of the limit have ended.
     let substreams = limits.substreams_per_peer;
     let substreams = substreams.saturating_add(substreams / 4 + 16);
     QuicTransportConfig::builder()

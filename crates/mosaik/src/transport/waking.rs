@@ -18,7 +18,8 @@ use {
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// After a pause this long, peers may have timed out our connections.
+/// A process that was suspended this long retries its connections on waking, because
+/// peers may have timed them out.
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// After the process was suspended for this long, connections that do not answer a ping within
@@ -74,8 +75,9 @@ pub(crate) async fn watch(links: Links) {
                 let is_new = !now.is_subset(&known);
                 known = now;
                 if is_new {
-                    // Only retry our links. iroh rechecks its relays itself, and forcing it to
-                    // could loop forever, because some routers report a new address on every check.
+                    // Retry our own links, but do not make iroh recheck its relays, which it does
+                    // by itself. Some routers report a new address on every check, so forcing one
+                    // here could loop forever.
                     tracing::debug!(?known, "local address changed");
                     links.try_again();
                 }

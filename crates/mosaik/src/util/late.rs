@@ -55,9 +55,10 @@ impl ByReason {
     }
 }
 
-/// Returns whether a metrics recorder is installed, by its size: the default no-op recorder is
-/// zero-sized. If the application's recorder is zero-sized too, this wrongly returns `false`, but
-/// the metric handles still forward their updates to it.
+/// Returns whether a metrics recorder is installed. This is inferred from the size of the
+/// current recorder, because the default no-op recorder is zero-sized. If the application's
+/// recorder is zero-sized too, this wrongly returns `false`. That is harmless, because the
+/// metric handles also forward every update to the recorder that they were created with.
 fn has_recorder() -> bool {
     metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
 }
@@ -160,8 +161,9 @@ impl<T> Handle<T> {
         self
     }
 
-    /// Returns this metric's handle in the application's recorder, once one is installed. Check it
-    /// again after buffering a value, because another thread may just have done the final flush.
+    /// Returns this metric's handle in the application's recorder, once one is installed.
+    /// Callers must call this again after buffering a value, because another thread may have
+    /// just flushed the buffer for the last time, which would leave the value unreported.
     fn real(&self) -> Option<&T> {
         if self.real.get().is_none() && has_recorder() {
             hand_over();

@@ -36,7 +36,7 @@ async fn independently_created_maps_merge_their_entries() {
     within("here", many).await.expect("it is written");
     succeeds("here", one.insert(3, 'c')).await;
     succeeds("there", two.insert(4, 'd')).await;
-    // The merge resets the losing side, whose watchers must be notified.
+    // The merge replaces the contents on the side that loses, and its watchers must be told.
     let mut changes = [one.changes(), two.changes()];
     second.discovery().dial(first.local().addr()).await;
     let all = BTreeMap::from([(1, 'a'), (2, 'b'), (3, 'c'), (4, 'd')]);
@@ -98,7 +98,7 @@ macro_rules! twice {
     }};
 }
 
-/// Enough commands to make one side win a merge, which the side with more commands does.
+/// The side with more commands wins a merge. Writing this many makes a side the winner.
 const WINNING_COMMANDS: u8 = 40;
 
 // Guarantees: H1 to H4

@@ -124,7 +124,8 @@ async fn a_short_ttl_expires_before_an_earlier_long_one() {
     ] {
         let written = within("a write", map.insert_with_ttl(key, 'a', ttl)).await;
         written.expect("it is written");
-        // Let the expiry timer be scheduled before the next write.
+        // Give the expiry timer time to be set for this entry, so the next entry, which expires
+        // sooner, has to move the timer forward.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     until("the second is gone", || map.len() == 1).await;

@@ -28,7 +28,7 @@ pub async fn stored_groups(node: Network, directory: &TempDir) -> usize {
     status.expect("the directory opens").groups.len()
 }
 
-/// Starts one durable voter per directory, sharing a map with one entry.
+/// Starts a node in each directory. All are voters of one map, which holds a single entry.
 async fn keepers(directories: &[TempDir]) -> (Vec<Network>, Vec<Letters>) {
     let network = network_id();
     let (mut nodes, mut maps) = (Vec::new(), Vec::new());

@@ -49,7 +49,8 @@ const MIN_OPERATIONS: usize = 20;
 /// The lock's lease, set to the minimum allowed.
 const LEASE: Duration = Duration::from_secs(1);
 
-/// The state of an object under test: two values for a transaction's keys, otherwise just one.
+/// The state of an object under test. Transactions use both slots, one for each of their
+/// keys. All other objects use only the first.
 type Values = [Option<u8>; 2];
 
 /// The current values and the highest fencing token seen.
@@ -139,7 +140,8 @@ impl Model for Registers {
     }
 }
 
-/// Checks that a history is linearizable. The error shows where the longest valid order ends.
+/// Checks that a history is linearizable. If not, the error shows the end of the longest
+/// valid ordering that was found, and the operations that could not follow it.
 fn explain(history: &[Span<Call, Answer>]) -> Result<(), String> {
     let longest = match check::<Registers>(history, u64::MAX) {
         Verdict::Linearizable => return Ok(()),
@@ -178,7 +180,7 @@ enum Report {
     Told(u64, u64, Answer),
     /// The operation with this id definitely did not take effect.
     Refused(u64),
-    /// The client held the lock: `(token, time)`.
+    /// The client held the lock: `(fencing token, time in nanoseconds since the Unix epoch)`.
     Holds(u64, u64),
     Stopped,
     /// The version and content hash of each collection.

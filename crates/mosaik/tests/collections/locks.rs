@@ -140,7 +140,8 @@ async fn a_departed_holder_loses_the_lock_and_its_writes_are_fenced() {
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disconnected_holder_loses_the_lock_before_another_gets_it() {
-    // A disconnected holder gives up the lock `LEASE / 4` before another node can acquire it.
+    // A holder that is disconnected must stop using the lock `LEASE / 4` earlier than any other
+    // node can acquire it.
     const LEASE: Duration = Duration::from_secs(4);
     let nodes = nodes(network_id(), 3).await;
     let open = |node: &Network| {

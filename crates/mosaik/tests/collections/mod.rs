@@ -41,7 +41,8 @@ fn among(writers: usize) -> CollectionConfig {
     config(together(writers))
 }
 
-/// Returns the configuration for a node that joins a single writer.
+/// Returns the configuration for a node that joins an existing collection, and so does not
+/// bootstrap one itself.
 fn later() -> CollectionConfig {
     config(late())
 }

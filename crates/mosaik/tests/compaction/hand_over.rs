@@ -46,7 +46,8 @@ pub enum Say<S> {
 
 pub struct Giver<M>(PhantomData<fn() -> M>);
 
-/// A sync session that polls all peers until one sends a state that reaches `target`.
+/// A sync session that keeps asking all peers for their state, until one of them sends a
+/// state that covers the log up to `target`.
 pub struct Taker<M: Whole> {
     target: Cursor,
     got: Option<(Cursor, M::State)>,

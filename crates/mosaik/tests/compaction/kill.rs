@@ -33,7 +33,8 @@ const STATE_BYTES: usize = 3 << 20;
 
 fn say(what: &str) {
     let mut out = std::io::stdout().lock();
-    // A single write avoids interleaving. Ignore errors, because the parent may have exited.
+    // Write the line in one call, so that it is not interleaved with other output. Ignore
+    // errors, because the parent may have exited.
     let _ = out.write_all(format!("\n{MARK}{what}\n").as_bytes());
     let _ = out.flush();
 }

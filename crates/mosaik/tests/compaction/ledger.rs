@@ -68,7 +68,7 @@ pub struct Bookkeeper {
     pub filler: usize,
     /// Called for each snapshot, except the one taken before the first command.
     pub on_save: fn() -> io::Result<()>,
-    /// If set, the machine does not restore its snapshots.
+    /// If set, `restore` ignores the snapshot and returns `false`.
     pub forgets: bool,
     pub trace: Traced,
 }

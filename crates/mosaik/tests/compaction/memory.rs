@@ -92,8 +92,8 @@ async fn the_compacted_side_wins_a_merge() {
     );
     one.enter(0..MANY).await;
     one.is_cut().await;
-    // `two` commits more commands, but `one` has compacted its log and must therefore win the
-    // merge.
+    // `two` commits more commands than `one`. Even so, `one` must win when the two groups
+    // merge, because it has compacted its log.
     let values = 1_000..1_000 + 2 * MANY;
     let small = values.clone().map(|value| (value, Vec::new()));
     succeeds("commands", two.group.execute_many(small)).await;

@@ -112,7 +112,8 @@ async fn directories_of_released_versions_open_without_loss() {
     }
 }
 
-/// A backup must be recognized as a copy, even of an old store that did not record its location.
+/// A backup must be recognized as a copy. This must also work for a store that was written
+/// by an old version, which did not record the store's location.
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_from_a_backup_of_a_released_directory_is_a_new_incarnation() {

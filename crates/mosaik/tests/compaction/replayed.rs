@@ -92,7 +92,8 @@ async fn late_joiners_in_memory_and_on_disk_reach_the_same_state() {
         member.is_cut().await;
     }
     let directory = TempDir::new("data");
-    // `min_voters` is part of the group's id, so members that join later need the same value.
+    // `min_voters` is part of the group's id, so members that join later must use the same
+    // value as the initial members.
     let late = || ConsensusConfig {
         min_voters: 2,
         ..late()

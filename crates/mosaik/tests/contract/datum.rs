@@ -124,7 +124,7 @@ async fn field_criteria_never_match_a_custom_encoding() {
     for cents in [1, 3, 5, 7, 9] {
         assert_eq!(within("received", sampled.recv()).await, Some(Price(cents)));
     }
-    // End the stream to prove that no further items arrive.
+    // End the stream, to check that the consumers that filter by a field received nothing.
     a.close().await;
     until("all have ended", || {
         [&tested, &negated]

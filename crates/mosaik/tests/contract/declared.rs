@@ -113,7 +113,7 @@ async fn declarations_open_the_declared_streams() {
     assert_eq!(*whole.stream_id(), id!("contract.whole"));
     assert_eq!((config.max_consumers, config.buffer_size), (5, 6));
     assert!(!config.disconnect_lagging && !whole.is_online());
-    // One validator is declared for consumers, and one for both sides.
+    // Each side has two validators: one declared for that side, and one shared by both.
     assert_eq!(config.ticket_validators.len(), 2);
     let consumer: ConsumerOf<Whole> = Whole::consumer(&network);
     assert_eq!(consumer.config().ticket_validators.len(), 2);

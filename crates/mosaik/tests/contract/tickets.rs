@@ -107,7 +107,8 @@ fn join(network: &Network, voters: usize) -> Group<Counter> {
         .join()
 }
 
-/// Peers choose their own tickets and tags, so they can trigger panics in user callbacks.
+/// A panic in a validator or predicate must only reject the peer being checked. Peers
+/// choose their own tickets and tags, so they can trigger such panics.
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_in_an_admission_check_refuses_only_that_peer() {

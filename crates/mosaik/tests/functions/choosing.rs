@@ -118,12 +118,14 @@ async fn a_handler_busy_with_other_callers_gets_fewer_calls() {
     let load = join_all((0..20).map(|_| other.call(1)));
     let spread = async {
         until("it is busy", || handlers[0].stats().inflight() == 20).await;
-        // The caller learns a handler's load from its first response.
+        // The caller learns a handler's load from that handler's first response, and should then
+        // avoid the busy handler.
         let mut count = [0; 2];
         for _ in 0..20 {
             count[succeeds("an answer", caller.call(0)).await] += 1;
         }
-        // The caller counts its own in-flight calls before any handler reports them.
+        // The caller adds its own in-flight calls to a handler's load, without waiting for the
+        // handler to report them.
         let own = join_all((0..8).map(|_| caller.call(1)));
         let go = async {
             until("all wait", || {

@@ -126,7 +126,8 @@ async fn a_refused_call_whose_time_runs_out_is_known_not_to_have_run() {
         .unwrap();
     let caller: Caller<u8, u8> = nodes[1].functions().caller().build();
     within("it is there", caller.when().online()).await;
-    // Change the caller's peer entry. Calls are retried until the handler has the new version.
+    // Change the caller's discovery entry. A refused call is retried until the handler has seen
+    // the new entry, so calls may time out while they are being retried.
     nodes[1].discovery().add_tags("news");
     let calls = (10..=60).map(|step| {
         let timeout = Duration::from_millis(25 * step);

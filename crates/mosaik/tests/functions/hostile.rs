@@ -58,8 +58,9 @@ async fn malformed_calls_are_rejected_without_affecting_others() {
         );
         assert_eq!(succeeds("an answer", caller.call(7)).await, 7);
     }
-    // A call header that claims a 4 GiB request. After its two length bytes come: version 1, no
-    // deadline, the request size, types, no shapes, no key, no trace, and a unary call.
+    // A call header that claims a 4 GiB request. The fields are: header length (filled in
+    // below), version 1, no deadline and the request size. Five zero bytes follow, for the
+    // types, type shapes, idempotency key, trace context and kind of call (unary).
     let mut huge = vec![0u8, 0, 1, 0, 0];
     huge.extend_from_slice(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
     huge.extend_from_slice(&[0; 5]);

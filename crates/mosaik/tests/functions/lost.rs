@@ -126,7 +126,8 @@ async fn non_idempotent_calls_end_as_unknown_when_their_handler_dies() {
     assert_eq!(succeeds("the next", caller.call(1)).await, 2);
 }
 
-/// If a handler dies during a request, no other handler may run one with the same idempotency key.
+/// If a handler dies during a request, no other handler may run a request with the same
+/// idempotency key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keyed_request_runs_once_across_handlers_that_share_keys() {
     let nodes = nodes(network_id(), 4).await;

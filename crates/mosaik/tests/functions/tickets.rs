@@ -56,7 +56,7 @@ async fn callers_and_handlers_without_tickets_are_refused() {
         entry.is_some_and(|entry| entry.functions().contains(caller.function_id()))
     };
     until("both are known", || knows(bank) && knows(thief)).await;
-    // A caller's ticket does not qualify a node as a handler.
+    // A ticket from the issuer for callers does not qualify a node to be a handler.
     thief.discovery().add_ticket(ticket("guests", thief));
     let nobody = caller
         .call_with_timeout(1, std::time::Duration::from_millis(300))

@@ -63,12 +63,14 @@ fn dropping_a_network_outside_its_runtime_ends_its_groups() {
     });
 }
 
-/// A number that panics when decoded as [`POISON`], unless the current thread has set `PROPOSES`.
+/// A number whose decoding panics if its value is [`POISON`], unless the current thread has
+/// set `PROPOSES`.
 #[derive(Clone, Debug, Serialize)]
 struct Touchy(i64);
 
 thread_local! {
-    /// Lets this thread decode `POISON`, so that the command passes the check before submission.
+    /// Lets this thread decode `POISON`. A proposer test-decodes each command before submitting
+    /// it, and would otherwise reject the command.
     static PROPOSES: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -150,7 +152,8 @@ async fn commands_for_a_group_that_has_halted_are_handed_back_with_the_reason() 
     );
 }
 
-/// With a single-threaded runtime, all requests are queued before the driver first runs.
+/// Uses a single-threaded runtime, so that all requests are queued before the group's
+/// background task first runs.
 // Guarantees: G1
 #[tokio::test(flavor = "current_thread")]
 async fn an_overloaded_group_can_be_left_while_starting() {

@@ -1,4 +1,5 @@
-//! Checks that invalid input closes only its lane (group sub-stream), and the group keeps working.
+//! Checks that invalid input closes only the sub-stream ("lane") on which it arrived, and
+//! that the group keeps working.
 
 use {
     crate::support::{
@@ -93,8 +94,9 @@ impl Stranger {
         }
     }
 
-    /// Authenticates to the first node as a group member, using the group key and a valid entry.
-    /// Returns the sub-streams to and from the node, and the number that it uses for the group.
+    /// Authenticates to the first node as a group member, using the group key and a valid
+    /// discovery entry. Returns the sub-streams to and from the node, and the number that
+    /// stands for the group in the node's frames.
     async fn is_bonded(&self) -> (SendStream, RecvStream, u32) {
         let group = &self.groups[0];
         let secret = self.endpoint.secret_key();
@@ -254,7 +256,8 @@ async fn malformed_lanes_are_stopped_and_the_group_continues() {
     for (what, bytes) in cases {
         assert_eq!(stranger.stop_code_for(&bytes).await, Some(400), "{what}");
     }
-    // A message from a peer without a session is not an error: a session may just have ended.
+    // A consensus message from a peer that is not bonded is not an error, because its bond may
+    // just have ended.
     let mut lane = stranger.lane().await;
     let unbonded = frame(CORE, &[&0u32.to_be_bytes()[..], b"nonsense"].concat());
     lane.write_all(&unbonded).await.expect("written");

@@ -155,7 +155,8 @@ impl StateSyncProvider for Host {
         self.trace.lock().expect("not poisoned").committed.push(at);
         for bond in cx.bonds().iter() {
             let peer = *bond.peer().id();
-            // Send another hello if the previous bond has ended, since the last may be lost.
+            // Send a hello once per bond. If the previous bond has ended, its hello may have been
+            // lost.
             if self.greeted.get(&peer).is_none_or(Bond::is_terminated) {
                 self.greeted.insert(peer, bond);
                 self.hellos += 1;
@@ -203,7 +204,8 @@ fn join(node: &Network, voters: usize) -> Member {
         .with_election_timeout(millis(400))
         .with_bootstrap_delay(millis(500))
         .with_forward_timeout(Duration::from_secs(10))
-        // Prevent forks, because this machine cannot start over after losing a merge.
+        // Keep the group from forming twice. The two would merge, and this state machine cannot be
+        // reset, which the losing side requires.
         .with_min_voters(voters as u32)
         .build()
         .expect("the configuration is valid");

@@ -158,7 +158,7 @@ async fn joining_twice_gives_the_same_group_and_the_last_handle_leaves() {
     drop(one);
     succeeds("a command", two.execute(1)).await;
     drop(two);
-    // Rejoining while the old member is still leaving starts a new, empty group.
+    // Join again while the previous member is still leaving. This starts a new, empty group.
     let three = join(&node);
     within("the old one has ended", ended).await;
     within("online", three.when().online()).await;

@@ -26,7 +26,8 @@ async fn a_member_without_a_writer_ticket_cannot_write_or_vote() {
         let builder = nodes[node].groups().with_key("the key");
         let builder = builder.with_consensus_config(consensus);
         let machine = Tally::new(preference);
-        // Two nodes use a permissive validator, which must not give them write access.
+        // Nodes 1 and 2 accept any writer ticket locally. This must not give them write access,
+        // because node 0 does not accept them as writers.
         let writers = match node {
             0 => Clerks::only(),
             _ => Clerks::and_others(Expiration::Never),

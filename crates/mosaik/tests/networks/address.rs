@@ -10,8 +10,9 @@ use {
     testkit::seconds,
 };
 
-/// Time limit for reconnecting: up to 1.7 s to detect a wake-up, plus 2 s to repeat a handshake.
-/// iroh's idle timeout alone would take 5 s after an outage, or 30 s after an address change.
+/// Time limit for reconnecting. A node needs up to 1.7 s to notice that it has woken from
+/// sleep, plus 2 s to repeat a handshake. A node that only relied on iroh's idle timeout
+/// would need 5 s after an outage, or 30 s after an address change.
 const RECONNECT_SECONDS: u32 = 5;
 /// An outage long enough for the peer to consider the node dead.
 const OUTAGE: Duration = Duration::from_secs(25);

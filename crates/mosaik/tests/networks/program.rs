@@ -215,8 +215,8 @@ async fn receive(network: &Network, lossy: bool) {
     let mut consumer = network.streams().consumer_of(stream).build();
     let mut expected = 0;
     loop {
-        // In lossy mode, use `next`: `recv_until_end` would take a long outage for the stream's
-        // end.
+        // In lossy mode, use `next`, because `recv_until_end` would mistake a long outage for the
+        // end of the stream.
         let next = if lossy {
             consumer.next().await
         } else {

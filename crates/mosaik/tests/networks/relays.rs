@@ -78,13 +78,14 @@ fn timed_nodes_fail_over_and_back_when_a_relay_machine_vanishes() {
 
 #[test]
 fn a_relay_with_a_wrong_certificate_does_not_block_others() {
-    // Start three relays. They share a certificate that is not valid for the third.
+    // Start three relays with the same certificate, which is not valid for the third's address.
     let Some(pair) = pair([Site::SymmetricNat; 2], 3) else {
         return;
     };
     let nodes = pair.start_looking_for(&[77, 78, 79, 80]);
     nodes[1].wait_progress(seconds(60));
-    // Packets for the nonexistent peers could fill iroh's queue within 10 s, so run much longer.
+    // Packets for the nonexistent peers could fill iroh's send queue within 10 s and block the
+    // stream. Run much longer than that to show that they do not.
     let long_enough = Instant::now() + Duration::from_secs(25);
     while Instant::now() < long_enough {
         nodes[1].wait_numbers(seconds(10));

@@ -87,7 +87,8 @@ async fn a_renewed_ticket_keeps_the_relay_session_and_allows_reconnecting() {
         !relay.is_connected && relay.problem.as_deref() == Some("it accepts no connections")
     })
     .await;
-    // The node must resend its new ticket to the restarted relay, as iroh only has the expired one.
+    // iroh still connects with the expired ticket, so the node must send its new ticket to the
+    // restarted relay itself.
     let second = relay(&key, address).await;
     wait(&network, "connected again", |relay| relay.is_connected).await;
     network.close().await;

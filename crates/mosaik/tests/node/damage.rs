@@ -182,7 +182,8 @@ async fn a_member_sets_damaged_data_aside_and_rejoins_as_a_new_incarnation() {
     let node = node.expect("a node starts without its data");
     let kept = node.set_aside().expect("its data was set aside");
     assert!(kept.starts_with(place));
-    // The first three files are the store, which was moved. The identity file stays in place.
+    // The first three files belong to the store and were moved unchanged. The identity file
+    // stays in place, so the node keeps its id.
     assert!(contents(kept)[..3] == bad[..3], "as it was");
     assert_eq!(node.local().id(), id, "it is the same node");
     let group = join(&node);

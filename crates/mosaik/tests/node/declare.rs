@@ -83,7 +83,8 @@ async fn one_sided_declarations_connect() {
 async fn the_producer_enforces_consumer_requirements() {
     let (a, b) = two_nodes().await;
     let mut producer = Narrow::producer(&a);
-    // `Open` is `Narrow` without its requirement, so any refusal must come from the producer.
+    // `Open` is the same stream as `Narrow`, declared without the tag requirement. The consumer
+    // therefore checks nothing, and any refusal must come from the producer.
     stream!(consumer Open = u64, "declared.narrow");
     let mut consumer = Open::consumer(&b);
     // A second stream proves that the nodes are connected.

@@ -143,7 +143,8 @@ async fn a_silent_peer_is_closed_after_the_handshake_timeout() {
     drop(send);
 }
 
-/// Like [`refusal`], but returns 408 if the connection closes before the refusal arrives.
+/// Like [`refusal`], but returns the code 408 if the connection closes before the refusal
+/// arrives.
 async fn refusal_or_closed(mut answer: RecvStream) -> u32 {
     match within("an answer", answer.read_to_end(64)).await {
         Ok(answer) => u32::from_be_bytes(answer[5..9].try_into().expect("a code")),

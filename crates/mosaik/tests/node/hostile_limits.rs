@@ -206,7 +206,7 @@ async fn all_strangers_together_hold_no_more_connections_than_the_limit() {
     }
     until("the surplus is closed", || open(&held) == 6).await;
     assert_eq!(reasons(&held), vec!["TooManyConnections"; 4]);
-    // Links count towards the same limit as gossip connections.
+    // mosaik's own connections (links) count towards the same limit as gossip connections.
     let link = connect(&strangers[0], small.local().addr(), MOSAIK).await;
     within("no room for a link", link.closed()).await;
     assert_eq!(reasons(&[link]), ["TooManyConnections"]);

@@ -166,7 +166,8 @@ async fn the_substream_limit_spans_all_connections_of_a_peer() {
     for _ in 0..3 {
         held.push(ask(&links[0], &probe[..8]).await);
     }
-    // The three sub-streams above use up the limit once they arrive, so retry until refused.
+    // The three sub-streams above use up the limit, but may not have reached the node yet.
+    // Retry until the node refuses a further one.
     let refused = [0, 0, 0, 5, 1, 0, 0, 1, 173];
     within("one too many is refused", async {
         while answer(ask(&links[1], &probe).await.1).await != refused {}
@@ -203,7 +204,8 @@ async fn unread_data_is_bounded_per_connection() {
     }
     let written = || written.load(Ordering::Relaxed);
     until("the bound is reached", || written() >= BOUND - (128 << 10)).await;
-    // Run an unrelated stream for a while, so `writers` would pass `BOUND` if nothing stopped them.
+    // Run an unrelated stream for a while. This gives `writers` enough time to exceed `BOUND`
+    // if flow control does not stop them.
     let second = node_knowing(id, &first).await;
     let mut producer = first.streams().produce::<u64>();
     let mut consumer = second.streams().consume::<u64>();
@@ -216,7 +218,8 @@ async fn unread_data_is_bounded_per_connection() {
     writers.shutdown().await;
 }
 
-/// Together, the stalled subscriptions hold more unread data than a link's base receive window.
+/// Stalled subscriptions must not block other traffic, even if together they hold more
+/// unread data than the connection's base receive window.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_stalled_subscriptions_slow_nothing_else_between_the_two_peers() {

@@ -33,7 +33,8 @@ async fn alone(name: &str) -> (Network, Group<List<u64>>) {
     (network, group)
 }
 
-/// A merge halts a state machine that cannot be reset, but its member still votes and replicates.
+/// If a state machine cannot be reset, losing a merge halts it. Its member must still vote
+/// and replicate the log.
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_cannot_start_over_halts_but_keeps_voting() {
@@ -46,7 +47,7 @@ async fn a_member_that_cannot_start_over_halts_but_keeps_voting() {
     two.execute(10).await.expect("executed");
     loser.discovery().dial(winner.local().addr()).await;
     two.when().leader_is(winner.local().id()).await;
-    // Wait until both members vote, so that every commit needs the halted member.
+    // Wait until `two` is both halted and a voter, so that every commit needs its vote.
     while one.status().voters().count() < 2 || two.status().halted.is_none() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -119,7 +119,8 @@ fn recovery_from_a_lost_majority_happens_only_on_request() {
         cluster.wipe(member);
     }
     cluster.wait_online(0, false);
-    // A wiped member cannot rejoin, because no majority is left to approve the change.
+    // A wiped member cannot rejoin: that is a membership change, and the group no longer has
+    // the majority to commit one.
     cluster.spawn(1);
     cluster.stays_offline(0);
     cluster.recover(0);
@@ -203,7 +204,8 @@ fn compacting_members_lose_nothing_when_killed_or_wiped() {
         cluster.spawn(victim);
         cluster.wait_voter(victim);
         cluster.wait_progress_of(&[victim], PROGRESS_OPS);
-        // The restarted member's log must begin at a snapshot: its own, or a peer's if wiped.
+        // The restarted member's log must begin at a snapshot. A wiped member gets the snapshot
+        // from a peer, and any other member uses its own.
         cluster.wait_compacted(victim);
     }
     cluster.conclude();

@@ -37,8 +37,9 @@ pub(crate) enum Note {
         key: usize,
         call: Call,
     },
-    /// The operation succeeded. `value` is the register's previous value, if known. `index` is the
-    /// index of the command, or for a read, of the last command that the result reflects.
+    /// The operation succeeded. `value` is the register's previous value, if known. For a
+    /// write, `index` is the log index of its command. For a read, it is the index of the last
+    /// command that had been applied when the register was read.
     Completed {
         id: Id,
         at: u64,

@@ -35,7 +35,8 @@ use {
 
 /// The environment variable that holds the member's [`Identity`] as JSON.
 pub(crate) const ROLE: &str = "MOSAIK_TEST_MEMBER";
-/// The environment variable that names a log directory. Tests overwrite each other's logs.
+/// The environment variable that names a directory for the members' log files. File names
+/// do not include the test's name, so tests overwrite each other's logs.
 const LOG: &str = "MOSAIK_TEST_LOG";
 /// The prefix of output lines that carry a report.
 pub(crate) const REPORT_PREFIX: &str = "@ ";
@@ -51,7 +52,8 @@ pub(crate) struct Identity {
     /// The number of earlier starts of this member.
     pub(crate) incarnation: u64,
     pub(crate) data: Option<PathBuf>,
-    /// Whether the test corrupted the data on purpose. If not, corrupt data makes startup fail.
+    /// Whether the test corrupted the data on purpose. If `false`, the member fails to start
+    /// when it finds corrupt data.
     pub(crate) damaged: bool,
     /// Whether members run in separate namespaces, and bootstrap from each other's addresses.
     pub(crate) routed: bool,
@@ -212,8 +214,9 @@ async fn live<M: RegisterMachine>(identity: Identity) {
     network.close().await;
 }
 
-/// Starts the clients once the group is online, and executes the test's orders until `Quit`. A
-/// separate task tells the test that the group is online, so orders may precede the clients' start.
+/// Starts the clients once the group is online, and executes the test's orders until
+/// `Quit`. An order may arrive before the clients have started, because a separate task
+/// tells the test that the group is online.
 async fn work<M: RegisterMachine>(
     identity: &Identity,
     group: &Group<M>,

@@ -22,7 +22,7 @@ use {
     },
 };
 
-/// The number of successful operations that counts as progress.
+/// How many operations must succeed for a test to conclude that the group makes progress.
 pub(crate) const PROGRESS_OPS: usize = 100;
 
 /// Replaces the directory `to` with a copy of the files in `from`.
@@ -134,7 +134,8 @@ impl Cluster {
         Self::router(members).map(|router| Self::begin(members, durable, false, Some(router)))
     }
 
-    /// Like [`routed`](Self::routed), but members store data on disk and one extra host is free.
+    /// Like [`routed`](Self::routed), but members store their data on disk, and there is one
+    /// extra host on which no member runs.
     pub(crate) fn with_spare_host(members: usize) -> Option<Self> {
         let router = Self::router(members + 1);
         router.map(|router| Self::begin(members, true, false, Some(router)))
@@ -229,7 +230,8 @@ impl Cluster {
     }
 
     /// Flips a bit at each offset (modulo the file size) in a stopped member's database. The
-    /// journal is spared, because corruption at its end looks like an interrupted commit.
+    /// journal is left intact, because the store would mistake corruption at the journal's end
+    /// for an interrupted commit.
     pub(crate) fn damage(&mut self, member: usize, offsets: &[u64]) {
         assert!(!self.is_running(member), "stop the member first");
         let file = self.directory.file(format!("data-{member}/groups.redb"));
@@ -253,7 +255,7 @@ impl Cluster {
     pub(crate) fn spawn(&mut self, member: usize) {
         assert!(self.processes[member].is_none(), "already running");
         let data = self.directory.file(format!("data-{member}"));
-        // If the member's previous process came online, its data is no longer corrupt.
+        // If the member's previous process came online, it has dealt with any corrupt data.
         self.damaged[member] &= !self.state(member).worked;
         let identity = Identity {
             network: self.directory.path().to_string_lossy().into_owned(),
@@ -398,8 +400,8 @@ impl Cluster {
             observed.sole_leader().filter(|next| *next != leader)
         });
         assert_eq!(successor, member);
-        // After 5 s (ten election timeouts), an election rather than the transfer would be the
-        // cause.
+        // A leader change that takes over 5 s (ten election timeouts) would have been caused by an
+        // election, not by the transfer.
         assert!(requested.elapsed() < seconds(5), "the transfer was late");
     }
 

@@ -79,7 +79,8 @@ fn check_partition(cluster: &mut Cluster, shape: Shape) {
         cluster.wait_online(*member, false);
         cluster.wait_failure(*member);
     }
-    // If the loop above waited for nobody, run longer, so that heartbeats have time to be missed.
+    // If no member has to go offline, the loop above did not wait. Run more operations then, so
+    // that the partition lasts long enough for members to miss heartbeats.
     let operations = if silent.is_empty() {
         20 * PROGRESS_OPS
     } else {

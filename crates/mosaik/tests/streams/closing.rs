@@ -63,8 +63,8 @@ async fn a_stalled_reader_does_not_delay_a_closing_nodes_departure() {
     println!("it departed after {:?}", started.elapsed());
     assert!(!closing.is_finished(), "its reader has not got everything");
 
-    // Dropping the producer changes the closing node's peer entry. That must neither announce the
-    // node again nor disconnect the consumer that is still reading.
+    // Dropping the producer changes the discovery entry of the node that is closing. The change
+    // must not make peers rediscover that node, or disconnect the consumer that still reads.
     drop(stalled);
     for _ in 0..sent {
         assert!(within("an item", reader.recv()).await.is_some());

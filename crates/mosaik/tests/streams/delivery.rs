@@ -219,7 +219,8 @@ async fn a_finished_producer_is_distinguished_from_a_dead_one() {
             }
             let publisher = node.local().id();
             if dies {
-                // Flush all items before crashing, so that only the end marker is missing.
+                // Wait until all items are delivered before crashing, so that the consumer misses
+                // only the end-of-stream marker.
                 within("confirmed", producer.close()).await.unwrap();
                 std::mem::forget((producer, node));
             } else {

@@ -177,7 +177,8 @@ async fn a_lagging_consumer_is_disconnected_and_learns_how_much_it_missed() {
     let cut = producer.when().offline();
     let send = async {
         loop {
-            // Once the only consumer is disconnected, `send` stays pending, which ends the sending.
+            // Once the only consumer is disconnected, `send` never completes, so this loop stops
+            // here.
             producer.send(item(sent)).await.unwrap();
             sent += 1;
         }
@@ -217,7 +218,8 @@ async fn a_lagging_consumer_is_disconnected_and_learns_how_much_it_missed() {
         assert_eq!(next, got, "in order, without a hole before the cut");
         got += 1;
     }
-    // The notice of missed items precedes the next item on the stream, so the count is up to date.
+    // The producer reports missed items before it sends the next item. That item has arrived,
+    // so `missed` is up to date.
     assert_eq!(consumer.stats().missed() as u64 + got, sent);
 }
 
@@ -283,7 +285,8 @@ async fn trickling_items_to_a_stalled_consumer_keeps_the_link_alive() {
     let mut unread = b.streams().consumer_of(trickle).build();
     let mut read = b.streams().consumer_of(lively).build();
     within("online", dripping.when().online()).await;
-    // Waiting for delivery on the other stream forces each item into a separate packet.
+    // After each item on the unread stream, wait for a delivery on the other stream. This keeps
+    // QUIC from combining the unread items into one packet.
     for n in 0..6_000u64 {
         succeeds("drip", dripping.send(vec![n as u8; 200])).await;
         succeeds("send", flowing.send(n)).await;

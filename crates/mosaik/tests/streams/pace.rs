@@ -18,7 +18,8 @@ use {
     std::time::Duration,
 };
 
-/// Bytes per read: an eighth of the receive window, the step in which QUIC grants more room.
+/// Bytes per read. This is an eighth of the receive window, which is how much the receiver
+/// must read before QUIC sends a window update.
 const STEP_BYTES: usize = 4 << 10;
 
 /// A consumer that reads directly from a QUIC stream, without buffering.

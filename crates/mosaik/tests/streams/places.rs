@@ -32,7 +32,8 @@ struct ScriptedBackoff {
     reached: Arc<AtomicUsize>,
 }
 
-/// The number of short delays, enough for a peer's entry to propagate.
+/// The number of short delays. Together they last long enough for a peer's discovery entry
+/// to propagate.
 const SHORT_DELAYS: u32 = 20;
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -150,7 +151,8 @@ async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
         .with_backoff(gives_up.clone())
         .build();
     gives_up.reached().await;
-    // Start admitting the consumer. No discovery entry changes, so only its own retry can find out.
+    // Make the predicate accept the consumer. This changes no discovery entry, so the consumer
+    // is not notified and can only find out by retrying.
     open.store(true, Ordering::Release);
     within("admitted", producer.when().online()).await;
 }

@@ -9,7 +9,8 @@ use {
     std::sync::{Arc, Mutex},
 };
 
-/// Accepts the ticket `b"clerk"` forever, and every other ticket until the time in `others`.
+/// A validator that always accepts the ticket `b"clerk"`. It accepts any other ticket until
+/// the expiration in `others`.
 #[derive(Clone)]
 pub struct Clerks {
     pub others: Arc<Mutex<Expiration>>,

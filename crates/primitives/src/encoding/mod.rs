@@ -43,9 +43,10 @@ use {
 /// The prefix that marks a value as encoded with its field names. Part of the on-disk format.
 pub(crate) const MARKER: [u8; 8] = [0xd3, 0x9a, 0x5e, 0xc7, 0x1b, 0xf4, 0x82, 0x6d];
 
-/// How many values of a type are test-decoded before its compact encoding is trusted unchecked.
+/// How many values of a type must pass a decoding test before further values are sent in
+/// the compact encoding without that test.
 const READ_BACK: u32 = 64;
-/// Stored in `Plan::read_back` to mean that the type's round-trip check is never skipped.
+/// A value of `Plan::read_back` that means that every value of the type is test-decoded.
 const NEVER_TRUSTED: u32 = u32::MAX;
 
 /// Cached information about how to encode a type.
@@ -91,7 +92,8 @@ impl Plan {
             read_back: AtomicU32::new(match &probed {
                 Probed::Shape(_) => 0,
                 Probed::TooLarge => NEVER_TRUSTED,
-                // The type cannot be deserialized, so count its round-trip checks as already done.
+                // The type cannot be deserialized at all, so test-decoding its values is pointless.
+                // Start the counter at the value at which the tests stop.
                 Probed::Nothing => READ_BACK,
             }),
             probed,
@@ -103,7 +105,8 @@ impl Plan {
             .or_insert_with(|| Box::leak(Box::new(plan)))
     }
 
-    /// Checks that `bytes` survive decoding and re-encoding. Skipped once `READ_BACK` values have.
+    /// Returns whether `bytes` survive decoding and re-encoding. Once `READ_BACK` values have
+    /// passed this check, returns `true` without checking.
     #[inline]
     fn is_readable<T: Serialize + DeserializeOwned + 'static>(&self, bytes: &[u8]) -> bool {
         self.read_back.load(Ordering::Relaxed) == READ_BACK || self.reads_back::<T>(bytes)
@@ -126,8 +129,9 @@ impl Plan {
     }
 }
 
-/// Returns whether decoding `bytes` as `T` and encoding the result gives the same length and the
-/// same sum of bytes. An exact comparison would fail for maps, whose entries may be reordered.
+/// Returns whether decoding `bytes` as `T` and encoding the result gives the same length
+/// and the same checksum (the sum of all bytes). An exact comparison would fail for maps,
+/// whose entries may be reordered.
 fn is_written_back<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> bool {
     // User serde code may panic. Unwinding is safe because partial results are discarded.
     let again = catch_unwind(AssertUnwindSafe(|| {

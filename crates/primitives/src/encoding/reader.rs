@@ -204,7 +204,8 @@ fn text(bytes: &[u8]) -> Result<&str> {
 pub(super) enum Form<'de> {
     /// The self-describing encoding.
     Named,
-    /// The compact encoding. `Id` selects the value's type within the writer's type description.
+    /// The compact encoding. `Shape` describes the type that the sender encoded, and `Id`
+    /// selects the part of that type to which this value belongs.
     Shaped(&'de Shape, Id),
 }
 
@@ -282,7 +283,8 @@ impl<'de> Elements<'de> {
         })
     }
 
-    /// Returns the number of remaining elements, capping a declared length at the input size.
+    /// Returns the number of remaining elements, if known. A length declared in the input is
+    /// untrusted, so it is capped at the number of bytes left.
     fn hint(&self, input: &Input<'de>) -> Option<usize> {
         match self {
             Self::Named | Self::Fields(_) => None,

@@ -183,7 +183,8 @@ fn asymmetric_serde_types_use_the_named_encoding() {
     );
     assert!(!is_compact);
 
-    /// `Serialize` counts skipped variants in its indices, but `Deserialize` does not.
+    /// Does not round-trip by variant index: the derived `Serialize` counts the skipped variant
+    /// when it numbers the variants, but `Deserialize` does not.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Gap {
         #[serde(skip)]

@@ -25,8 +25,8 @@ impl Mismatch {
     }
 }
 
-/// Decodes a producer's values as the consumer's type. The default assumes that both types are the
-/// same.
+/// Decodes a producer's values as the consumer's type. `Reading::default()` assumes that
+/// the two types are the same.
 #[derive(Clone, Debug, Default)]
 pub struct Reading(Option<Arc<Shape>>);
 

@@ -31,7 +31,8 @@ const LENGTHS: [usize; ATTEMPTS as usize] = [0, 16, 32, 4, 8, 64, 20, 12];
 pub(super) struct Dummy<'c> {
     attempt: u8,
     depth: u8,
-    /// The remaining budget of values, needed because recursive types can grow exponentially.
+    /// How many more placeholder values may be produced. Without this limit, a recursive type
+    /// could request exponentially many.
     left: &'c Cell<u32>,
 }
 

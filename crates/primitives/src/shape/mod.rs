@@ -1,10 +1,11 @@
-//! [`Shape`]: the structure of a type's values. It lets two programs find out whether their types
-//! match before any value is sent.
+//! [`Shape`]: the structure of a type's values. It lets two programs find out whether their
+//! types match before any value is sent.
 //!
-//! A shape is derived only from the type's `Deserialize` implementation, see `probe`. It contains
-//! the names of fields and variants, but not the name of the type itself. If a type needs
-//! self-describing data (`serde_json::Value`, untagged and internally tagged enums, flattened
-//! fields), its shape is open, and the encoding of its values contains names.
+//! A shape is derived only from the type's `Deserialize` implementation, see `probe`. It
+//! contains the names of fields and variants, but not the name of the type itself. If a
+//! type needs self-describing data (`serde_json::Value`, untagged and internally tagged
+//! enums, flattened fields), its shape leaves that part unspecified, and its values are
+//! encoded with field and variant names.
 
 mod compare;
 mod dummy;

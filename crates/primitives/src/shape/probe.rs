@@ -25,7 +25,7 @@ use {
 
 /// Maximum number of `deserialize` runs per type.
 const MAX_RUNS: usize = 50_000;
-/// Maximum number of placeholder values generated while probing one tuple, struct or map once.
+/// Maximum number of placeholder values generated in one run over a tuple, struct or map.
 const MAX_DUMMIES: u32 = 100_000;
 /// Maximum nesting depth of newtypes. Other kinds of recursive types need no limit, because they
 /// are recognized when the same serde visitor type appears again.
@@ -117,14 +117,15 @@ enum Draft {
     Enum(EnumDraft),
 }
 
-/// Identifies a tuple element's type as `(type name, position in the tuple)`. The position is 0
-/// unless the name alone is ambiguous.
+/// Identifies a tuple element's type as `(type name, position in the tuple)`. The position
+/// is set only if different types can have that name, and is 0 otherwise.
 type Kind = (&'static str, usize);
 
 struct TupleDraft {
     /// For each element, how many placeholder values have failed to deserialize.
     attempts: Vec<u8>,
-    /// The element types, up to the first element that fails to deserialize from every placeholder.
+    /// The types of the elements. The list ends at the first element whose type rejects every
+    /// placeholder value.
     kinds: Option<Vec<Kind>>,
     of: Vec<Option<Id>>,
 }
@@ -140,7 +141,7 @@ struct StructDraft {
 struct Name {
     text: &'static str,
     of: Option<Id>,
-    /// How many placeholder values this field has failed to deserialize from.
+    /// How many placeholder values this field's type has rejected.
     attempt: u8,
     /// The field's primary name, if it is known to have aliases.
     field: Option<&'static str>,
@@ -159,8 +160,8 @@ enum Stage {
 
 struct EnumDraft {
     names: &'static [&'static str],
-    /// How many of the two checks for variant aliases have passed. An enum with n variant names
-    /// must reject index n and accept index n - 1.
+    /// How many of two checks have passed: an enum with n variant names must reject index n,
+    /// and accept index n - 1. Together they show that no variant has an alias.
     checked: u8,
     of: Vec<Option<Id>>,
 }
@@ -210,7 +211,8 @@ impl Prober {
         asked.unwrap_or_else(|| self.leaf(Node::Any))
     }
 
-    /// Returns `node()` if none of its child types (`parts`) needs more probing, else `Unknown`.
+    /// Returns the finished node, built by `node`, if none of its child types (`parts`) needs
+    /// more probing. Otherwise returns `Draft::Unknown`.
     fn when_settled(&self, parts: &[Id], node: impl FnOnce() -> Node) -> Draft {
         if parts.iter().all(|id| self.is_settled(*id)) {
             Draft::Known(node())
@@ -674,9 +676,9 @@ impl StructDraft {
         Draft::Struct(self)
     }
 
-    /// Selects the fields that match `wanted`, skipping aliases and fields that accept no
-    /// placeholder value. Returns their indices, and their names paired with the placeholder to
-    /// use.
+    /// Selects the fields that match `wanted`, skipping aliases and fields that reject every
+    /// placeholder value. Returns two lists: the fields' indices, and for each field its name
+    /// and the number of the placeholder value to try.
     fn given(
         &self,
         wanted: impl Fn(&Name) -> bool,
@@ -711,8 +713,9 @@ impl StructDraft {
         }
     }
 
-    /// Returns `true` if two adjacent field names might be aliases of one field: they have the same
-    /// type, and the test for aliases failed for lack of an accepted placeholder value.
+    /// Returns `true` if two adjacent names might be aliases of one field. This is the case if
+    /// they have the same type and one of them rejects every placeholder value, which makes the
+    /// test for aliases impossible.
     fn is_ambiguous(&self) -> bool {
         let mut pairs = self.names.windows(2);
         pairs.any(|pair| {
@@ -792,7 +795,7 @@ struct Given<'p> {
     depth: usize,
     fields: Vec<(&'static str, Option<u8>)>,
     asked: usize,
-    /// Whether the most recent field failed to deserialize from the placeholder value it was given.
+    /// Whether the type of the most recent field rejected its placeholder value.
     refused: bool,
     left: Cell<u32>,
 }

@@ -221,8 +221,8 @@ fn recursive_types_have_a_shape() {
     );
 }
 
-/// Deriving a shape deserializes made-up values. These types reject invalid values, which must not
-/// keep the fields after them from being discovered.
+/// A shape is derived by deserializing placeholder values. These types reject some of those
+/// values, which must not keep the later tuple elements from being discovered.
 #[test]
 fn fields_after_validating_types_are_discovered() {
     use std::{net::SocketAddr, num::NonZeroU8, time::Duration};

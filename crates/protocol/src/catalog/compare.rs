@@ -162,8 +162,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Queues requests to `from` for the `wanted` entries. If this node started the comparison,
-    /// `opened` is its session id, and that session stays open until the entries arrive.
+    /// Queues requests to `from` for the `wanted` entries. `opened` is the id of the comparison
+    /// if this node started it. Such a comparison is not complete until the entries arrive.
     fn want(&mut self, now: Instant, from: NodeKey, opened: Option<u32>, wanted: &[Item]) {
         for item in wanted {
             let noted = self.pull(now, item.peer, item.version, from, Claim::Offered);

@@ -36,7 +36,8 @@ use {
 const MAX_SAMPLE: usize = 16;
 /// Number of sampled peers that a node regularly syncs with, to keep the network connected.
 const SAMPLE_PARTNERS: usize = 3;
-/// Number of recently discarded entries that are cached, to introduce joining nodes to some peers.
+/// How many entries from outside the partial view are cached. They are sent to joining
+/// nodes, which need some peers to start with.
 const MAX_RECENT: usize = 64;
 /// Maximum number and total size of the sample entries sent to one joining node.
 const MAX_SEED_ENTRIES: usize = 24;
@@ -44,14 +45,16 @@ const MAX_SEED_BYTES: usize = 24 << 10;
 /// Rate limit for topic broadcasts: at most this many per `CALL_WINDOW`.
 const MAX_CALLS: usize = 8;
 const CALL_WINDOW: Duration = Duration::from_mins(4);
-/// Bounds of the backoff between repeated topic broadcasts. Early repeats help a node that had no
-/// gossip neighbours at first; late repeats repair long partitions.
+/// Bounds of the backoff with which a node repeats the broadcast of its topics. Early
+/// repeats help if the node had no gossip neighbours at first. Late repeats let peers find
+/// each other again after a long partition.
 const CALL_BACKOFF_MIN: Duration = Duration::from_secs(3);
 const CALL_BACKOFF_MAX: Duration = Duration::from_hours(1);
 /// A broadcast of this node's entry is assumed to have reached the network after this long.
 const DELIVERED_AFTER: Duration = Duration::from_secs(10);
-/// When a node broadcasts its topics, only the peers that monitor it on this many of the failure
-/// detector's hash rings reply. With more than one ring, a reply comes even if one peer is dead.
+/// Limits the replies to a node's broadcast of its topics. A peer replies only if it
+/// monitors that node on one of the failure detector's first `ANSWERING_RINGS` hash rings.
+/// Using more than one ring ensures a reply even if one such peer is dead.
 const ANSWERING_RINGS: usize = 2;
 const MAX_CALL_TOPICS: usize = 512;
 /// Maximum number of entries offered at once to a peer that runs an older version.
@@ -77,7 +80,8 @@ pub(super) struct PartialView {
     shared_topics: Vec<Topic>,
     /// This node's topics that have already been broadcast.
     called: BTreeSet<Topic>,
-    /// Whether this node must broadcast its topics at `next_call`. Not set for periodic repeats.
+    /// Whether this node must broadcast its topics at `next_call`. If `false`, the next
+    /// broadcast is only a periodic repeat, which may be skipped.
     must_call: bool,
     calls: VecDeque<Instant>,
     next_call: Instant,
@@ -146,7 +150,8 @@ impl PartialView {
         self.legacy.remove(peer);
     }
 
-    /// Keeps a peer that the application supplied, or releases it if it was refused (`!is_in`).
+    /// Records whether `peer`, which the application supplied, is in the catalog (`is_in`).
+    /// Such a peer is kept in the partial view regardless of its topics.
     pub(super) fn fed(&mut self, peer: NodeKey, is_in: bool) {
         if is_in {
             self.fed.insert(peer);
@@ -231,8 +236,9 @@ impl<A: Authority> Catalog<A> {
         !self.view.is_on || self.view.would_sample(peer) || self.keeps(peer, &record.topics)
     }
 
-    /// Returns whether to request an entry that a peer listed while comparing catalogs on `topics`.
-    /// If this node has none of those topics, it requests only the entries that every node keeps.
+    /// Returns whether to request an entry that a peer listed in a comparison limited to
+    /// `topics`. If this node has none of those topics, it requests only the entries of
+    /// landmarks, the few peers that every node keeps.
     pub(super) fn may_keep(&self, topics: Option<&[Topic]>, item: &Item) -> bool {
         topics.is_none_or(|topics| self.is_topic_peer(topics))
             || landmark_position(&item.peer) <= self.store.last_landmark()
@@ -325,8 +331,9 @@ impl<A: Authority> Catalog<A> {
         self.view.next_call = now + self.prng.jittered(CALL_BACKOFF_MIN, 0.25);
         self.view.called = self.own_topics().iter().copied().collect();
         let fits = |own: &Slot| self.config.fits_gossip(own.record.bytes.len());
-        // Broadcast again now if the last broadcast may have reached no neighbour, or if the entry
-        // was too large and only an announcement without topics went out.
+        // Broadcast now unless peers can be assumed to have this node's topics. They may not if the
+        // last broadcast is pending or recent, or if the entry is too large for gossip, in which
+        // case only an announcement without topics went out.
         let last = self.last_broadcast;
         let is_delivered = last.is_some_and(|last| now.since(last) > DELIVERED_AFTER);
         if self.broadcast_due.is_some() || !is_delivered || !self.own().is_none_or(fits) {
@@ -342,8 +349,8 @@ impl<A: Authority> Catalog<A> {
         self.syncs.hurry(now);
     }
 
-    /// Returns the interval between sample refreshes, so that each sampled entry is refreshed twice
-    /// per `purge_after`.
+    /// Returns the interval between refreshes of the random sample. Each refresh requests one
+    /// entry, and the interval is chosen so that each is requested twice per `purge_after`.
     fn round(&self) -> Duration {
         self.config.purge_after / (2 * self.view.max_sample as u32)
     }
@@ -386,8 +393,9 @@ impl<A: Authority> Catalog<A> {
         self.view.shared_topics = shared_topics.into_iter().collect();
     }
 
-    /// Considers `peer` for the random sample of peers, unless its entry is kept anyway. Returns
-    /// the peer evicted to make room. The caller decides whether to drop that peer's entry.
+    /// Considers `peer` for the random sample, unless it is this node, a topic peer or a
+    /// landmark, whose entries are kept anyway. Returns the peer evicted from the sample, if
+    /// any. The caller decides whether to drop that peer's entry.
     fn offer_to_sample(&mut self, peer: NodeKey) -> Option<NodeKey> {
         let is_other = peer == self.config.me
             || self.is_topic_peer(self.topics_of(&peer))
@@ -605,7 +613,8 @@ impl<A: Authority> Catalog<A> {
             RangeContent::Fingerprint { count, .. } => *count as usize,
             RangeContent::Items(items) => items.len(),
         });
-        // Send some random entries, unless the peer already knows a large network's worth of them.
+        // Send some random entries to get the peer started, unless it already has more than
+        // `crowd_above` entries.
         if known.sum::<usize>() <= self.config.limits.crowd_above {
             self.send_sample(from, out);
         }
@@ -639,8 +648,9 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Syncs with a `peer` whose software is too old for `CompareShared`: offers the entries that
-    /// share a topic with it, and requests its announcement. Returns `false` for any other peer.
+    /// Syncs with a `peer` whose software is too old for `CompareShared`: offers it the entries
+    /// of the peers that share a topic with it, and requests its announcement. Returns `false`,
+    /// and does nothing, if `peer` is not known to run such an old version.
     pub(super) fn sync_legacy(&mut self, peer: NodeKey, out: &mut Outputs) -> bool {
         if !self.view.legacy.contains(&peer) {
             return false;

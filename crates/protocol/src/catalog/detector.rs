@@ -35,7 +35,7 @@ const MISSES: core::ops::RangeInclusive<u32> = 4..=16;
 const FALSE_ALARM: f64 = 1e-6;
 /// Maximum number of reporting nodes recorded for one suspect.
 const MAX_REPORTERS: usize = 4;
-/// Networks above this size probe half as often.
+/// In networks with more nodes than this, peers are probed half as often.
 const LARGE_NETWORK_NODES: usize = 128;
 /// How long a peer that this node does not normally monitor is probed after a sign of failure.
 const TEMPORARY_WATCH: Duration = Duration::from_secs(3);
@@ -45,8 +45,9 @@ const TEMPORARY_WATCH: Duration = Duration::from_secs(3);
 const SETTLE: Duration = Duration::from_secs(1);
 const SETTLE_PER_NODE: Duration = Duration::from_millis(20);
 const SETTLE_MAX: Duration = Duration::from_secs(5);
-/// Maximum total delay before a peer is first probed. A limit is needed because each membership
-/// change restarts the delay, to avoid short-lived connections in a slowly growing network.
+/// Maximum total delay before an unconnected peer is first probed. Each membership change
+/// restarts the `SETTLE` delay, so without this limit a network that keeps growing could
+/// postpone the probe forever.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -67,7 +68,7 @@ struct Watch {
 
 #[derive(Debug)]
 struct Suspect {
-    /// Of the reports against this peer, the one about its newest entry version and incarnation.
+    /// The report that names the peer's highest entry version and incarnation.
     report: Suspicion,
     reporters: Vec<NodeKey>,
     started: Instant,
@@ -138,8 +139,8 @@ impl Detector {
         })
     }
 
-    /// Sets the monitored peers to `targets`. Temporarily monitored peers stay until their time
-    /// ends.
+    /// Sets the monitored peers to `targets`. A peer that is monitored only temporarily (see
+    /// `probe_now`) is kept until that period ends.
     pub(super) fn retarget(
         &mut self,
         now: Instant,
@@ -307,7 +308,8 @@ impl Detector {
         });
         let rank = |report: &Suspicion| (report.version, report.incarnation);
         if rank(suspicion) > rank(&suspect.report) {
-            // The peer has announced itself since the earlier reports, so they no longer count.
+            // This report names a newer version or incarnation, so the peer was alive after the
+            // earlier reports were made. Discard them and start over.
             suspect.report = *suspicion;
             suspect.reporters.clear();
             suspect.started = now;

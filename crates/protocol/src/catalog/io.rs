@@ -26,9 +26,10 @@ pub struct Config {
     /// An attacker who knows it can fill the sample with its own nodes. Default: a hash of `seed`,
     /// which is good enough for simulations only.
     pub secret: Digest,
-    /// Time between two announcements, before jitter. In networks of more than about 650 nodes it
-    /// becomes longer, up to a quarter of `purge_after`, so that all nodes together make about 14
-    /// announcements per second. Default: 45 s.
+    /// Time between two of this node's announcements (signed heartbeats), before jitter. In
+    /// networks of more than about 650 nodes the interval grows, up to a quarter of
+    /// `purge_after`, so that all nodes together make about 14 announcements per second.
+    /// Default: 45 s.
     pub announce_interval: Duration,
     /// How much `announce_interval` varies either way, as a fraction in `0.0..=1.0`. Default: 0.5.
     pub announce_jitter: f32,
@@ -36,7 +37,8 @@ pub struct Config {
     pub purge_after: Duration,
     /// Anything dated further in the future than this is refused. Default: 50 s.
     pub max_time_drift: Duration,
-    /// Time between catalog comparisons with peers, while they find no difference. Default: 5 s.
+    /// Time between catalog comparisons with peers, once the comparisons stop finding
+    /// differences. Default: 5 s.
     pub sync_interval: Duration,
     /// Time between two probes of a monitored peer; twice as long with more than 128 peers.
     /// Default: 500 ms.
@@ -47,7 +49,8 @@ pub struct Config {
     /// How long a peer has to refute a suspicion that two nodes have reported. With only one
     /// reporter, the peer has 2.5 times as long. Default: 1.1 s.
     pub refute_within: Duration,
-    /// Number of departures to remember, so that older entries do not come back. Default: 8,192.
+    /// How many leave messages to keep, so that a delayed entry cannot bring back a peer that
+    /// has left. Default: 8,192.
     pub tombstones: usize,
     /// Maximum number of queued or in-flight requests for entries. An entry counts once per peer
     /// that offered it, and one peer may use at most a quarter of this limit. Default: 4,096.
@@ -248,9 +251,9 @@ pub enum Output {
         /// The reason.
         reason: Refusal,
     },
-    /// A peer holds an entry or leave message that is signed with this node's key and supersedes
-    /// its current entry. Republish the entry with the current time and a version above the given
-    /// one.
+    /// A peer holds an entry or leave message that is signed with this node's key and is newer
+    /// than this node's current entry. The driver should republish the entry with the current
+    /// time and a version above the given one.
     Superseded(Version),
     /// The clocks of this node and a peer differ so much that timestamps are refused. Both sides
     /// report this once per peer. Either clock may be wrong.
@@ -316,7 +319,7 @@ pub enum EntryFault {
     /// The entry belongs to another network.
     #[error("entry of another network")]
     DifferentNetwork,
-    /// The driver has not admitted the peer, though it may do so later.
+    /// The driver's admission check rejected the peer. The peer may be admitted later.
     #[error("the peer is not admitted")]
     NotAdmitted,
 }
@@ -355,8 +358,8 @@ pub enum Refusal {
     /// A report of an unresponsive peer is from, or about, a peer that is not in the catalog.
     #[error("suspicion names an unknown peer")]
     Stranger,
-    /// A report of an unresponsive peer gives an entry version or incarnation number that, as far
-    /// as this node knows, the peer has never announced.
+    /// A report of an unresponsive peer names an entry version or incarnation that this node
+    /// has never seen the peer announce.
     #[error("suspicion names an unannounced version or incarnation")]
     Unannounced,
     /// The entry to publish is not this node's, or not newer than the last one.

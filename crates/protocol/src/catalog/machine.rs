@@ -233,7 +233,8 @@ impl<A: Authority> Catalog<A> {
         }
         self.epoch = UnixMillis(wall.0 - now.as_millis().min(wall.0));
         self.clocks.clear();
-        // Sync soon, to fetch entries whose timestamps were refused under the old clock.
+        // Sync soon, to fetch any entries that were refused for their timestamps before the clock
+        // was changed.
         self.syncs.hurry(now);
     }
 
@@ -364,8 +365,8 @@ impl<A: Authority> Catalog<A> {
     fn leave(&mut self, now: Instant, out: &mut Outputs) {
         let Some(own) = self.own() else { return };
         let (peer, version) = (self.config.me, own.record.version);
-        // Date the leave message no earlier than the last announcement. A peer that refused the
-        // announcement as future-dated then refuses the leave message too.
+        // Date the leave message no earlier than the last announcement. If a peer refused that
+        // announcement for being dated in the future, it will then refuse the leave message too.
         let issued = self.wall(now).max(own.latest.issued);
         let text = Farewell::statement(&self.config.network, &peer, version, issued);
         let signature = self.authority.sign(&text);
@@ -431,8 +432,8 @@ impl<A: Authority> Catalog<A> {
 
     /// Signs the periodic announcement. Peers normally receive it through catalog comparisons.
     ///
-    /// The announcement is also broadcast if peers may have purged this node in the meantime. Small
-    /// networks always broadcast it, because peers may have a shorter `purge_after`.
+    /// It is also broadcast if the previous one is so old that peers may have purged this node.
+    /// In a small network it is always broadcast, in case peers use a shorter `purge_after`.
     fn announce_alive(&mut self, now: Instant, out: &mut Outputs) {
         let before = self.own().map(|own| own.latest.issued);
         let Some(announcement) = self.announce(now, Purpose::Alive) else {
@@ -612,7 +613,8 @@ impl<A: Authority> Catalog<A> {
                 self.send(peer, &Message::Direct(Gossip::Suspicion(suspicion)), out);
             }
         }
-        // Loop, because with one peer removed, fewer reports may suffice to declare another dead.
+        // Repeat, because removing a peer can lower the number of reports that are needed to
+        // declare another peer dead.
         loop {
             let decided = self.detector.decided(running);
             if decided.is_empty() {

@@ -12,7 +12,8 @@ use {
 pub enum Gossip {
     /// A complete signed entry that is new or has changed.
     Entry(Bytes),
-    /// Announces an entry too large to broadcast, or shows that a peer suspected dead is alive.
+    /// A signed heartbeat. It is broadcast in place of an entry that is too large for gossip,
+    /// or to show that a peer is alive, such as after it was suspected to have failed.
     Announcement(Announcement),
     /// A peer leaves.
     Farewell(Farewell),
@@ -47,8 +48,9 @@ pub enum Message {
         opener: bool,
         /// Key ranges in ascending order. The first begins at the lowest key.
         ranges: Vec<Range>,
-        /// How recent the initiator's announcement of each peer is, to find outdated announcements.
-        /// Sent when `ranges` consists of a single fingerprint.
+        /// The timestamps of the announcements held by the peer that started the comparison. The
+        /// receiver uses them to find out which side has the newer announcement of each peer. Sent
+        /// when `ranges` consists of a single fingerprint.
         ages: Option<AgeWindow>,
     },
     /// The comparison is over.
@@ -81,8 +83,9 @@ pub enum Message {
         /// Whether the receiver should reply with its own time.
         asks: bool,
     },
-    /// Like `Compare`, for large networks. Covers only the entries with one of `topics` and those
-    /// of a sample of peers that every node tracks. Older versions reject it without replying.
+    /// Like `Compare`, for large networks. Covers only the entries that have one of `topics`,
+    /// and the entries of the few peers that every node keeps (the landmarks). Older mosaik
+    /// versions reject this message without replying.
     CompareShared {
         /// The topics to compare, in ascending order. The same in all messages of a comparison.
         topics: Vec<Topic>,
@@ -92,7 +95,7 @@ pub enum Message {
         opener: bool,
         /// The key ranges to compare, each with a description of the sender's entries in it.
         ranges: Vec<Range>,
-        /// The ages of the initiator's announcements, for only the entries in this comparison.
+        /// Like `ages` in `Compare`, but only for the entries that this comparison covers.
         ages: Option<AgeWindow>,
     },
 }
@@ -168,9 +171,11 @@ pub enum RangeContent {
     Items(Vec<Item>),
 }
 
-/// The ages of the sender's announcements for consecutive entries, in the order of their keys.
+/// The timestamps of the announcements that the sender holds for a run of consecutive
+/// entries, in key order.
 ///
-/// Entries are identified by position, so the ages apply only if both sides have the same entries.
+/// Entries are identified by position, so the timestamps can be used only if both sides
+/// have the same entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgeWindow {
     /// The position, in key order, of the entry that the first byte of `ages` describes.
@@ -180,7 +185,8 @@ pub struct AgeWindow {
     pub ages: Bytes,
 }
 
-/// The first bytes of a node's key. If several keys match, the signature identifies the right one.
+/// The first bytes of a node's key. If several keys have this prefix, the receiver tries
+/// each of them until the announcement's signature verifies.
 pub type KeyPrefix = [u8; 4];
 
 /// A shortened [`Announcement`] that omits what the receiver knows from the peer's catalog entry.

@@ -290,8 +290,9 @@ impl Pulls {
         });
     }
 
-    /// Returns when to call [`Pulls::ready`] again. Use this right after `ready`: any pull that is
-    /// still due then is waiting for a request in flight, so it needs no timer.
+    /// Returns when to call [`Pulls::ready`] again. Call this right after `ready`. Pulls that
+    /// are already due are ignored: `ready` left them unsent because they must wait for a
+    /// request in flight to finish, so a timer would not help them.
     pub(super) fn next_deadline(&self, now: Instant) -> Instant {
         let pulls = self.queues.values().flat_map(|queue| queue.pulls.values());
         let due = pulls.map(|pull| pull.due).filter(|due| *due > now);

@@ -86,7 +86,8 @@ impl<A: Authority> Catalog<A> {
             || *peer == self.config.me
     }
 
-    /// Handles an unsolicited entry, and forwards it if a large network requires that.
+    /// Handles an entry that this node did not request. In a large network, also forwards the
+    /// entry if it is new and was sent directly instead of being broadcast.
     fn take_unsolicited_entry(
         &mut self,
         now: Instant,
@@ -432,8 +433,9 @@ impl<A: Authority> Catalog<A> {
         }
         if peer == self.config.me {
             let from = route.from.filter(|_| !route.broadcast);
-            // The suspicion names a version that this run never announced. It may stem from an
-            // earlier run whose clock was ahead, so request the signed entry as proof.
+            // Check whether the suspicion names a version that this process never announced. An
+            // earlier run of this node with a fast clock may have used that version, so request the
+            // signed entry as proof.
             if named > known {
                 if let Some(from) = from.filter(|_| suspicion.version > known.0) {
                     self.pull_own(from, suspicion.version, out);
@@ -488,7 +490,7 @@ impl<A: Authority> Catalog<A> {
             };
             self.send(from, &question, out);
         }
-        // The peers that could prove the named version may be down, so also probe the suspect.
+        // The peers that were asked for proof may be down, so also probe the suspect directly.
         let near = self.detector.is_watched(&peer) || self.links.contains(&peer);
         if kept == Kept::New && (near || !route.broadcast) {
             self.detector.probe_now(self.running(now), peer);

@@ -80,9 +80,9 @@ impl Rings {
         })
     }
 
-    /// Returns the peers that `me` monitors in a large network. For each of `topics`, these are the
-    /// next peer with that topic on each of the first `rings` hash rings. `of` returns a peer's
-    /// topics.
+    /// Returns the peers that `me` monitors in a large network: for each of `topics`, and on
+    /// each of the first `rings` hash rings, the first peer after `me` that has that topic.
+    /// `of` returns a peer's topics.
     pub(super) fn monitored_in_each<'a>(
         &self,
         me: NodeKey,

@@ -163,8 +163,8 @@ pub(super) struct Store {
     farewells_by_age: BTreeSet<(UnixMillis, NodeKey)>,
     /// The peers that are up, ordered by the hash of their key.
     positions: BTreeSet<(u64, NodeKey)>,
-    /// The time to which the local clock was last set back. Entries accepted before that may now be
-    /// future-dated.
+    /// The wall-clock time right after the local clock was last set back. Entries accepted
+    /// before that change may now be dated in the future.
     set_back_at: Option<UnixMillis>,
     sum: Sum,
     bytes: usize,
@@ -270,8 +270,8 @@ impl Store {
         last.map_or(u64::MAX, |(position, _)| *position)
     }
 
-    /// Returns the peer that just misses being a landmark (one of the peers with the lowest key
-    /// hashes). It may have been one until the latest landmark was added.
+    /// Returns the peer with the lowest key hash that is not a landmark. Landmarks are the
+    /// peers with the lowest key hashes, so a new landmark may just have displaced this peer.
     pub(super) fn former_landmark(&self) -> Option<NodeKey> {
         let next = self.positions.iter().nth(self.landmarks);
         next.map(|(_, peer)| *peer)
@@ -301,8 +301,8 @@ impl Store {
             .map(|(_, slot)| slot)
     }
 
-    /// Schedules a purge, `purge_after` from now, of the entries that the clock change made
-    /// future-dated. They would otherwise stay until the clock caught up with them.
+    /// Records that the clock was set back, so that entries now dated in the future are purged
+    /// after `purge_after`. They would otherwise stay until the clock caught up with them.
     pub(super) const fn clock_was_set_back(&mut self, wall: UnixMillis) {
         self.set_back_at = Some(wall);
     }

@@ -25,7 +25,8 @@ use {
 
 /// Maximum number of announcements covered by one comparison or sent in one message.
 pub(super) const WINDOW: usize = 2_048;
-/// Interval between catalog comparisons with peers, as long as they keep finding new entries.
+/// Interval between catalog comparisons while they keep finding new entries. Once they find
+/// none, the interval doubles until it reaches `Config::sync_interval`.
 const PACE_MIN: Duration = Duration::from_millis(250);
 /// One in this many catalog comparisons is with any connected peer instead of a monitored one.
 const LINKED_EVERY: usize = 8;
@@ -306,8 +307,9 @@ impl<A: Authority> Catalog<A> {
         partners.into_iter().nth(chosen)
     }
 
-    /// Occasionally probes a down peer, in case it was only partitioned. The probability is chosen
-    /// so that the whole network probes each down peer about once per interval.
+    /// Occasionally probes a peer that is marked down, in case it was only partitioned. The
+    /// probability is chosen so that all nodes together probe each down peer about once per
+    /// round of catalog comparisons.
     fn look_for_down_peer(&mut self, out: &mut Outputs) {
         let (down, up) = (self.store.down().len(), self.store.up().len().max(1));
         if down > 0 && self.prng.below(up) < down {
@@ -413,8 +415,9 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Stops running comparisons from waiting for the entry of `peer`, unless it is still being
-    /// requested. An awaited entry often arrives by broadcast rather than through the comparison.
+    /// Removes the entry of `peer` from the entries that running comparisons wait for, unless a
+    /// request for it is still pending. This is needed because an awaited entry often arrives
+    /// by broadcast instead of from the comparison's partner.
     pub(super) fn awaited_no_more(&mut self, peer: &NodeKey, out: &mut Outputs) {
         if self.pulls.is_waiting_for(peer) {
             return;

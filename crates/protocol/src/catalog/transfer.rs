@@ -66,8 +66,9 @@ impl<A: Authority> Catalog<A> {
         let mut pieces = Pieces::default();
         let mut lacking = Vec::new();
         for request in requests.iter().take(MAX_ITEMS) {
-            // A peer that is marked as down may still fetch its own entry. If it restarted with its
-            // clock set back, it needs that entry to choose a higher version for its new one.
+            // A peer that is marked as down may still fetch its own entry. If the peer restarted
+            // with its clock set back, it needs the old entry to give its new entry a higher
+            // version.
             let down = self.store.down().get(&request.peer);
             let down = down.filter(|_| request.peer == from);
             match self.store.up().get(&request.peer).or(down) {
@@ -96,8 +97,8 @@ impl<A: Authority> Catalog<A> {
         for carried in entries {
             match self.take_entry(now, Route::direct(from), carried, out) {
                 Ok((_, Merged::Refreshed)) => {}
-                // Bring the next sync forward only if this node monitors that peer for failure. In
-                // a large network, entries of unrelated peers arrive all the time.
+                // Bring the next sync forward only if that peer is on this node's failure detection
+                // rings. In a large network, entries of unrelated peers arrive all the time.
                 Ok((peer, _)) if self.belongs_on_rings(&peer) => self.syncs.hurry(now),
                 Ok(_) => {}
                 Err(reason) => self.refuse(Some(from), reason, out),

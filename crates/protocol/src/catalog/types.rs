@@ -48,7 +48,8 @@ impl fmt::Debug for Signature {
     }
 }
 
-/// Orders the entries of one peer: first by the start of the node, then by sequence number.
+/// The version of a peer's entry. Versions are ordered by `start`, which identifies a run
+/// of the node, and then by `seq`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -17,8 +17,9 @@ use {
 const MAX_REPORTS: usize = 1_024;
 /// Maximum number of pending reports from one reporter.
 const PER_REPORTER: usize = 16;
-/// How long a failure report waits for evidence that the suspected peer announced the version in
-/// the report. This is about as long as a peer has to refute a report from a single node.
+/// How long a failure report is kept while this node waits for proof that the suspect
+/// announced the version named in the report. This is about the time that a suspect has to
+/// refute a report from a single node.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of peers asked for the signed announcement that one failure report refers to.
 const MAX_SOURCES: usize = 4;
@@ -41,7 +42,8 @@ pub(super) enum Kept {
     /// A report with the same reporter and suspect was pending, but this one arrived through
     /// another peer or is about a newer version or incarnation.
     Again,
-    /// The report was already pending, and no further sender should be asked for proof.
+    /// The report was already pending, and its sender need not be asked for proof: that sender,
+    /// or enough other peers, have been asked already.
     Known,
     /// The report was dropped because a limit was reached.
     Full,

@@ -18,7 +18,8 @@ pub mod limits {
     /// Maximum number of voters without durable storage that a member tracks. It is twice `VOTERS`,
     /// to hold the voters of both the old and the new membership.
     pub const VOLATILE: usize = 2 * VOTERS as usize;
-    /// Maximum number of ancestors that a lineage remembers. It treats older ancestors as forks.
+    /// Maximum number of ancestors (earlier Raft histories that it continues) that a lineage
+    /// remembers. Any older ancestor is treated as a fork of the group.
     pub const ANCESTORS: usize = 64;
     /// Maximum number of commands in one entry.
     pub const ENTRY_COMMANDS: usize = 65_536;
@@ -32,8 +33,9 @@ pub mod limits {
     pub const MESSAGE_BYTES: usize = 48 << 20;
     /// Maximum number of command sources (origins) that are tracked to detect duplicate commands.
     pub const WINDOW_ORIGINS: usize = 1_024;
-    /// Maximum number of runs remembered per command source to detect duplicates. A run's commands
-    /// are consecutive in sequence number and in the log, so a sole writer needs only one run.
+    /// Maximum number of runs remembered per proposer to detect duplicates. A run is a range of
+    /// commands that are consecutive both in sequence number and in the log, so a group's only
+    /// writer needs just one run.
     pub const WINDOW_RUNS: usize = 32;
     /// Uncommitted bytes at which a leader stops accepting commands. The last accepted entry may
     /// exceed the limit, so a single entry always fits.
@@ -80,14 +82,16 @@ pub struct Config {
     pub heartbeat_interval: Duration,
     /// Maximum random delay added to each heartbeat. Default: 150 ms.
     pub heartbeat_jitter: Duration,
-    /// How many heartbeats a voter may miss before it is considered dead. A dead voter is replaced
-    /// by a learner, or removed if fewer votes are then needed for a majority. Default: 10.
+    /// How many heartbeats a voter may miss before it is considered dead. A dead voter is
+    /// replaced by a learner. Without a replacement, it is removed only if that lowers the
+    /// number of votes needed for a majority. Default: 10.
     pub max_missed_heartbeats: u32,
     /// Time without hearing the leader after which a follower may campaign. Default: 2 s.
     pub election_timeout: Duration,
     /// Maximum random delay added to the election timeout. Default: 500 ms.
     pub election_timeout_jitter: Duration,
-    /// How long fresh members wait for peers before bootstrapping a group. Default: 3 s.
+    /// How long a member without a log waits for peers before it bootstraps a new group.
+    /// Default: 3 s.
     pub bootstrap_delay: Duration,
     /// Bootstrap before `bootstrap_delay` is over if all discovered members have been connected for
     /// this long. Default: 200 ms.

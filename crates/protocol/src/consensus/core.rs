@@ -112,7 +112,8 @@ pub struct Core {
     pub(super) stopping: Option<Stopping>,
     /// When to repeat a join or leave request.
     pub(super) ask_at: Instant,
-    /// The current incarnations of peers that the membership still lists under an older one.
+    /// For each peer that has come back with a newer incarnation than the membership lists,
+    /// that newer incarnation.
     pub(super) later: BTreeMap<PeerKey, u64>,
     pub(super) survey: Survey,
     pub(super) leaderless: Option<Box<Leaderless>>,
@@ -466,16 +467,18 @@ fn restore_log(
         log.append(entry, &body);
         log.evict(index.min(commit), cache);
         if index <= commit {
-            // No proposal survives a restart, so none needs to look up these operations' outcomes.
+            // Prune the deduplication window right away. Its history is kept for pending proposals
+            // to look up their outcomes, and no proposal survives a restart.
             log.forget_operations(log.end().commands);
         }
     }
     Ok((log, diverges))
 }
 
-/// Returns the point just before the first usable stored entry, or `None` unless `entries` reach
-/// the snapshot without gaps. In a compacted log, the first entry itself serves as that point,
-/// because the term of the entry before it is unknown.
+/// Returns where the log begins if the stored entries that the snapshot covers are kept, or
+/// `None` if `entries` do not lead up to the snapshot without gaps. The result marks the
+/// position before the first usable entry. In a compacted log it marks the first stored
+/// entry, because the term of the entry before that one is unknown.
 fn base_below(log: &Log, entries: &[Entry]) -> Result<Option<Mark>, StartError> {
     let end = log.base();
     let count = entries.partition_point(|entry| entry.index <= end.at.index);

@@ -92,7 +92,8 @@ pub enum Input {
     /// Transfer leadership to the given voter, or to the most up-to-date one. Ignored by
     /// non-leaders.
     Transfer(Option<Member>),
-    /// Turns an observer into a voter with this leadership preference. Other members ignore it.
+    /// Makes this member, if it is an observer, ask to become a voter with this leadership
+    /// preference. Ignored if this member is not an observer.
     Vote(Preference),
     /// Leave permanently: transfer leadership, commit this member's removal, then emit
     /// [`Event::Left`].
@@ -105,15 +106,16 @@ pub enum Input {
     /// Whether an authenticated member refuses to admit this node. While one does, this node does
     /// not bootstrap a group of its own.
     Refused(bool),
-    /// Whether a discovered peer of the group is connected, but has neither sent its hello message
-    /// nor been rejected. While `true`, this member waits longer before starting a history of its
-    /// own.
+    /// Whether a discovered peer of the group is connected, but has neither sent its hello
+    /// message nor been rejected. While `true`, this member waits longer before it bootstraps a
+    /// new group, because that peer may already belong to one.
     Connecting(bool),
     /// The process is about to exit. An in-memory member leaves the group. A durable member keeps
     /// its data and remains a voter, except that it gives up its vote if it is one of only two
     /// durable voters. The core emits [`Event::Left`] when it is done.
     Stop,
-    /// Answer to [`Output::CheckProcess`], if the process ran on this machine.
+    /// The answer to [`Output::CheckProcess`]. It can be given only if the voter's process ran
+    /// on this machine.
     Process {
         /// The voter.
         member: Member,
@@ -272,8 +274,8 @@ pub enum Event {
     /// The member belongs to this lineage (one Raft history of the group) from now on.
     Lineage(Lineage),
     /// This member starts a new lineage (Raft history) from its own log. Either the old lineage
-    /// lost its majority, or it was to merge into another lineage that has since vanished. The
-    /// state machine is unchanged. An [`Event::Lineage`] is emitted afterwards.
+    /// lost its majority, or it lost a merge and the winner has since vanished. The state
+    /// machine is unchanged. An [`Event::Lineage`] is emitted afterwards.
     Continued {
         /// The previous lineage.
         from: Lineage,
@@ -301,7 +303,8 @@ pub enum Event {
         /// The total number of commands that `lineage` committed before it ended.
         commands: Index,
     },
-    /// This member left its lineage for the one that won their merge. The state machine is reset.
+    /// This member's lineage lost a merge, and the member has left it to join the winning
+    /// lineage. The state machine is reset.
     Merged {
         /// The lineage that lost the merge.
         from: Lineage,
@@ -311,8 +314,8 @@ pub enum Event {
         commands: Index,
         /// The number of commands that this member resubmitted to `into`.
         resubmitted: u64,
-        /// The number of commands dropped, because the merge policy discards them, this member is
-        /// read-only, or a restore rolled them back.
+        /// The number of commands that were not resubmitted, because the merge policy discards
+        /// them, this member is read-only, or restoring a backup rolled them back.
         dropped: u64,
     },
     /// Another lineage of the group was found but cannot be merged, for example because the policy
@@ -332,7 +335,8 @@ pub enum Event {
     },
     /// The group cannot commit for the given reason. `None` means that the stall has ended.
     Stalled(Option<Stall>),
-    /// This in-memory voter is stopping, and no connected member has a full copy of its commands.
+    /// This member is stopping and keeps its log only in memory, and no connected member has
+    /// all of its commands, so they may be lost.
     LastCopy,
     /// This member was removed from the group. The core automatically asks to rejoin.
     Removed,

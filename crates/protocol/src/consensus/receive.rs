@@ -32,9 +32,10 @@ impl Core {
                 incarnation,
                 surely,
             } => {
-                // The sender says that this member's incarnation is outdated. Take that as certain
-                // only if the sender's term is at least that of our last log entry. Our current
-                // term is no use here, because failed elections may have inflated it.
+                // The sender says that this member's incarnation is outdated. Treat that as certain
+                // only if the sender's term is at least the term of our last log entry. Do not
+                // compare with our current term, because failed elections may have raised it above
+                // the real leader's.
                 let known = if mutant!("futile-term-shuts-out") {
                     self.storing.hard().term
                 } else {

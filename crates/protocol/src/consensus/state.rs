@@ -32,9 +32,9 @@ pub struct HardState {
     pub starts: u64,
     /// A lower bound on the commit index. The entries up to it were persisted before this state.
     pub commit: LogIndex,
-    /// Set if this member continued the group without a quorum: the index of the log entry that
-    /// records this, and the previous lineage. That entry is stored after the hard state, so this
-    /// field is used to recreate it if a crash came in between.
+    /// Set if this member started its lineage by continuing the group without a quorum. Holds
+    /// the index of the `Recovery` log entry and the previous lineage. That entry is written
+    /// after the hard state, so a crash can lose it; it is then recreated from this field.
     pub continued: Option<(LogIndex, Lineage)>,
     /// A fingerprint of the store's location when this state was written, to detect a copied store;
     /// see [`super::Restored::place`]. It is 0 if unknown, as in format version 1.
@@ -50,13 +50,14 @@ pub struct History {
     pub ancestry: Ancestry,
     /// The voters that are known to keep their state in memory.
     pub volatile: Vec<Volatile>,
-    /// The other voter of a two-voter group, if this member may continue without that voter.
+    /// Set if the group has two voters and this member is the tie-breaker, which may continue
+    /// alone when the other voter is unreachable. Holds that other voter.
     pub outvotes: Option<Member>,
     /// Identifies the backup or restore that created the store, or 0 if none did. This is the value
     /// of [`super::Restored::backup`] at the member's latest start.
     pub backup: u64,
-    /// The time at which the member started from a backup. It is 0 if the member did not, or if it
-    /// has since followed a leader or become one.
+    /// The time at which the member started from a backup. It is 0 if the member did not start
+    /// from a backup, and is reset to 0 once the member follows a leader or becomes one.
     pub restored_at: u64,
 }
 
@@ -158,7 +159,8 @@ pub struct SnapshotMeta {
     pub last: Position,
     /// The number of commands that the snapshot covers.
     pub commands: Index,
-    /// The timestamp that was committed with the snapshot's last command.
+    /// The timestamp of the last command that the snapshot covers, by the clock of the leader
+    /// that appended the command.
     pub time: UnixMillis,
     /// The membership as of the last entry that the snapshot covers.
     pub membership: Membership,

@@ -66,8 +66,9 @@ pub struct Status {
     pub membership_index: LogIndex,
     /// Whether the log ends in a seal, the final entry of a lineage that has lost a merge.
     pub sealed: bool,
-    /// Whether commands are held back even if there is a leader. This happens after a recovery
-    /// until the other members have joined, and while another generation of the group has a leader.
+    /// Whether commands are held back even if there is a leader. This happens after a recovery,
+    /// until the other members have joined. It also happens while a group that was restored
+    /// from a backup and the original group both have a leader.
     pub suspended: bool,
     /// Whether this member is quiescent, so that it neither sends nor expects heartbeats.
     pub quiet: bool,

@@ -134,7 +134,7 @@ pub enum CriteriaError {
     Sampling {
         /// The number of items to keep.
         keep: u32,
-        /// The size of the window from which `keep` items are kept.
+        /// The sampling period: `keep` items are kept out of every `of`.
         of: u32,
     },
     /// The selection nests deeper than [`MAX_DEPTH`].
@@ -370,8 +370,9 @@ impl Criteria {
         Field { path }
     }
 
-    /// Returns criteria that select everything through an explicit `Op::Always`. The default
-    /// criteria have no instructions, so an operator such as `Op::Or` cannot be applied to them.
+    /// Returns criteria that select everything by means of an explicit `Op::Always`. The
+    /// default criteria also select everything, but their program is empty and so cannot be an
+    /// operand of an operator such as `Op::Or`.
     pub(super) fn always() -> Self {
         Self {
             program: vec![Op::Always],
@@ -542,8 +543,9 @@ impl Versioned for Wire {
 }
 
 impl Serialize for Criteria {
-    /// Serializes as text in human-readable formats. Other formats get the opaque, versioned bytes
-    /// of [`Criteria::to_wire`], so the criteria's encoding can change without affecting messages.
+    /// Serializes as text in human-readable formats. Other formats get the opaque, versioned
+    /// bytes of [`Criteria::to_wire`], so that the encoding of criteria can change without
+    /// changing the format of the messages that contain them.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
             serializer.collect_str(self)

@@ -53,7 +53,7 @@ impl Display for Criteria {
 /// Replaces the last two operands on the stack by their combination.
 fn join(stack: &mut Vec<(String, Binding)>, operator: &str, binding: Binding) {
     let right = stack.pop();
-    // Operators group to the left, so a right operand of the same operator needs parentheses.
+    // Operators are left-associative, so `a or (b or c)` must keep its parentheses.
     let tighter = if binding == Binding::Or {
         Binding::And
     } else {

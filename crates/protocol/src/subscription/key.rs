@@ -18,7 +18,7 @@ impl Digits {
             text: [0; 40],
             len: 0,
         };
-        // Forty bytes hold any 128-bit integer. Longer text becomes the empty string.
+        // The buffer's 40 bytes fit any 128-bit integer. If the text is longer, leave it empty.
         if write!(digits, "{number}").is_err() {
             digits.len = 0;
         }

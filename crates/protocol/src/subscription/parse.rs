@@ -12,7 +12,7 @@ use {
     },
 };
 
-/// Words that need backquotes if they are the first name of a path.
+/// Keywords. A field with such a name must be in backquotes when it starts a path.
 pub(super) const KEYWORDS: [&str; 12] = [
     "and", "or", "not", "in", "has", "true", "false", "null", "inf", "nan", "sample", "last",
 ];

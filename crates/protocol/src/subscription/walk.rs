@@ -26,7 +26,7 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    /// Returns the result that each test has if the field that it checks is missing.
+    /// Returns the outcomes that `tests` have when all the tested fields are missing.
     pub(super) fn of_absent(tests: &[Test]) -> Self {
         let spilled = if tests.len() > INLINE_TESTS {
             vec![0; tests.len().div_ceil(64)]
@@ -80,9 +80,10 @@ impl ser::Error for Unreadable {
 
 /// A position in the value, with the tests whose paths end there or lead through it.
 pub(super) struct Walk<'w> {
-    /// The tests on this value or its fields, sorted by path. The first `depth` segments are equal.
+    /// The tests that apply to this value or its fields, sorted by path. All their paths share
+    /// the first `depth` segments.
     tests: &'w [Test],
-    /// The index of `tests[0]` among all tests.
+    /// The index of `tests[0]` in the criteria's full list of tests.
     base: usize,
     depth: usize,
     /// Whether this value is an element of the sequence being tested. If so, only
@@ -352,8 +353,8 @@ impl<'w> Serializer for Walk<'w> {
 }
 
 impl Compound<'_> {
-    /// Descends into an enum variant. Tests of the enum itself see the variant's name, and paths to
-    /// the variant's fields include that name as a segment.
+    /// Descends into an enum variant. A test on the enum itself is evaluated against the
+    /// variant's name. A test on one of the variant's fields has that name as a path segment.
     fn variant(mut self, name: &str) -> Self {
         self.walk.observe(Scalar::Blob(name.as_bytes()));
         let (from, to) = self.find(name);

@@ -8,7 +8,8 @@ use {
 
 const MILLI: Duration = Duration::from_millis(1);
 
-/// A removed member receives no messages, and must not conclude that the group is merely idle.
+/// A member that is removed while the group is idle receives no messages, just as before.
+/// It must still detect its removal and rejoin.
 #[test]
 fn quiescent_member_notices_its_removal_and_rejoins() {
     let mut cluster = Cluster::formed([1, 2, 3, 4]);
@@ -58,8 +59,9 @@ fn leader_does_not_reply_to_its_own_stale_leave_request() {
     assert_eq!(said, []);
 }
 
-/// A dead voter in a group of three must not be removed. The quorum would still be two, and if
-/// another voter died while the removed one was catching up again, the majority would be lost.
+/// A dead voter in a group of three must not be removed, because the quorum would stay at
+/// two. Once removed, it could not vote until it had caught up again, so the failure of
+/// another voter in that time would cost the group its majority.
 #[test]
 fn restarted_voter_counts_before_it_catches_up() {
     let mut cluster = Cluster::formed([1, 2, 3]);

@@ -465,7 +465,8 @@ impl Cluster {
                 .map(|(id, _)| *id)
                 .collect();
             for id in due {
-                // A tick may leave another timer due at once. After five ticks, the node is stuck.
+                // After a tick, another timer may be due immediately, so tick again. If a timer is
+                // still due after five ticks, the node is in a busy loop and the test fails.
                 let due = |c: &Self| c.nodes[&id].core.as_ref().and_then(Core::next_deadline);
                 for _ in 0..5 {
                     self.input(id, Input::Tick);

@@ -211,7 +211,8 @@ fn rolling_replacement_of_all_members_keeps_the_quorum() {
     }
 }
 
-/// Each read sends new heartbeats. Voters that have had no time to reply must not count as missing.
+/// Each read starts a heartbeat round. When reads follow each other closely, voters that
+/// have had no time to reply must not count as missing.
 #[test]
 fn rapid_reads_do_not_mark_voters_as_missing() {
     let mut cluster = Cluster::formed([1, 2, 3]);

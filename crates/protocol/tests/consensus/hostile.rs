@@ -8,7 +8,8 @@ use {
     },
 };
 
-/// Regression test: a rejection of a nonexistent entry made the leader keep trying to read it.
+/// Regression test: after a follower rejected an append at an index beyond the end of the
+/// log, the leader kept trying to read that nonexistent entry from its store.
 // Guarantees: G1
 #[test]
 fn rejection_of_unsent_entries_is_a_violation() {

@@ -59,7 +59,8 @@ fn starve(cluster: &mut Cluster) {
     }));
 }
 
-/// Two members alternate proposals, so that each one starts a new run in the deduplication window.
+/// Uncommitted proposals must keep a known outcome even if they overflow the deduplication
+/// window. Two members take turns to propose, so each proposal adds a run of ids to it.
 // Guarantees: G1
 #[test]
 fn proposals_beyond_the_dedup_window_do_not_end_as_unknown() {

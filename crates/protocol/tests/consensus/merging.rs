@@ -363,7 +363,8 @@ fn unacknowledged_genesis_is_abandoned_for_any_lineage() {
 fn snapshot_saved_during_a_merge_is_offered_afterwards() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[1, 2], 5);
-    // Compact only the entries before the first command, so that this lineage can still merge.
+    // Compact only the entries before the first command, so that this lineage can still
+    // resubmit all of its commands in a merge.
     let upto = LogIndex(1);
     let taken = |c: &mut Cluster, id: u8| {
         let node = c.nodes.get_mut(&id).unwrap();
@@ -403,8 +404,8 @@ fn snapshot_saved_during_a_merge_is_offered_afterwards() {
     cluster.all_applied_by(&[1, 2, 6], 9);
 }
 
-/// Regression test: leaderless members with compacted logs kept starting and abandoning merges in
-/// turn, so too few of them were ever present to elect a leader.
+/// Regression test: leaderless members with compacted logs took turns starting and
+/// abandoning a merge. A merging member does not vote, so they never elected a leader.
 #[test]
 fn compacted_members_elect_a_leader_before_merging() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -466,8 +467,8 @@ pub(crate) const ALL: &[(&str, fn())] = named![
     compacted_lineage_wins_the_merge,
 ];
 
-/// A lineage must decide a merge by the voter count that it advertised, even after losing a voter.
-/// Otherwise, each lineage could yield to the other.
+/// A leader must rank its lineage in a merge by the voter count that it has advertised,
+/// even after losing a voter. Otherwise, both lineages could conclude that they have lost.
 // Guarantees: G5
 #[test]
 fn merge_is_decided_by_the_advertised_voter_count() {

@@ -6,7 +6,8 @@ use {
     mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, Restored, Token},
 };
 
-/// Returns the second at which a lone node starts a group if its first tick comes at `pause_ms`.
+/// Returns after how many seconds a lone node bootstraps a group. The node receives
+/// `inputs` at time zero, and is then suspended for `pause_ms` milliseconds.
 fn bootstrap_at(inputs: Vec<Input>, pause_ms: u64) -> u64 {
     let config = Config::new(GroupKeyId([9; 32]), peer(1), 1, 1);
     let mut out = Vec::new();
@@ -31,8 +32,9 @@ fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
     assert_eq!(bootstrap_at(vec![listed(), Input::Connecting(true)], 0), 30);
 }
 
-/// The new member must stay in the lineage even with an empty log: the leader may already count it
-/// as a voter, and then needs its vote after restarting.
+/// An admitted member must stay in the lineage even while its log is empty. The leader may
+/// already count it as a voter, and would then need its vote to be re-elected after a
+/// restart.
 #[test]
 fn admitted_durable_member_keeps_its_lineage_with_an_empty_log() {
     let mut cluster = Cluster::formed([1]);

@@ -167,8 +167,8 @@ fn stale_fetch_result_does_not_send_overwritten_entries() {
         let status = c.nodes[&leader].status();
         c.leader() == Some(leader) && status.commit == status.last.index
     });
-    // Reject appends at decreasing indices, so that the leader reads the same log range as before.
-    // After each rejection, deliver the outdated result of the earlier read.
+    // Reject appends at decreasing indices, so that the leader eventually requests the same
+    // log range as before. After each rejection, deliver the stale result of the earlier read.
     let mut sent: Vec<(LogIndex, Term)> = Vec::new();
     for prev in (1..=cluster.nodes[&leader].status().last.index.0).rev() {
         reject(&mut cluster, (leader, laggard), LogIndex(prev), last);

@@ -105,7 +105,8 @@ fn read_ids_are_not_reused_after_a_restart() {
     assert_ne!(first, asked());
 }
 
-/// The state machine restarts from the snapshot, but older stored entries stay in the log.
+/// After a restart, the state machine is loaded from the snapshot, but stored entries that
+/// precede the snapshot must remain part of the log.
 #[test]
 fn entries_before_the_snapshot_survive_a_restart() {
     let mut cluster = Cluster::formed([1]);
@@ -152,7 +153,8 @@ fn founder_that_lost_its_genesis_bootstraps_again() {
     assert_eq!(cluster.execute(1, "a"), committed(1));
 }
 
-/// The founder is interrupted after its first log entry has reached one of the other three nodes.
+/// The member that bootstraps the group restarts when its first log entry has reached only
+/// one of the other three nodes. The group must still form.
 #[test]
 fn partly_delivered_genesis_reaches_all_its_voters() {
     let mut cluster = Cluster::new([]);

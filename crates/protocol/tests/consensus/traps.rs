@@ -245,7 +245,8 @@ fn a_new_leader_answers_no_strong_read_before_it_has_committed() {
     assert_eq!(seen, 1, "the old entry was committed before the read");
 }
 
-/// A follower's read request confirms leadership only if leader and follower form a majority.
+/// A leader must not answer a follower's read request if it can reach only that follower,
+/// and the two of them are not a majority.
 #[test]
 fn leader_without_a_majority_serves_no_follower_read() {
     let mut cluster = Cluster::formed([1, 2, 3, 4, 5]);

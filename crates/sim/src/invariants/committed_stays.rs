@@ -28,8 +28,9 @@ impl Invariant for CommittedStays {
                 write: Write::Truncate(from),
             } if *lineage == subject.lineage && subject.written.hard.lineage == subject.lineage => {
                 let entry = subject.written.entry(*from);
-                // A lagging member may still follow a leader from before the entry was committed.
-                // It was not part of the commit quorum, so it may truncate the entry.
+                // A member whose term is older than the term in which the entry was committed was
+                // not part of the commit quorum. An outdated leader may legitimately make it
+                // truncate the entry.
                 let counted = line
                     .known_in(*from)
                     .is_some_and(|term| term <= subject.term);

@@ -56,7 +56,8 @@ impl Invariant for DurableFirst {
                 let leader = scene.stored(&message.to).filter(|image| {
                     image.hard.lineage == message.lineage && image.hard.term == message.term
                 });
-                // The leader may not have stored the entry yet, leaving no term to compare with.
+                // The leader may not have persisted the entry yet, in which case `theirs` is
+                // `None`.
                 let theirs = leader.and_then(|image| image.term(*matched));
                 let ours = durable.term(*matched);
                 let snapshot = durable.snapshot.as_ref();

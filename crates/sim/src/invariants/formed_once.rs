@@ -1,8 +1,9 @@
-//! Checks that a group is bootstrapped only once if `min_voters` is a majority of all nodes: only
-//! one history started from scratch ever has a leader. Continuing an earlier history is allowed.
+//! Checks that a group is bootstrapped only once if `min_voters` is a majority of all
+//! nodes: of the lineages that start with an empty log, only one ever has a leader.
+//! Lineages that continue an earlier lineage are not counted.
 //!
-//! This holds only while no node loses its disk and the group keeps `min_voters` voters, because
-//! removed nodes may bootstrap again.
+//! This holds only while no node loses its disk and the group keeps `min_voters` voters,
+//! because removed nodes may bootstrap again.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

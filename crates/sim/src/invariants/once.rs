@@ -1,6 +1,6 @@
-//! Checks that each Raft history applies an operation at most once, and in the order in which its
-//! proposer numbered it. The tag in each command is checked too, to catch commands that are
-//! duplicated when a merge resubmits them.
+//! Checks that each lineage applies an operation at most once, and applies each proposer's
+//! operations in the order of their sequence numbers. Also checks that no command's unique
+//! tag appears twice, to catch commands that are duplicated when a merge resubmits them.
 
 use {
     super::{Fact, Invariant, Scene, Subject},
@@ -17,7 +17,8 @@ pub(super) struct Once {
 }
 
 impl Once {
-    /// Marks what history `from` applied up to index `applied` as applied in its successor `into`.
+    /// Records the operations that lineage `from` applied, up to the index `applied`, as also
+    /// applied in its successor `into`.
     fn share(&mut self, from: Lineage, into: Lineage, applied: LogIndex) {
         let shared = |(lineage, index): (Lineage, LogIndex)| lineage == from && index <= applied;
         let operations = self.operations.iter();

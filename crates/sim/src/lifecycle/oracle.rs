@@ -25,7 +25,8 @@ struct User {
     held: Writes,
     /// Whether the node has reported a merge, which replaces its state, since `held` was recorded.
     was_reset: bool,
-    /// The acknowledged writes that restoring a backup undid. Cleared once the node is in a group.
+    /// The acknowledged writes that are missing from the backup that the node was restored
+    /// from. Cleared once the node continues the group, learns of a leader or merges.
     taken_back: Option<Writes>,
     /// Since when the node has had no leader without reporting a stall.
     silent_since: Option<Nanos>,
@@ -37,8 +38,8 @@ pub(super) struct Oracle {
     together: BTreeMap<(usize, usize), Nanos>,
     /// For each acknowledged write, the acknowledged writes that were applied before it.
     pasts: BTreeMap<u64, Writes>,
-    /// For each lineage, the writes that it must not lose, because peers connected to the node that
-    /// started the lineage held them at that time.
+    /// For each lineage, the writes that it must contain. These are the writes that the
+    /// connected peers of the lineage's first member held when that member started it.
     owed: BTreeMap<Lineage, Writes>,
     /// The lineages whose `Continued` event reported that no writes were lost.
     complete: BTreeSet<Lineage>,
@@ -270,8 +271,8 @@ impl Oracle {
     /// After a quiet period, checks that no acknowledged write was reordered or silently lost (H2).
     pub(super) fn settled(&mut self, world: &World) -> Result<(), Failure> {
         let chronicle = &world.chronicle;
-        // Check whether the group was bootstrapped only once. Otherwise, the generation numbers of
-        // its lineages have different starting points and cannot be compared.
+        // Generation numbers, which order restores from backups, are comparable only between
+        // lineages with a common root. So check whether the group was bootstrapped only once.
         let founded_once = chronicle
             .lineages
             .keys()
@@ -312,7 +313,8 @@ impl Oracle {
                 }
             }
             let user = &mut self.users[node.id];
-            // A stalled node may appear to lack writes, as it needs a leader to reapply its log.
+            // Skip a stalled node. It may appear to have lost writes, because it cannot reapply its
+            // log until it has a leader.
             if is_stalled(node) {
                 continue;
             }

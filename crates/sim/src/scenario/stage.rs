@@ -35,7 +35,8 @@ pub(super) struct Stage {
     pub(super) ended: Vec<(OperationId, Ended)>,
     pub(super) remembered: u64,
     pub(super) divided: bool,
-    /// Each node's member id, saved by "runs twice" for a later "has kept its place" check.
+    /// Each node's member id at the time of the scenario sentence "runs twice". The assertion
+    /// "has kept its place" later compares the current ids with these.
     pub(super) lives: Vec<Member>,
     policy: MergePolicy,
     end_here: bool,

@@ -251,7 +251,8 @@ impl World {
         let disk = &self.nodes[node].disk;
         let (old, new) = (disk.durable().hard.member, disk.written().hard.member);
         if old != new {
-            // This sync changes the member id. Archive the disk, as the old id's votes still count.
+            // This sync replaces the member id stored on the disk. Archive the old content, because
+            // the invariant checks still need the votes that were cast under the old id.
             self.archive_disk(disk.durable().clone());
         }
         self.nodes[node].disk.sync(record);
@@ -271,7 +272,8 @@ impl World {
 
     fn apply(&mut self, node: usize, entries: Vec<CommittedEntry>) -> Result<(), Failure> {
         // The core may already have moved to a new lineage, but these entries belong to the state
-        // machine's lineage. Show that one to the invariant checks while the entries are applied.
+        // machine's lineage. While applying them, put the state machine's lineage into `view`,
+        // which the invariant checks read.
         let lineage = self.nodes[node].lineage;
         let after = core::mem::replace(&mut self.nodes[node].view.lineage, lineage);
         let mut last = self.nodes[node].applied;
@@ -338,7 +340,8 @@ impl World {
             entries.push(entry.clone());
             index = index.next();
         }
-        // A stalled read completes late, with the entries as they were at the time of the request.
+        // Occasionally delay the read by up to 3 s. It still returns the entries as they were at
+        // the time of the request, so they may be stale when they arrive.
         let slowest = if self.rng.chance(self.habits.stalled_reads) {
             3_000 * MILLI
         } else {

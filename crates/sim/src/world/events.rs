@@ -27,21 +27,21 @@ pub enum Event {
     Wake {
         /// The node.
         node: usize,
-        /// How often the node had started when this was scheduled. Detects a restart since then.
+        /// The node's start count when scheduled. The event is ignored after a restart.
         life: u32,
     },
     /// A disk sync completes.
     Synced {
         /// The node.
         node: usize,
-        /// How often the node had started when this was scheduled. Detects a restart since then.
+        /// The node's start count when scheduled. The event is ignored after a restart.
         life: u32,
     },
-    /// A delayed input reaches the core.
+    /// A delayed input reaches a node's consensus state machine.
     Tell {
         /// The node.
         node: usize,
-        /// How often the node had started when this was scheduled. Detects a restart since then.
+        /// The node's start count when scheduled. The event is ignored after a restart.
         life: u32,
         /// The input.
         input: Box<Input>,
@@ -50,7 +50,7 @@ pub enum Event {
     SnapshotArrives {
         /// The node that requested the snapshot.
         node: usize,
-        /// How often the node had started when this was scheduled. Detects a restart since then.
+        /// The node's start count when scheduled. The event is ignored after a restart.
         life: u32,
         /// The requested snapshot.
         meta: Box<SnapshotMeta>,
@@ -65,7 +65,7 @@ pub enum Event {
         peer: usize,
         /// Whether the link is up.
         up: bool,
-        /// A sequence number. The event is ignored if the link has changed again since.
+        /// Numbers this change of the link. The event is ignored if a later change has occurred.
         serial: u64,
     },
     /// A node discovers its peers.
@@ -77,7 +77,7 @@ pub enum Event {
     Resume {
         /// The node.
         node: usize,
-        /// How often the node had started when this was scheduled. Detects a restart since then.
+        /// The node's start count when scheduled. The event is ignored after a restart.
         life: u32,
     },
     /// A node starts.

@@ -20,7 +20,8 @@ use {
     },
 };
 
-/// Simulates a clock that is far ahead: added to an incarnation number, it exceeds all normal ones.
+/// The offset that simulates a wall clock far in the future. Incarnation numbers come from
+/// the clock, so adding this offset makes one larger than any from a correct clock.
 const AHEAD: u64 = 1 << 32;
 
 impl World {
@@ -31,8 +32,9 @@ impl World {
         }
         self.starts += 1;
         let starts = self.starts * 100;
-        // Real incarnation numbers are timestamps, so space them widely. The core needs the gaps:
-        // it adds 1 when a member leaves its lineage, and up to 1000 when it starts from a backup.
+        // Real incarnation numbers are timestamps, so leave wide gaps between them. The consensus
+        // core relies on the gaps: it adds 1 to the number when a member leaves its lineage, and
+        // up to 1000 when the member starts from a backup.
         let begun = self.starts * 10_000;
         // Simulate a wall clock that is unset or far ahead.
         let slow = self.rng.chance(self.habits.slow_clocks);
@@ -57,7 +59,7 @@ impl World {
         state.sync_time.get_or_insert(MILLI);
         state.haste = (0, 0);
         state.sync_ends = (now, now);
-        // Do not confirm the previous process's pending syncs to the new one.
+        // Discard the old process's pending syncs, so they are not reported to the new process.
         state.syncing.clear();
         state.overdue = 0;
         let image = state.disk.durable();
@@ -175,7 +177,8 @@ impl World {
     pub(crate) fn lose_disk(&mut self, node: usize) {
         let state = &mut self.nodes[node];
         let disk = core::mem::take(&mut state.disk);
-        // Mark both the running and the stored member id as wiped. They differ until a sync.
+        // Mark two member ids as wiped: the one in memory and the one on disk. They differ if
+        // the node has taken a new id that is not synced yet.
         let members = [state.member, disk.durable().hard.member];
         state.member = Member::default();
         self.wiped.extend(
@@ -243,7 +246,7 @@ impl World {
     /// Returns whether all acknowledged commands would survive the loss of this node's disk.
     pub fn may_lose(&self, node: usize) -> bool {
         let member = self.nodes[node].member;
-        // A second process with a node's key will be stopped, so its disk cannot be relied on.
+        // Do not count a duplicate (a second process with a node's key): it will be stopped.
         let stays = |other: &Node| {
             other.process != Process::Absent && !other.leaving && !self.is_duplicate(other.id)
         };
@@ -251,7 +254,7 @@ impl World {
             let mut nodes = self.nodes.iter();
             *voter != member && nodes.any(|other| other.member == *voter && stays(other))
         };
-        // Refuse if there are several lineages, whose commands may not have been merged yet.
+        // With several lineages (Raft histories), commands may be unmerged, so a loss is unsafe.
         let mut lineages = self
             .nodes
             .iter()
@@ -272,11 +275,12 @@ impl World {
         })
     }
 
-    /// Returns whether some member's latest membership can never reach a quorum again.
+    /// Returns whether the voters in some node's latest membership can never form a quorum
+    /// again.
     ///
     /// This happens if one voter loses its disk and a leader, unaware of that, removes another
-    /// voter. It also happens if the voters merge into another lineage and leave behind a member
-    /// that cannot follow, because it has compacted its log or refuses merges.
+    /// voter. It also happens if the voters merge into another lineage and leave behind a
+    /// member that cannot follow, because it has compacted its log or refuses merges.
     pub fn lost_a_majority(&self) -> bool {
         self.nodes.iter().any(|node| {
             let written = node.disk.written();
@@ -334,7 +338,7 @@ impl World {
         }
     }
 
-    /// Injects `fault` unless it exceeds the group's fault tolerance. Returns whether it did.
+    /// Injects `fault` if the group can tolerate it. Returns whether the fault was injected.
     pub fn suffer(&mut self, fault: Fault) -> Result<bool, Failure> {
         let now = self.queue.now();
         let up = |world: &Self, node: usize| world.nodes[node].is_up();
@@ -413,7 +417,8 @@ impl World {
                 self.nodes[node].disk_failed = true;
                 self.input(node, Input::StorageFailed)?;
                 self.crash(node, Unsynced::Torn);
-                // `crash` skips a process that has already stopped, so crash the disk explicitly.
+                // If the error has already stopped the process, `crash` does nothing, so apply the
+                // crash to the disk here.
                 if self.nodes[node].durable {
                     self.crash_disk(node, Unsynced::Torn);
                 }

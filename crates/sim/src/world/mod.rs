@@ -93,9 +93,9 @@ pub struct World {
     pub chronicle: Chronicle,
     /// The requests and replies of all clients.
     pub history: History,
-    /// For each answered client operation, the lineage (Raft history) that answered it.
+    /// For each answered client operation, the lineage (Raft history) in which it was executed.
     pub answered_in: BTreeMap<OperationId, Lineage>,
-    /// Maps the unique id of each acknowledged command to the Raft history that acknowledged it.
+    /// Maps each acknowledged command's unique id to the lineage that acknowledged the command.
     pub acknowledged: BTreeMap<u64, Lineage>,
     /// Maps each command's unique id (its tag) to the client operation that submitted it.
     pub tags: BTreeMap<u64, OperationId>,
@@ -105,7 +105,7 @@ pub struct World {
     pub acted: Vec<usize>,
     /// Whether `go_on` returns as soon as a node acts as leader, so that a fault can be injected.
     pub watch_leaders: bool,
-    /// The number of commands that writers reported as dropped in merges.
+    /// The number of commands dropped when lineages merged, as reported by non-observer nodes.
     pub dropped: u64,
     /// The events that nodes have reported. The caller drains this list.
     pub told: Vec<(usize, mosaik_protocol::consensus::Event)>,
@@ -174,7 +174,7 @@ impl World {
         self.trace.event(self.queue.now(), key, text);
     }
 
-    /// Checks a fact about `node` against every invariant.
+    /// Checks that `fact`, an observation about `node`, violates no invariant.
     pub(crate) fn fact(&mut self, node: usize, fact: &Fact<'_>) -> Result<(), Failure> {
         let scene = Scene {
             chronicle: &self.chronicle,

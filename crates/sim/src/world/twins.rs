@@ -1,8 +1,8 @@
-//! Duplicates: a copy of a node's disk that runs beside the original, with the same key.
+//! Simulates a duplicate identity: a second process that runs from a copy of a node's disk.
 //!
-//! A node has one link per key, so it reaches only one of the two processes at a time and may
-//! switch at any moment. Both processes can send to every node. The real driver's duplicate
-//! detection is not simulated: this models the period before it takes effect.
+//! Both processes use the same key. A peer has one link per key, so it reaches only one of
+//! them at a time and may switch at any moment. Both can send to every peer. The real
+//! driver's duplicate detection is not simulated: this models the time before it triggers.
 
 use {
     super::World,
@@ -93,7 +93,7 @@ impl World {
         let mut duplicate = Node::new(process, config, self.rng.below(1 << 40));
         duplicate.disk = Disk::put_back(copy);
         duplicate.sync_time = Some(MILLI);
-        // Give the disk a location id that was never used, so that it is recognized as a copy.
+        // Give the disk a location id that was never used, so the node detects that it is a copy.
         duplicate.place = (1 << 32) + (self.starts << 16);
         if known.is_some() {
             duplicate.life = self.nodes[process].life;
@@ -126,8 +126,8 @@ impl World {
         Ok(true)
     }
 
-    /// Switches the link of `node` between the original and the duplicate. Returns `false` if there
-    /// is no duplicate, or if `node` is one of the two.
+    /// Redirects the link of `node` from the original process to its duplicate, or back.
+    /// Returns `false` if there is no duplicate, or if `node` is the original or the duplicate.
     pub fn mislead(&mut self, node: usize) -> Result<bool, Failure> {
         if self.runs_twice(node) {
             return Ok(false);
@@ -181,8 +181,8 @@ impl World {
         let image = self.nodes[ends].disk.written().clone();
         self.lose_disk(ends);
         if ends == process && is_needed && self.has_lost_majority_of(&image) {
-            // Without the duplicate's disk, the lineage that it followed (usually one it founded)
-            // has no majority. Stop requiring the writes acknowledged in that lineage to survive.
+            // The duplicate's lineage (usually one that it bootstrapped) loses its majority with
+            // this disk. Exempt the writes acknowledged in that lineage from the durability check.
             let (chronicle, nodes) = (&self.chronicle, &self.nodes);
             let goes_on = |by: &Lineage| {
                 let mut left = nodes.iter().map(|node| node.disk.written().hard.lineage);

@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// A description of one guarantee that a store must provide, and the function that tests it.
+/// A test case: the description of a store guarantee, and the function that tests it.
 pub type Case<F> = (&'static str, fn(&mut F));
 
 /// Returns all conformance test cases.

@@ -61,7 +61,8 @@ pub trait Fixture {
 /// If the store breaks a promise.
 pub fn run<F: Fixture>(fixture: &mut F) {
     for (promise, case) in cases() {
-        // Names the failing case; the test harness shows this output only on failure.
+        // Print the case's name, so that a failure can be traced to it. The test harness shows
+        // this output only on failure.
         println!("checking: {promise}");
         case(fixture);
     }

@@ -1,5 +1,5 @@
-//! The model: a second implementation of the rules for batches, as simple as possible. It shares no
-//! code with the stores.
+//! A minimal reference implementation of write batches, against which stores are compared.
+//! It shares no code with the stores.
 
 use {
     bytes::Bytes,

@@ -8,13 +8,14 @@ use {
     },
 };
 
-/// An endless series of batches for one group. Each batch follows from its number and the preceding
-/// state, and stores its number in the hard state.
+/// An endless series of batches for one group. Each batch is derived from its number and
+/// the group's preceding state, and stores its number in the hard state.
 ///
-/// In a crash test, a process writes the batches, reports the acknowledged ones, and is killed. The
-/// test then reopens the store and reads the batch number from the hard state. That number must be
-/// at least the last acknowledged one. It determines the expected contents, which reveals any
-/// missing, partial or repeated batch.
+/// In a crash test, a process writes the batches, reports the acknowledged ones, and is
+/// killed. The test then reopens the store and reads the batch number from the hard state.
+/// That number must be at least that of the last acknowledged batch. The test computes the
+/// expected contents from the number, and so detects any missing, partial or repeated
+/// batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Workload {
     /// The seed from which the batches are generated.

@@ -1,4 +1,4 @@
-//! [`Ahead`]: the state of a group according to the journal, which can be ahead of the tables.
+//! [`Ahead`]: a group's latest state, including journaled writes not yet in the database.
 
 use mosaik_protocol::store::{Change, Entry, GroupState, WriteBatch};
 
@@ -9,7 +9,8 @@ pub(super) struct Ahead {
     pub(super) state: Option<GroupState>,
     /// The first log index whose entry may be only in the journal, and not yet in the database.
     recent_start: u64,
-    /// The terms of the entries from `recent_start` on, as ascending `(first index, term)` pairs.
+    /// The terms of the entries from `recent_start` on. Each run of entries with the same term
+    /// is stored as `(first index, term)`, in ascending order.
     recent: Vec<(u64, u64)>,
 }
 
@@ -23,7 +24,7 @@ impl Ahead {
         }
     }
 
-    /// The term of a recent entry, or `None` if the entry is in the tables.
+    /// Returns the term of entry `index`, or `None` if it must be read from the database.
     pub(super) fn recent_term(&self, index: u64) -> Option<u64> {
         let run = self.recent.partition_point(|&(first, _)| first <= index);
         let (_, term) = self.recent.get(run.checked_sub(1)?)?;

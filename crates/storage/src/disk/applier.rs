@@ -1,7 +1,7 @@
-//! The applier thread: applies journaled commits to the tables.
+//! The applier thread: copies commits from the write-ahead journal to the database tables.
 //!
-//! The applier's commits need no fsync, because they can be replayed from the journal. The tables
-//! are made durable before the journal reuses a file, and when the store closes.
+//! The applier's transactions need no fsync, because the journal can replay them. The
+//! tables are made durable before the journal reuses a file, and when the store closes.
 
 use {
     super::{
@@ -26,9 +26,9 @@ const GARBAGE_WHEN_BUSY: usize = 512;
 const GARBAGE_WHEN_IDLE: usize = 16_384;
 /// How long the store must be idle before unused records are deleted in a commit of their own.
 const IDLE_DELAY: Duration = Duration::from_millis(50);
-/// How long to wait before another attempt on a full disk.
+/// How long the applier waits before it retries a write that failed on a full disk.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Target bytes of write batches per transaction, when replaying the journal or on a full disk.
+/// The target transaction size in bytes, during journal replay or while the disk is full.
 const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) struct Applier {
@@ -38,12 +38,14 @@ pub(super) struct Applier {
     groups: BTreeMap<GroupId, GroupRecord>,
     has_garbage: bool,
     waiting: VecDeque<Frame>,
-    /// Bytes taken from the pipeline that have not yet been reported back to it as applied.
+    /// The size of the frames that were taken from the pipeline but still count towards its
+    /// backlog, because they have not been reported as applied.
     uncounted_bytes: usize,
-    /// Journal frames applied since the last fsync. They are reapplied if a full disk undoes them.
+    /// Journal frames applied since the last fsync. A full disk forces the database to reopen,
+    /// which rolls these frames back, so they are kept to be applied again.
     applied: VecDeque<Frame>,
     must_reopen: bool,
-    /// Whether reopening the database has already freed the space set aside for a full disk.
+    /// Whether the reserved disk space was already released in order to reopen the database.
     has_reserve: bool,
 }
 
@@ -123,7 +125,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Sets space aside again for handling a full disk. Returns `true` if more is still needed.
+    /// Refills the disk space reserve. Returns `true` if the disk is too full to refill it all.
     fn refill_reserve(&self) -> Result<bool, StoreError> {
         let reserve = self.shared.home.reserve.as_ref();
         let Some(reserve) = reserve.filter(|reserve| !reserve.is_whole()) else {
@@ -199,7 +201,8 @@ impl Applier {
         self.transact(&database, garbage, durable)
             .inspect_err(|error| {
                 if matches!(error, StoreError::NoSpace { .. }) {
-                    // Reopening the database undoes unsynced commits, so queue them again.
+                    // The database must now be reopened, which rolls back its unsynced commits.
+                    // Queue their frames again.
                     self.must_reopen = true;
                     self.shared.pipeline.set_reverted();
                     self.groups.clear();

@@ -118,8 +118,8 @@ impl Target {
         })
     }
 
-    /// Removes a failed copy. The tables are deleted first and the `COPYING` file after all other
-    /// data, so that leftovers cannot be opened as a store.
+    /// Removes a failed copy. Deletes the database file first and the `COPYING` file after all
+    /// other data, so that an interrupted removal leaves nothing that can be opened as a store.
     fn clear(self, beside: &[&str]) -> io::Result<()> {
         let files = [TABLES].iter().chain(beside).chain(&JOURNALS);
         for name in files.chain(&[COPYING, LOCK]) {
@@ -242,7 +242,7 @@ fn copy_file(source: &mut File, to: &Path) -> io::Result<File> {
 struct Copy {
     database: Database,
     copied: BackUp,
-    /// The copy's next unused [`Space`] id: one more than the highest id copied so far.
+    /// The copy's next unused key prefix ([`Space`]): one more than the highest one copied.
     next_space: u64,
     waiting: Vec<(RecordKey, Vec<u8>)>,
     waiting_groups: Vec<([u8; 33], Vec<u8>)>,
@@ -271,8 +271,8 @@ impl Copy {
         wanted: &dyn Fn() -> bool,
     ) -> Result<(), StoreError> {
         let database = from.database()?;
-        // Get `database` before waiting for commits to reach the tables. In the opposite order, the
-        // file could be reopened between the two steps, which can undo those commits.
+        // Get the `database` handle before waiting for the journal to be applied. If we waited
+        // first, the file could be reopened in between, which can roll back applied commits.
         from.pipeline.wait_applied()?;
         let record = guard(&from.file, || {
             read::visit(&database, group, |key, value| {

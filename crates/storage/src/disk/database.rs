@@ -208,10 +208,10 @@ impl Database {
 
     /// Verifies a cleanly closed file, which redb itself opens without checking.
     ///
-    /// Records are checked first, because their errors locate the damage. Then every page is
-    /// checked, because a damaged free list would let later commits overwrite pages in use. If redb
-    /// falls back to the previous commit, journal replay restores the missing data or reports the
-    /// gap.
+    /// Records are checked first, because a record's error says where the damage is. Then every
+    /// page is checked, because a damaged free list would let later commits overwrite pages in
+    /// use. That check may roll the file back by one commit. Journal replay then either
+    /// restores the commit or reports it as missing.
     fn verify(&mut self) -> Result<Vec<GroupId>, StoreError> {
         let groups = read::groups(self)?;
         for &group in &groups {
@@ -342,7 +342,7 @@ impl Drop for Database {
     }
 }
 
-/// The tables as of one commit.
+/// A read-only snapshot of the database tables.
 pub(super) struct Reader {
     pub(super) meta: redb::ReadOnlyTable<&'static [u8], &'static [u8]>,
     pub(super) records: redb::ReadOnlyTable<RecordKey, &'static [u8]>,

@@ -104,8 +104,8 @@ impl<'t> Tables<'t> {
             if deleted < budget {
                 let key = record::garbage_key(space);
                 self.meta.remove(key.as_slice()).map_err(&error)?;
-                // Removing the `Garbage` marker counts as a deletion too. Otherwise, markers with
-                // no records left to delete could keep the loop running past its budget.
+                // Charge the removal of the `Garbage` entry itself to the budget. Otherwise, many
+                // entries with empty ranges could keep the loop running past its budget.
                 deleted += 1;
             }
         }
@@ -130,7 +130,7 @@ pub(super) struct Attempt {
     pub(super) node: NodeRecord,
     /// The changed groups; `None` for a removed one.
     pub(super) groups: BTreeMap<GroupId, Option<GroupRecord>>,
-    /// Groups that this transaction creates. They hold no older records that could be damaged.
+    /// Groups that this transaction creates. They have no older records to verify.
     pub(super) created: Vec<GroupId>,
     pub(super) has_garbage: bool,
 }

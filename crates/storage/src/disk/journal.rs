@@ -19,7 +19,7 @@ struct JournalFile {
     medium: Arc<dyn Medium>,
     name: String,
     len: u64,
-    /// The last sequence number in the file, or 0 if it holds nothing that is still needed.
+    /// The sequence number of the file's last commit, or 0 if none of its commits is needed.
     last: u64,
 }
 
@@ -170,8 +170,9 @@ impl Journal {
         ))
     }
 
-    /// Returns the last commit that must be durable in the tables before a frame of `len` bytes is
-    /// written, since writing it overwrites the inactive file. 0 if it fits in the active file.
+    /// Returns the sequence number up to which the tables must be durable before a frame of
+    /// `len` bytes is written. If the frame fits in the active file, this is 0. Otherwise the
+    /// frame overwrites the inactive file, so this is the last commit in that file.
     pub(super) fn must_be_applied(&self, len: u64) -> u64 {
         match self.next_position(len) {
             (number, _) if number == self.active => 0,

@@ -18,8 +18,9 @@ use {
     thiserror::Error,
 };
 
-/// Temporary name of a new store's tables file, used until the tables and the journal are durable.
-/// Once the file has its final name, the store is complete, so any missing file means damage.
+/// Temporary name of a new store's database file, used until it and the journal are
+/// durable. The final name thus marks a complete store, in which a missing file indicates
+/// corruption.
 const UNFINISHED: &str = "groups.redb.new";
 pub(super) const LOCK: &str = "LOCK";
 /// How long opening a store waits for read-only users to release the lock, so that a monitoring
@@ -128,7 +129,8 @@ impl DirectoryLock {
         let locked = loop {
             let locked = file.try_lock();
             let is_held = matches!(locked, Err(TryLockError::WouldBlock));
-            // Wait for readers but not for a writer. Only a writer also blocks a shared lock.
+            // Retry while readers hold the lock, but fail at once if a writer does. To tell them
+            // apart, try a shared lock, which only a writer blocks.
             if !is_held || file.try_lock_shared().is_err() || Instant::now() >= deadline {
                 break locked;
             }
@@ -155,7 +157,8 @@ impl DirectoryLock {
         }
     }
 
-    /// Fails if this reader found no lock file to lock, and a writer has since created one.
+    /// Fails if the store was opened read-only without a lock file, and a writer has since
+    /// created that file.
     pub(super) fn check(&self) -> Result<(), OpenError> {
         let path = self.directory.join(LOCK);
         let found = self.file.is_none() && path.try_exists().unwrap_or(true);

@@ -202,13 +202,13 @@ impl Medium for FileMedium {
             None => self.file.sync_data(),
         };
         synced.inspect_err(|_| {
-            // Ignore errors: if the failed sync cannot even be recorded, later writes fail too.
+            // Best effort: the sync error is returned even if the marker file cannot be created.
             let _ = File::create(&self.unsynced);
         })
     }
 }
 
-/// The first failed operation on a medium.
+/// The first I/O error that occurred on a file.
 #[derive(Clone, Debug)]
 struct Fault {
     operation: &'static str,
@@ -216,8 +216,8 @@ struct Fault {
     detail: String,
 }
 
-/// The medium that redb uses. After the first failed write, it refuses all further writes. It
-/// remembers the failure, because redb's errors do not include it.
+/// Wraps the database file for redb. After the first failed write, it refuses all further
+/// writes. It also records the I/O error, because redb's own errors do not include it.
 #[derive(Clone, Debug)]
 pub(super) struct Watched {
     medium: Arc<dyn Medium>,

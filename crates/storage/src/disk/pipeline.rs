@@ -84,9 +84,9 @@ impl Pipeline {
         }
     }
 
-    /// Queues a journaled frame for the thread that updates the database, and blocks if too much is
-    /// queued. Never blocks while an error stalls that thread; the journal's size then bounds the
-    /// queue.
+    /// Queues a journaled frame for the applier thread, and blocks while the backlog is too
+    /// large. Does not block while an error stalls the applier. In that case, the journal's
+    /// size limits the backlog.
     pub(super) fn push(&self, frame: Frame) {
         let mut state = lock(&self.state);
         state.journaled = frame.sequence;
@@ -196,7 +196,7 @@ impl Pipeline {
         self.changed.notify_all();
     }
 
-    /// Records that the tables were reverted to the last checkpoint.
+    /// Records that the tables were rolled back to their last durable commit.
     pub(super) fn set_reverted(&self) {
         let mut state = lock(&self.state);
         state.applied = state.checkpointed;

@@ -1,17 +1,18 @@
 //! Detects that a store's files were copied or restored from a copy.
 //!
-//! A restored store may lack acknowledged writes, and its contents alone cannot reveal that.
-//! However, copied files get new creation times. A marker file therefore records the creation times
-//! of the store's files and of itself, together with a random *place id*. If the times no longer
-//! match, the directory gets a new place id.
+//! A restored store may lack acknowledged writes, and its contents alone cannot reveal
+//! that. However, copied files get new creation times. A marker file therefore records the
+//! creation times of the store's files and of itself, together with a random *place id*. If
+//! the times no longer match, the directory gets a new place id.
 //!
-//! The marker is recreated on the first query after the store is opened, before any group is
-//! opened. A copy from an earlier run is thus detected even if it overwrites the existing files in
-//! place.
+//! Overwriting files in place keeps their creation times. To detect that too, the marker is
+//! recreated in each run, when the place id is first requested and before any group is
+//! opened. A marker copied from an earlier run then records the wrong time for itself.
 //!
-//! Volume and virtual machine snapshots preserve creation times, so rolling back to one is left for
-//! the other group members to detect (see `mosaik_protocol::consensus`). On file systems without
-//! creation times, inode numbers are compared instead. Without either, copies go undetected.
+//! Volume and virtual machine snapshots preserve creation times, so the other group members
+//! must detect a rollback to one (see `mosaik_protocol::consensus`). On file systems
+//! without creation times, inode numbers are compared instead. Without either, copies go
+//! undetected.
 
 use {
     super::{
@@ -119,8 +120,8 @@ fn births(directory: &Path, mark: &str) -> io::Result<Vec<(String, Birth)>> {
     names.into_iter().map(birth).collect()
 }
 
-/// Parses the marker file's `text` and returns the directory id in it. Returns `None` if the text
-/// is invalid or does not describe the files now in `directory`, as after a copy.
+/// Parses the marker file's `text` and returns the place id in it. Returns `None` if the
+/// text is invalid or does not describe the files now in `directory`, as after a copy.
 fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let mut lines = text.lines();
     if lines.next()? != HEADER {
@@ -129,8 +130,8 @@ fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let number = lines.next()?.strip_prefix("place ")?;
     let number = u64::from_str_radix(number, 16).ok()?;
     let mut found = births(directory, PLACE).ok()?.into_iter();
-    // macOS Finder preserves creation times when copying, so also compare inodes if they are
-    // stable.
+    // The macOS Finder preserves creation times when copying, so also compare inode numbers on
+    // APFS and HFS, where they are stable across mounts.
     #[cfg(target_os = "macos")]
     let check_inode = {
         let kind = rustix::fs::statfs(directory)
@@ -213,7 +214,7 @@ mod tests {
         (temp, directory)
     }
 
-    /// Waits until the file system's coarse clock for creation times has advanced.
+    /// Waits until a new file would get a later creation time than all existing files.
     fn tick(directory: &Path) {
         let probe = directory.join("probe");
         let birth = || {

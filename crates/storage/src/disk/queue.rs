@@ -88,7 +88,7 @@ struct MailboxState {
 }
 
 impl Mailbox {
-    /// Counts a submission. Returns false if `limit` submissions are outstanding already.
+    /// Counts a batch as outstanding. Returns `false` if `limit` batches already are.
     pub(super) fn reserve(&self, limit: usize) -> bool {
         let mut state = lock(&self.0);
         let free = state.outstanding < limit;

@@ -36,14 +36,14 @@ pub(super) struct NodeRecord {
     pub(super) next_space: u64,
     /// The last journal commit that the tables contain.
     pub(super) applied: u64,
-    /// Distinguishes this store's journal from others.
+    /// The store's random id, used to reject a journal that belongs to another store.
     pub(super) id: StoreId,
     /// Size of a journal file, in bytes.
     pub(super) journal_bytes: u64,
 }
 
-/// Marks a store as a backup or a restored copy. Original stores have no such record, and older
-/// versions ignore it.
+/// Marks a store as a backup or a restored copy. Original stores have no such record, and
+/// older versions of this crate ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
     /// The id of the original store, shared by all its direct and indirect copies.

@@ -81,7 +81,7 @@ impl Reserve {
         state.held >= state.wanted
     }
 
-    /// Frees the reserved disk space so that the database can use it. Returns `false` if empty.
+    /// Frees the reserved disk space for the database. Returns `false` if there was none.
     pub(super) fn release(&self) -> Result<bool, StoreError> {
         let mut state = lock(&self.state);
         if state.held == 0 {
@@ -140,8 +140,8 @@ fn is_sparse(_metadata: &Metadata) -> bool {
     false
 }
 
-/// Allocates disk space for a range of the file. No sync is needed: if a power failure undoes the
-/// allocation, the space is free again.
+/// Allocates disk space for a range of the file. No sync is needed: if a power failure
+/// undoes the allocation, the space becomes free, so recovery can still use it.
 fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), offset, len) {

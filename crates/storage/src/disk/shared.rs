@@ -27,7 +27,8 @@ const REOPEN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) struct Shared {
-    /// `None` while the file awaits reopening after a full disk, and once the store has stopped.
+    /// The open database. `None` after the store has stopped, or after a full disk until the
+    /// applier reopens the file.
     database: Mutex<Option<Arc<Database>>>,
     status: Mutex<Status>,
     pub(super) queue: Queue,
@@ -118,8 +119,8 @@ impl Shared {
         run: impl Fn(&Database) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         self.read(|database| {
-            // Wait for the journal to be applied only once `database` is in hand. If we waited
-            // first, the file could be reopened in between, which can revert applied commits.
+            // Wait for the journal to be applied only after acquiring `database`. If we waited
+            // first, the file could be reopened in between, which can roll back applied commits.
             self.pipeline.wait_applied()?;
             run(database)
         })
@@ -147,7 +148,8 @@ impl Shared {
     /// Reopens the file, which reverts non-durable commits. Must not be called after a failed
     /// fsync.
     ///
-    /// Returns the node record, and whether reserved disk space had to be freed to open the file.
+    /// Returns the store's metadata, and whether opening required freeing the reserved disk
+    /// space.
     pub(super) fn reopen(&self) -> Result<(NodeRecord, bool), StoreError> {
         // Hold the lock throughout, so that reads wait until the file is open again.
         let mut current = lock(&self.database);

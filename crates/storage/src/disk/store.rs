@@ -45,8 +45,9 @@ pub struct DiskOptions {
     pub limits: StoreLimits,
     /// Size of the page cache for the tables, in bytes. Default: 64 MiB.
     pub cache_bytes: usize,
-    /// Size of each of the two journal files of a new store, in bytes. A larger batch extends the
-    /// file. After a crash, the store reads the journal again when it is opened. Default: 8 MiB.
+    /// Size of each of the two journal files of a new store, in bytes. A batch that does not
+    /// fit extends the file. Crash recovery reads the journal, so a larger one takes longer to
+    /// recover. Default: 8 MiB.
     pub journal_bytes: u64,
 }
 
@@ -100,7 +101,7 @@ impl fmt::Debug for DiskStore {
 /// The state used to detect copies of the store. See [`DiskStore::place`].
 struct Place {
     directory: Option<PathBuf>,
-    /// Records which store the data was first written to, and whether this store is a copy of it.
+    /// The id of the original store and, if this store is a copy, the id of the copy.
     origin: Origin,
     number: Mutex<Option<u64>>,
     claim: Mutex<Option<Claim>>,
@@ -229,7 +230,8 @@ impl DiskStore {
     /// Like [`back_up`](Self::back_up), but also copies the files named in `beside` from the
     /// store's directory.
     ///
-    /// Missing files are skipped. The backup counts as complete only once the others are copied.
+    /// Missing files are skipped. The backup is complete only once all existing ones are
+    /// copied.
     pub fn back_up_with(
         &self,
         directory: impl AsRef<Path>,
@@ -314,11 +316,11 @@ impl DiskStore {
         self.shared.directory()
     }
 
-    /// Prevents any copy of this store, such as a restored backup, from being claimed on this
-    /// machine until the last handle to this store is dropped.
+    /// Claims this store's identity until its last handle is dropped, so that no copy of the
+    /// store, such as a restored backup, can claim the same identity on this machine.
     ///
-    /// Fails with [`OpenError::Copied`] if another copy is claimed. Enforced only on Linux, within
-    /// one network namespace.
+    /// Fails with [`OpenError::Copied`] if another copy holds the claim. Enforced only on
+    /// Linux, within one network namespace.
     pub fn claim(&self) -> Result<(), OpenError> {
         let Some(directory) = &self.place.directory else {
             return Ok(());
@@ -357,12 +359,13 @@ impl DiskStore {
         Ok(*number.insert(settled.max(1)))
     }
 
-    /// Moves the files of a store, unchanged, into a new subdirectory `damaged-N`, and returns its
-    /// path. The directory can then hold a new, empty store.
+    /// Moves the files of a store, unchanged, into a new subdirectory `damaged-N`, and returns
+    /// its path. The directory can then hold a new, empty store.
     ///
-    /// Use this for a damaged store that is not open. Everything that relied on its contents must
-    /// be told that they are gone. If a crash interrupts the move, opening the directory reports
-    /// damage, and the store can be set aside again. Nothing is ever deleted.
+    /// Use this for a damaged store that is not open. The caller must notify anything that
+    /// relied on the store's data that the data is lost. If a crash interrupts the move,
+    /// opening the directory reports damage, and this function can be called again. Nothing is
+    /// ever deleted.
     pub fn set_aside(directory: impl AsRef<Path>) -> Result<PathBuf, OpenError> {
         set_aside(directory.as_ref())
     }
@@ -463,7 +466,7 @@ impl DiskStore {
         }
     }
 
-    /// Runs a read on behalf of `group`. If it finds damage, the group stops.
+    /// Runs a read for `group`. If it finds corruption, the store stops serving that group.
     fn read<T>(
         &self,
         group: GroupId,
@@ -491,7 +494,7 @@ fn refused(from: &Path, to: &Path, reason: BackUpFailure) -> BackUpError {
 
 fn no_space(directory: &Path, options: DiskOptions) -> OpenError {
     let needed = space_to_open(directory).unwrap_or_else(|_| {
-        // If measuring fails, estimate for a new store: two journal files plus spare space.
+        // If the dry run fails, estimate as for a new store: two journal files plus the reserve.
         let journal_bytes = 2 * options.journal_bytes;
         journal_bytes + space_for(journal_bytes)
     });

@@ -25,7 +25,8 @@ pub(super) struct View {
 #[derive(Debug)]
 struct State {
     len: u64,
-    /// The shortest length the view has had. The underlying file is ignored beyond this offset.
+    /// The length of the prefix of the underlying file that is still visible. Truncating the
+    /// view lowers it, and extending the view does not raise it again.
     stored: u64,
     /// Modified pages, by page number.
     written: BTreeMap<u64, Box<Page>>,

@@ -26,7 +26,7 @@ impl SplitMix {
 
     /// True with a probability of `permille` in 1,000.
     pub const fn chance(&mut self, permille: u32) -> bool {
-        // Draw a number even if `permille` is 0, so that later draws do not depend on it.
+        // Draw a number even if `permille` is 0, so that its value does not shift later draws.
         self.below(1_000) < permille as u64
     }
 }

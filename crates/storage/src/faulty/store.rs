@@ -21,12 +21,12 @@ pub struct FaultPlan {
     /// Whether [`LogStore::completed`] syncs. If not, only [`FaultyStore::sync`] and
     /// [`LogStore::write`] do.
     pub auto_sync: bool,
-    /// Syncs per 1,000 that fail because the disk is full.
+    /// The chance, out of 1,000, that a sync fails because the disk is full.
     pub no_space_permille: u32,
-    /// Syncs per 1,000 that fail with an I/O error. This stops the store until
-    /// [`FaultyStore::crash`].
+    /// The chance, out of 1,000, that a sync fails with an I/O error. This stops the store
+    /// until [`FaultyStore::crash`].
     pub sync_error_permille: u32,
-    /// Groups per 1,000 that have a damaged record after a crash.
+    /// The chance, out of 1,000, that a crash corrupts a record of a given group.
     pub damage_permille: u32,
 }
 

@@ -211,8 +211,8 @@ fn image_of(count: u64, crashed: bool) -> Vec<Vec<u8>> {
     let disk = written(count);
     if crashed {
         let mut store = open(&disk);
-        // Write twice. A damaged last commit is silently discarded on opening, so it must be one
-        // whose loss does not change the state.
+        // Write the same state twice. Opening silently discards a corrupt last commit, so that
+        // commit must be redundant, or discarding it would change the expected state.
         for _ in 0..2 {
             store.write(batch().hard_state("vote")).expect("writes");
         }
@@ -225,7 +225,8 @@ fn image_of(count: u64, crashed: bool) -> Vec<Vec<u8>> {
 #[test]
 fn corruption_is_reported_with_its_position_on_every_open() {
     let mut image = written(50).image();
-    // Corrupt every copy, because obsolete versions of the page also contain the entry.
+    // Corrupt every occurrence of the payload, because stale database pages also contain it and
+    // we cannot tell which page is live.
     let needle = b"payload of 33";
     for place in 0..image[0].len() - needle.len() {
         if image[0][place..].starts_with(needle) {

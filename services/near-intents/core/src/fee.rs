@@ -64,8 +64,9 @@ impl Fee {
             .find(|amount| self.net(token, *amount) == net)
     }
 
-    /// Returns a balance change as counterparties see it: an amount bought is unchanged, and an
-    /// amount sold is reduced by the fee. Returns `None` on overflow.
+    /// Returns a balance change net of the fee: a positive change (an amount bought) stays the
+    /// same, and a negative one (an amount sold) shrinks by the fee. Returns `None` on
+    /// overflow.
     pub(crate) fn arriving(self, token: &TokenId, delta: i128) -> Option<i128> {
         let given = delta.min(0).unsigned_abs();
         delta.checked_add(i128::try_from(self.of(token, given)).ok()?)

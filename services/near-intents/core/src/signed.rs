@@ -178,7 +178,8 @@ impl Signed {
     }
 
     pub(crate) fn payload(&self) -> Result<Payload, serde_json::Error> {
-        /// A payload without the nonce and contract, which NEP-413 puts in the envelope.
+        /// The part of a payload that goes in a NEP-413 `message`. The nonce and the contract are
+        /// omitted, because NEP-413 puts them in the envelope.
         #[derive(Deserialize)]
         struct Message {
             signer_id: AccountId,

@@ -92,8 +92,8 @@ impl fmt::Debug for Verified {
     }
 }
 
-/// The compact form in which group members send and store a message. It has no field names or
-/// base58, and always includes the key, so that readers need not recover it.
+/// The compact form in which group members send and store a message. It has no field names
+/// or base58, and always includes the public key, to save recovering it from the signature.
 #[derive(Serialize, Deserialize)]
 enum Stored<'s> {
     Nep413 {

@@ -203,7 +203,8 @@ impl Desk {
         }
         match self.ask(Question::Knows(hash)).await? {
             Reply::Knows(true) => Ok(Ok(())),
-            // The quote passed our check, but the auction did not keep it. Assume it was late.
+            // The quote passed the local check, but the auction did not store it. Assume that the
+            // quote window closed before the quote was committed.
             _ => Ok(Err(Refusal::WindowClosed)),
         }
     }
@@ -240,7 +241,7 @@ impl Desk {
     }
 }
 
-/// An upper bound for `min_wait_ms`, longer than any quote window.
+/// Caps the `min_wait_ms` that a client requests. The cap is longer than any quote window.
 const MAX_WAIT_MS: u64 = 60_000;
 
 fn internal(why: impl Into<Failure>) -> Problem {

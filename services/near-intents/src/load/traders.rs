@@ -67,7 +67,8 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let mut open: HashMap<Hash, Open> = HashMap::new();
     let mut times = Vec::new();
     let mut looked = begun;
-    // With `--quoted`, an intent matches only after the quote window, so add that to the delay.
+    // With `--quoted`, an intent matches only after the quote window closes, so wait that much
+    // longer before resending an order.
     let resend =
         RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market::rules().window_ms);
     while times.len() < published.len() {

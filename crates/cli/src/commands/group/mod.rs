@@ -121,23 +121,23 @@ const fn can_lead(group: &GroupOverview) -> bool {
     group.joined && !group.is_observer && group.halted.is_none()
 }
 
-/// Chooses the member to recover from. If the group still works on some member, chooses that one,
-/// so that it refuses the needless recovery and tells the user why.
+/// Chooses the member to recover from. If any member reports that the group still works,
+/// chooses that member, which will refuse the needless recovery and tell the user why.
 async fn survivor(args: &RecoverArgs) -> Result<Member, Failure> {
     let (directory, [group]) = members::operands(&args.operands)?;
     let started = Instant::now();
     loop {
         let members = args.nodes.members(directory, &group).await?;
         let is_stalled = members.iter().any(|member| member.group.stall.is_some());
-        // Log length matters least, because recovery fetches missing entries from other members.
+        // Rank by log length last, because recovery fetches missing entries from other members.
         let best = members
             .into_iter()
             .max_by_key(|Member { node, group, .. }| {
                 (works(group), can_lead(group), !node.in_memory, group.last)
             });
         let best = best.expect("a group is found through a member");
-        // A group reports that it is stalled a few seconds before its silent voters count as lost.
-        // Recovery would be refused until then, so wait and look again.
+        // A group reports a stall a few seconds before it declares its unresponsive voters lost.
+        // Recovery is refused until they are declared lost, so wait and check again.
         let group = &best.group;
         let is_early =
             is_stalled && group.leader.is_none() && can_lead(group) && group.not_alone.is_some();

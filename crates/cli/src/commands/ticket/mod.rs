@@ -41,8 +41,9 @@ pub(crate) fn run(command: &TicketCommand) -> Result<(), Failure> {
 ///
 /// On Unix, only the owner can read the file. Elsewhere it inherits the directory's permissions.
 fn key(args: &KeyArgs) -> Result<(), Failure> {
-    // If the secret key exists, print its public key instead of failing. A user who reruns the
-    // command with `> public-key-file` has just emptied that file, and would otherwise lose it.
+    // If the secret key file exists, print its public key instead of failing. When a user
+    // reruns the command with `> public-key-file`, the shell has already emptied that file, so
+    // failing would leave the user without the public key.
     if args.file.exists() {
         return known_key(args);
     }

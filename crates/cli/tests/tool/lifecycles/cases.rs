@@ -117,7 +117,8 @@ fn assert_continued(world: &World, options: &[&str]) {
     assert_eq!(world.shell("ls", options), ["k\t2"]);
 }
 
-/// Waits until `works` is true. If `survivor` advises `mosaik group recover`, runs it on `machine`.
+/// Waits until `works` returns true. If the group stays stalled, `survivor` must suggest
+/// `mosaik group recover`, and this function then runs that command on `machine`.
 #[track_caller]
 fn works_or_advises(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     let started = Instant::now();
@@ -133,7 +134,8 @@ fn works_or_advises(world: &World, machine: usize, survivor: &Process, works: im
     until("the group works", works);
 }
 
-/// Waits until `works` returns true. Only on a simulated LAN may that take a manual recovery.
+/// Waits until `works` returns true. On a simulated LAN, runs `mosaik group recover` if
+/// needed. On a single machine, the group must recover by itself.
 #[track_caller]
 fn continues(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     if world.is_lan() {
@@ -341,7 +343,8 @@ fn a_writer_without_a_ticket_is_not_allowed(world: &World) {
         let error = stranger
             .ask::<bool>(&insert("k", 2))
             .expect_err("it has no ticket");
-        // Keep trying for 6 s, past the bootstrap delay, to show that `stranger` starts no group.
+        // Keep trying for 6 s, which is longer than the bootstrap delay, to show that `stranger`
+        // does not bootstrap a group of its own.
         error.text.starts_with("NotAllowed") && started.elapsed().as_secs() >= 6
     });
     assert_eq!(stranger.status().lineage, None);

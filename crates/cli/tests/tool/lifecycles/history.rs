@@ -269,8 +269,8 @@ impl<'w> History<'w> {
         if self.world.is_lan() {
             self.act(Action::Partition(0));
         }
-        // Bring back the members that still have their data first. If an empty member started
-        // first, the oracle would assume that the group may fork and would skip some checks.
+        // First bring back the members that still have their data. If a member without data
+        // started before them, the oracle would assume that the group may fork, and skip checks.
         let mut members: Vec<_> = self.roles.keys().copied().collect();
         members.sort_by_key(|member| {
             (

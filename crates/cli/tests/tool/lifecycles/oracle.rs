@@ -23,7 +23,8 @@ pub(super) const SHARED: &str = "k";
 struct Member {
     role: Role,
     state: State,
-    /// The highest value that the member has written or read per key. Empty if never online.
+    /// For each key, the highest value that the member has written or read. Empty if the member
+    /// has never been online.
     held: Content,
 }
 
@@ -37,7 +38,8 @@ pub(super) struct Oracle {
     unknown: BTreeSet<u64>,
     /// Writes that were rejected, or undone by a restore.
     forbidden: BTreeSet<u64>,
-    /// Writes that the writers have lost and that survive only on readers.
+    /// Values that a reader still held after all voters had lost them. No voter may read such a
+    /// value again, because it could only have come from a reader (guarantee H3).
     orphaned: BTreeSet<u64>,
     may_be_forked: bool,
     has_lost_voter: bool,
@@ -51,7 +53,8 @@ impl Oracle {
         self.may_be_forked
     }
 
-    /// Returns whether a fork may be permanent. A restored group never merges with the original.
+    /// Returns whether a fork may be permanent. That is possible after a restore from backup,
+    /// because a restored group never merges with the original.
     pub(super) fn may_stay_apart(&self) -> bool {
         self.may_be_forked && self.has_restored
     }
@@ -117,11 +120,12 @@ impl Oracle {
             let mut rivals = far.iter().filter(|member| member.role.votes);
             self.may_be_forked |= match (has_voter, has_state) {
                 (true, true) => false,
-                // The voters here have only outdated state. They continue from it, forking the
-                // group, only if another voter is permanently gone.
+                // The voters on this side of the partition have only outdated state. They resume
+                // from it, which forks the group, only if another voter is permanently gone.
                 (true, false) => self.has_lost_voter,
-                // Only a reader has the state here, and an empty voter will continue from it. That
-                // forks the group if a voter that is out of reach is still alive.
+                // On this side of the partition, only a reader has the current state, and a voter
+                // without data will resume from it. That forks the group if an unreachable voter is
+                // still alive.
                 (false, true) => rivals.any(|member| member.state != State::Down),
                 (false, false) => !self.expected.is_empty() || rivals.next().is_some(),
             };
@@ -240,7 +244,8 @@ mod tests {
         [(SHARED.to_owned(), value)].into()
     }
 
-    /// Returns an oracle in which a writer wrote 2, a reader read it, and the writer lost its data.
+    /// Returns an oracle for this history: a writer writes the value 2, a reader reads it, and
+    /// the writer then loses its data.
     fn replaced_beside(reader: State) -> Oracle {
         let mut oracle = Oracle::default();
         oracle.set_state(0, WRITER, State::Running);

@@ -110,7 +110,8 @@ impl Plan {
                 _ => (Action::End(member, exit), State::Down),
             };
             states[member] = state;
-            // 0 s triggers no timeout, 3 s triggers an election, and 7 s gets a peer declared dead.
+            // Choose how long the fault lasts. After 0 s no timeout has fired, after 3 s an
+            // election has started, and after 7 s an unresponsive peer has been declared dead.
             let seconds = pick(&mut random, &[None, Some(0), Some(0), Some(3), Some(7)]);
             steps.push((action, seconds.map(Duration::from_secs)));
         }

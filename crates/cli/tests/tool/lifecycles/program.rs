@@ -56,7 +56,7 @@ pub(super) enum Request {
     Insert(String, u64),
     /// A transaction that sets all these keys if none of them exists.
     Reserve(Vec<String>, u64),
-    /// Writes the cell, or adds a job.
+    /// Writes the value to the cell or adds it to the queue as a job, depending on the `Kind`.
     Put(u64),
     /// Acquires the lock or claims a job. Replies with the fencing token.
     Take,

@@ -52,7 +52,8 @@ fn opens_whole(world: &World, directories: &[&str]) {
     }
 }
 
-/// Upgrades from the binary in `MOSAIK_OLD_TOOL`. If that is unset, tests a rolling restart.
+/// Upgrades from the binary in `MOSAIK_OLD_TOOL`. If that variable is unset, the current
+/// binary plays both roles, so this only tests a rolling restart.
 #[test]
 fn three_keepers_are_upgraded_one_at_a_time_under_writes() {
     let old = &std::env::var("MOSAIK_OLD_TOOL").unwrap_or_else(|_| TOOL.to_owned());

@@ -66,8 +66,9 @@ fn passes(name: &str, layout: Layout, job: impl FnOnce(&World) + Send) -> bool {
     })
 }
 
-/// Waits until there is room for another job. The nodes use default timeouts, which `TIME_FACTOR`
-/// does not extend, so the tests must not overload the machine.
+/// Waits until another job may start without overloading the machine. Overload would cause
+/// spurious failures, because `TIME_FACTOR` scales only the tests' timeouts, not the
+/// nodes'.
 fn admit(limit: usize) {
     static TURN: Mutex<()> = Mutex::new(());
     loop {
@@ -76,7 +77,8 @@ fn admit(limit: usize) {
         let running = RUNNING.load(Ordering::Relaxed);
         if running < limit && (running < MIN_JOBS || !is_busy) {
             RUNNING.fetch_add(1, Ordering::Relaxed);
-            // Delay the next job, because this job's CPU load shows only once its group forms.
+            // Sleep with the lock held to delay the next job. This job adds CPU load only once its
+            // group forms, so `is_busy` would not notice it yet.
             thread::sleep(Duration::from_millis(400));
             return;
         }

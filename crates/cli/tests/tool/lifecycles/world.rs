@@ -250,7 +250,8 @@ pub(super) fn counts(line: &str, field: &str) -> bool {
     fields.any(|(name, value)| name == field && value.parse().is_ok_and(|count: u64| count > 0))
 }
 
-/// Returns how long to wait for something documented to take `limit_secs`: five seconds more.
+/// Returns the timeout for an operation that is documented to take at most `limit_secs`.
+/// Adds a margin of five seconds.
 pub(super) fn promised(limit_secs: f64) -> Duration {
     seconds(limit_secs + 5.0)
 }

@@ -24,7 +24,7 @@ pub(crate) struct Fences {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Latest {
     token: u64,
-    /// The index of the last command that carried the token.
+    /// The log index of the last command that carried this token. Decides the eviction order.
     used: u64,
 }
 

@@ -54,7 +54,7 @@ impl Notes {
         }
     }
 
-    /// Clones `item` only if changes are being recorded.
+    /// Clones `item` for a change notification, or returns `None` if there are no watchers.
     pub(crate) fn keep(&self, item: &Item) -> Option<Item> {
         self.changes.is_some().then(|| item.clone())
     }

@@ -103,7 +103,7 @@ impl Integer {
 pub(crate) trait Kind: Send + Sync + 'static {
     const KIND: &'static str;
     const SIZE: &'static str;
-    /// Whether an insert replaces an existing entry.
+    /// Whether inserting an existing key replaces its entry, as in a map, or has no effect.
     const REPLACES: bool;
 }
 
@@ -162,7 +162,8 @@ impl<K: Kind> Keyed<K> {
         true
     }
 
-    /// If the entry at `key` has a TTL, records in `notes` that the current command read it.
+    /// If the entry at `key` has a TTL, records in `notes` that the current command depends on
+    /// it. A later merge uses this record to keep the entry from expiring too early.
     fn note_read(&self, key: Raw<'_>, notes: &mut Notes) {
         if self.timers.get(key.0).is_some() {
             notes.findings.read.extend(self.table.get(key.0).cloned());

@@ -15,7 +15,8 @@ pub(super) const HOLDER_ID_BYTES: usize = 32;
 /// An operation on a lock. Add new variants at the end, to keep the encoding stable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LeaseOperation<'a> {
-    /// Takes the lock if it is free or already held by `attempt`, the id of this acquisition.
+    /// Takes the lock if it is free, or renews the lease if `attempt` already holds the lock.
+    /// `attempt` is a unique id for one attempt to acquire the lock.
     Acquire {
         #[serde(borrow)]
         attempt: Raw<'a>,
@@ -31,7 +32,8 @@ pub(crate) enum LeaseOperation<'a> {
     Release(#[serde(borrow)] Raw<'a>),
 }
 
-/// The state of a lock. While it is held, `held` pairs the acquisition's id with the node's id.
+/// The state of a lock. While the lock is held, `held` is an item whose key is the id of
+/// the acquisition attempt and whose value is the holder's node id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lease {
     pub(crate) held: Option<Item>,

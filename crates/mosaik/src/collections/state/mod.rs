@@ -53,7 +53,8 @@ pub(crate) struct Cx {
     pub(crate) index: u64,
     /// The term of the leader that accepted the command.
     pub(crate) term: u64,
-    /// The committed time in milliseconds. It never decreases.
+    /// When the leader accepted the command, in milliseconds since the Unix epoch by the
+    /// leader's clock. It never decreases, even if the leader changes.
     pub(crate) at: u64,
 }
 
@@ -98,7 +99,7 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Handles an expired timer, which has already been removed.
+    /// Expires the entry or lease at `key`. The caller has already removed its timer.
     fn end(&mut self, _key: &[u8], _timer: Timer, _notes: &mut Notes) {}
 
     /// Restores a timer from a snapshot, after the items. Returns `false` if the timer is invalid.

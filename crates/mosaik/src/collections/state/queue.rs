@@ -128,7 +128,8 @@ impl<'a> Queued<'a> {
 pub(crate) struct Queue<P> {
     pub(crate) table: Table,
     pub(crate) order: OrdMap<Rank<P>, Item>,
-    /// The unclaimed subset of `order`, or `None` if nothing is claimed.
+    /// The entries of `order` that no worker has claimed. `None` while there are no claims, in
+    /// which case all of `order` is available.
     free: Option<OrdMap<Rank<P>, Item>>,
     /// Claimed keys, by the index of the claiming command.
     claims: OrdMap<u64, Arc<[u8]>>,
@@ -137,7 +138,8 @@ pub(crate) struct Queue<P> {
     capacity: u64,
 }
 
-/// Maximum number of entries searched for one that is safe to claim after the group is recovered.
+/// Maximum number of entries that a claim scans shortly after the group was recovered. At
+/// that time, only entries pushed since the recovery may be claimed.
 const MAX_SCANNED: usize = 1_024;
 
 /// Decodes a priority. Returns `None` if the user's decoder fails or panics.
@@ -192,7 +194,8 @@ impl<P: OrderedKey> Queue<P> {
         }
     }
 
-    /// Ends a claim whose timer was already removed.
+    /// Ends the claim on `key`, so that the entry can be claimed again. The caller has already
+    /// removed the claim's `timer`.
     fn put_back(&mut self, key: &[u8], timer: Timer) {
         self.claims.remove(&timer.given);
         if self.claims.is_empty() {
@@ -299,7 +302,7 @@ impl<P: OrderedKey> Queue<P> {
         !entries.is_empty()
     }
 
-    /// Updates an existing entry's priority, tie-breaker, value and schema.
+    /// Updates an existing entry's priority, its value, or both. Returns whether it succeeded.
     fn change(
         &mut self,
         key: &[u8],

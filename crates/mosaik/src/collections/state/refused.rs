@@ -7,12 +7,12 @@ use {
 
 const MAX_INDICES: usize = 65_536;
 
-/// Indices of recent commands that had no effect. Replicated, so that a writer learns its outcome
-/// even after installing a snapshot.
+/// The log indices of recent commands that had no effect. They are part of the replicated
+/// state, so a writer learns the outcome of its command even if it catches up by snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Refused {
     indices: VecDeque<u64>,
-    /// Outcomes up to this index have been evicted.
+    /// The outcomes of commands up to and including this log index are no longer known.
     forgotten: u64,
 }
 

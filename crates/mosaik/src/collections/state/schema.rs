@@ -123,7 +123,8 @@ impl Schemas {
         self.0.iter()
     }
 
-    /// Returns the first type declared before `ours` that is incompatible with it, and the reason.
+    /// Returns the first type that was declared before `ours` and is incompatible with `ours`,
+    /// together with the reason.
     pub(crate) fn mismatch(&self, ours: &Schema) -> Option<(&Schema, String)> {
         let before = |one: &&Arc<Schema>| one.fingerprint != ours.fingerprint;
         let mut earlier = self.0.iter().take_while(before);

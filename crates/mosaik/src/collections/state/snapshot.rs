@@ -176,7 +176,8 @@ impl<S: State> Content<S> {
 
     /// Returns whether the command with this index had an effect; `None` if that is not known.
     pub(crate) fn had_effect(&self, index: u64) -> Option<bool> {
-        // An index beyond `self.version` comes from a diverged log, so its outcome is unknown.
+        // This replica has not applied an index beyond `self.version`. Such an index can come from
+        // a diverged copy of the log, and its outcome is unknown.
         let is_past = index <= self.version;
         is_past.then(|| self.refused.had_effect(index)).flatten()
     }
@@ -278,7 +279,8 @@ impl<S: State> Content<S> {
 
     /// Returns a digest that is equal on all members that have applied the same commands.
     pub(crate) fn digest(&self) -> io::Result<Digest> {
-        // Summing ignores item order, which varies between members of unordered collections.
+        // Add up the items' hashes, so that the result does not depend on the iteration order,
+        // which varies between replicas of an unordered collection.
         let mut sum = [0u64; 4];
         for (nth, item) in (0u64..).zip(self.state.items()) {
             let mut digest = Digest::hash(item.bytes());

@@ -115,8 +115,8 @@ impl Table {
         Self::new(self.hasher)
     }
 
-    /// Returns the bucket index for a hash: its leading bits in reverse order. If the table has not
-    /// grown to that index yet, returns the bucket from which that one will later be split.
+    /// Returns the bucket index for a hash: the hash's leading bits in reverse order. If that
+    /// bucket does not exist yet, returns the existing bucket from which it will be split.
     const fn bucket_of(&self, key_hash: u64) -> usize {
         let all = self.buckets.len().next_power_of_two();
         let bucket = key_hash.reverse_bits() as usize & (all - 1);

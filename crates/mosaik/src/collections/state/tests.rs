@@ -17,7 +17,8 @@ pub(super) fn bytes<D: Datum>(datum: D) -> Vec<u8> {
     datum.encode().expect("it encodes").to_vec()
 }
 
-/// A key with only two hash values, to expose any dependence on hashes.
+/// A key type whose values all hash to one of two numbers, to expose any dependence of the
+/// state on hashes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct Crowded(pub(super) u8);
 

@@ -1,11 +1,13 @@
 //! [`Timers`]: expiry deadlines and the replicated clock that drives them.
 //!
-//! The clock is replicated so that all members expire entries at the same command. It advances by
-//! the committed time between consecutive commands of one leader. Time between leaders does not
-//! count, because leases cannot be renewed then. Each step is capped at a fraction of the time to
-//! the next deadline, which bounds the effect of clock jumps. An idle leader commits ticks.
+//! The clock is replicated so that all members expire entries at the same command. Each
+//! command carries its leader's timestamp, and the clock advances by the difference between
+//! consecutive commands of one leader. The gap between two leaders does not count, because
+//! leases cannot be renewed without a leader. Each step is capped at a fraction of the time
+//! to the next deadline, which bounds the effect of a jump in the leader's clock. An idle
+//! leader commits empty commands (ticks) to keep the clock running.
 //!
-//! A recovery that may have lost commands begins a new [`Epoch`].
+//! Recovering the group from a lost majority may lose commands, and begins a new [`Epoch`].
 
 use {
     super::{Cx, Notes, State, snapshot::Content},
@@ -18,15 +20,16 @@ use {
 
 /// One command advances the clock by at most `1 / STEP_DIVISOR` of the time to the next deadline.
 const STEP_DIVISOR: u64 = 4;
-/// The cap on how far one command advances the clock is never below this many milliseconds.
+/// Lower bound, in milliseconds, on the per-command limit that `STEP_DIVISOR` sets.
 const MIN_STEP_LIMIT_MS: u64 = 250;
 const MAX_EXPIRED_PER_COMMAND: usize = 1_000;
 /// Minimum interval between the commands that only advance the clock, unless a timer is due.
 const MIN_TICK_INTERVAL_MS: u64 = 50;
-/// Fencing tokens start at the collection's creation time in milliseconds times this factor.
+/// A fencing token is `Clock::begun`, initially the collection's creation time in
+/// milliseconds, times this factor, plus the log index that granted the lease.
 pub(crate) const TOKENS_PER_MS: u64 = 1 << 10;
-/// A new epoch adds at least this to `Clock::begun`, so that fencing tokens jump ahead even if the
-/// new leader's clock is behind.
+/// Each recovery of the group adds at least this many milliseconds to `Clock::begun`, so
+/// that fencing tokens jump ahead even if the new leader's clock is behind.
 const EPOCH_SKIP_MS: u64 = 1 << 10;
 
 /// Returns how long a timer set to `time` is sure to last in real time, even if the leader's clock
@@ -47,8 +50,9 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timer {
     pub(crate) due: u64,
-    /// For a lease: the log index that granted it, or 0 if there is no holder. For a map or set
-    /// entry: the earliest value to which a merge may lower `due`, or 0 if `due` is fixed.
+    /// For a lease, the log index of the command that granted it, or 0 if there is no holder.
+    /// For a map or set entry, the earliest deadline to which a merge may move `due`, or 0 if a
+    /// merge must not move it.
     pub(crate) given: u64,
 }
 
@@ -72,9 +76,10 @@ struct Saved<'a> {
 /// The clock that all replicas derive from commit times. Snapshots store it ahead of the timers.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Clock {
-    /// Elapsed milliseconds. Time between leaders is not counted, and clock jumps are capped.
+    /// The clock's reading: milliseconds since the collection's first command. Periods without
+    /// a leader are not counted, and jumps of a leader's clock count only up to a limit.
     now: u64,
-    /// The committed time of the latest command.
+    /// The leader's timestamp on the latest command, in milliseconds since the Unix epoch.
     seen: u64,
     /// The term of the latest command.
     term: u64,
@@ -89,7 +94,8 @@ pub(crate) struct Clock {
 pub(crate) struct Epoch {
     /// The index of the epoch's first command.
     start: u64,
-    /// Milliseconds since the epoch began, not counting the gaps between two leaders' commands.
+    /// Milliseconds since this epoch's first command, not counting the time between one
+    /// leader's last command and the next leader's first.
     age: u64,
 }
 
@@ -123,9 +129,10 @@ impl Timers {
         self.put(key.into(), Timer { due, given });
     }
 
-    /// Lets [`Self::shorten`] bring the deadline of `key` forward, but not before the earliest
-    /// deadline of its previous timer, `replaced`. If `is_renewal` is set and the new deadline is
-    /// already before that limit, postpones it to the limit.
+    /// Allows [`Self::shorten`] to move the deadline of `key` earlier, down to a lower bound:
+    /// the earliest deadline that the key's previous timer, `replaced`, allowed. If
+    /// `is_renewal` is set and the current deadline is below that bound, raises it to the
+    /// bound.
     pub(super) fn allow_shortening(
         &mut self,
         key: &[u8],
@@ -269,7 +276,8 @@ impl Timers {
     /// Returns the time until the next tick, or `None` if none is needed.
     pub(crate) fn until_tick(&self) -> Option<Duration> {
         let left = self.next()?;
-        // Wait at most 3/4 of `max_step`, so that a slightly late tick is still counted in full.
+        // A tick advances the clock by at most `max_step`. Wait at most 3/4 of that, so that no
+        // elapsed time is lost if the tick is slightly late.
         let wait = match left {
             0 => 0,
             _ => left.min(self.max_step() / 4 * 3).max(MIN_TICK_INTERVAL_MS),

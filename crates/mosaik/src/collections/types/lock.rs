@@ -23,7 +23,7 @@ use {
 };
 
 pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(10);
-/// The shortest lease, which leaves time for several renewal attempts.
+/// The minimum lease duration. It is long enough for several renewal attempts.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
 const RENEWALS_PER_LEASE: u32 = 4;
 /// Retry delay after a rejected command.
@@ -178,7 +178,7 @@ pub(in crate::collections) struct Attempt {
 
 type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
 
-/// The fencing token and the lease deadline.
+/// The fencing token, and the local time until which the lease is sure to be valid.
 type Held = (u64, Instant);
 
 impl Attempt {
@@ -229,7 +229,8 @@ impl Attempt {
         Raw(&self.name.as_bytes()[..16])
     }
 
-    /// Returns until when a lease requested at `asked` is safe, even if the leader's clock jumps.
+    /// Returns the time until which a lease requested at `asked` is sure to be valid, even if
+    /// the leader's clock jumps forward once.
     fn until(&self, asked: Instant) -> Instant {
         asked + timers::guaranteed(self.lease)
     }
@@ -310,7 +311,8 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if self.may_hold {
-            // The release runs after any pending acquire request, so it undoes that request too.
+            // The release is applied after any acquire request that is still in flight, so the lock
+            // is freed even if that request succeeds.
             release_in_background(self.target.tasks(), self.release());
         }
     }

@@ -126,7 +126,8 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.value(item.schema(), item.value())
     }
 
-    /// Returns the remaining TTL as of the latest write, if `key` exists and has a TTL.
+    /// Returns the time that `key` had left to live at the map's latest write, or `None` if the
+    /// key is absent or has no TTL.
     pub fn ttl<Q>(&self, key: &Q) -> Option<Duration>
     where
         K: Borrow<Q>,
@@ -256,7 +257,8 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             let encoded = Encoded::default()
                 .key(&key)
                 .and_then(|it| it.option(new.as_ref()));
-            // Compare the stored bytes, because equal values may encode differently.
+            // Use the stored bytes as the expected value. Encoding the decoded value again could
+            // give different bytes, and the exchange would then never match.
             let operation = encoded.as_ref().map(|it| KeyedOperation::Exchange {
                 key: Raw(it.nth(0)),
                 expected: stored.as_ref().map(|item| Raw(item.value())),
@@ -388,7 +390,7 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
     }
 }
 
-/// Returns the `nth` key-value pair.
+/// Returns the `nth` key-value pair in `encoded`.
 fn entry(encoded: &Encoded, nth: usize) -> Entry<'_> {
     Entry {
         key: Raw(encoded.nth(2 * nth)),

@@ -168,13 +168,15 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.shared.key(Queued::of(&item)?.priority)
     }
 
-    /// Returns the entry with the lowest priority. On a tie, the first to get that priority wins.
+    /// Returns the entry with the lowest priority. If several entries have that priority,
+    /// returns the one that has had it longest.
     pub fn get_min(&self) -> Option<(P, K, V)> {
         let first = self.shared.store.read().state.first().cloned();
         first.and_then(|item| Self::entry(&self.shared, 0, &item))
     }
 
-    /// Returns the entry with the highest priority. On a tie, the first to get that priority wins.
+    /// Returns the entry with the highest priority. If several entries have that priority,
+    /// returns the one that has had it longest.
     pub fn get_max(&self) -> Option<(P, K, V)> {
         let first = self.shared.store.read().state.first_of_highest().cloned();
         first.and_then(|item| Self::entry(&self.shared, 0, &item))
@@ -201,8 +203,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         items.filter_map(|(_, item)| Self::entry(&self.shared, 0, &item))
     }
 
-    /// Iterates over a snapshot of the entries, the highest priority first. Entries of the
-    /// same priority are in the reverse order, too.
+    /// Iterates over a snapshot of the entries, the highest priority first. This is the exact
+    /// reverse of `iter_asc`, including among entries of equal priority.
     pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> {
         let items = self.shared.store.frozen().order.into_iter().rev();
         items.filter_map(|(_, item)| Self::entry(&self.shared, 0, &item))

@@ -54,7 +54,8 @@ impl Introducer {
                     // Back off: the peer responded, but its entry was rejected (clock skew, say).
                     tokio::time::sleep(RETRY_MAX).await;
                 }
-                // Wait until the peer leaves the catalog. This node's own entry never does.
+                // Wait until the peer leaves the catalog, then contact it again. If the address is
+                // this node's own, that never happens.
                 let gone = catalog.wait_for(|catalog| catalog.get_signed(&address.id).is_none());
                 if gone.await.is_err() {
                     return;
@@ -100,8 +101,8 @@ impl Introducer {
         true
     }
 
-    /// Contacts a peer until it is in the catalog or the retries run out. `first` marks
-    /// bootstrapping as in progress, and is dropped after the first attempt.
+    /// Contacts a peer until it is in the catalog or the retries run out. `first` is a guard
+    /// that keeps initial discovery from finishing. It is dropped after the first attempt.
     async fn reach(&self, address: &EndpointAddr, max_retries: usize, mut first: Option<Step>) {
         if address.id == self.transport.links().local_id() {
             return self.check_own_id(address);
@@ -181,7 +182,8 @@ impl Introducer {
         Ok(())
     }
 
-    /// Fetches and validates a peer's entry. Fails if another process used this node's key first.
+    /// Fetches and validates a peer's entry. Fails if this node is suspended because an older
+    /// process is running with the same key.
     async fn who_are_you(&self, address: EndpointAddr) -> Result<SignedPeerEntry, Error> {
         let suspended = |first: SharedKey| Error::Other(first.to_string().into());
         if let StartOrder::After(first) = &*self.state.start_order().borrow() {

@@ -134,7 +134,8 @@ async fn meet(mut events: impl Stream<Item = DiscoveryEvent> + Unpin, introducer
                 None => return,
             },
             _ = retry.tick() => {
-                // Start at a random peer, so that unresponsive ones cannot starve the rest.
+                // Only a limited number of peers can be contacted at once. Start at a random peer,
+                // so that unresponsive peers cannot always use up that limit.
                 if let Some(first) = reported.keys().nth(random_below(reported.len().max(1))).copied() {
                     let rest = reported.range((Bound::Included(first), Bound::Unbounded));
                     for (_, address) in rest.chain(reported.range(..first)) {

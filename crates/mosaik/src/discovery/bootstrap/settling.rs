@@ -14,7 +14,8 @@ use {
     tokio::{sync::watch, time::Instant},
 };
 
-/// Time after which a node counts as settled, even if bootstrap steps are still running.
+/// Time after startup at which initial discovery counts as finished, even if some bootstrap
+/// steps are still running.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Counts the bootstrap steps in progress. Cheap to clone.
@@ -48,12 +49,13 @@ impl Settling {
         self.synced.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether this node is still settling and has not synced with any peer.
+    /// Returns whether initial discovery has not timed out yet and no catalog sync with any
+    /// peer has succeeded.
     pub(in crate::discovery) fn needs_first_sync(&self) -> bool {
         !self.synced.load(Ordering::Relaxed) && Instant::now() < self.until
     }
 
-    /// Waits until all steps finish or the settling deadline passes.
+    /// Waits until all bootstrap steps finish or the deadline for initial discovery passes.
     pub(in crate::discovery) async fn settled(&self) {
         if Instant::now() < self.until {
             let mut steps = self.steps.subscribe();
@@ -61,7 +63,7 @@ impl Settling {
         }
     }
 
-    /// Waits for `work` until the settling deadline.
+    /// Waits for `work`, but no longer than the deadline for initial discovery.
     pub(in crate::discovery) async fn at_most(&self, work: impl Future) {
         // Reaching the deadline is not an error.
         let _ = tokio::time::timeout_at(self.until, work).await;

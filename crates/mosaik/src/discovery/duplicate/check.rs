@@ -55,7 +55,8 @@ pub(in crate::discovery) struct ProcessInfo {
     uptime_ms: u64,
 }
 
-/// A [`ProcessInfo`] with the caller's proof of key possession, valid for one connection only.
+/// A [`ProcessInfo`] with a signature that proves that its sender has this node's key. The
+/// signature is valid only on the connection for which it was made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::discovery) struct Call {
     twin: ProcessInfo,
@@ -137,8 +138,8 @@ impl Caller {
                     tracing::debug!(%error, "cannot bind an endpoint to contact a duplicate");
                 }
             }
-            // Let this node take part only once no other process with its key remains to be
-            // checked.
+            // Let this node join the network only when the queue is empty, that is, when no other
+            // process that may have its key remains to be checked.
             if self.wanted.is_empty() {
                 self.state.comes_first();
             }
@@ -204,7 +205,8 @@ impl TempEndpoint {
             self.links
                 .open(address, Protocol::Discovery, Digest::zero(), greeting)
         };
-        // Connect first: the proof that we have the node's key is valid for one connection only.
+        // Connect before building the request, because its proof that we have the node's key is
+        // bound to a specific connection.
         let probe = open(Greeting::Probe).await.ok()?;
         let call = Call::new(mine, &probe.link, secret, self.links.network_id());
         let call = codec::try_serialize(&call).expect("encoding in memory cannot fail");
@@ -253,10 +255,12 @@ async fn bind(main: &Endpoint, to: &EndpointAddr, known: &RelayMap) -> Result<En
     builder.bind().await
 }
 
-/// Returns whether a duplicate could be running at `address`, given the local address `own`.
+/// Returns whether another process with this node's key could be running at `address`.
+/// `own` is this node's current address.
 ///
-/// On Linux, the store prevents two copies from running on one machine. An address with a local IP
-/// but another port must therefore be this node's own, from before a restart.
+/// On Linux, the store prevents two copies of a node from running on one machine. An
+/// address with a local IP but another port must therefore be this node's own, from before
+/// a restart.
 pub(in crate::discovery) fn may_be_duplicate(address: &EndpointAddr, own: &EndpointAddr) -> bool {
     let is_here = |socket: &SocketAddr| {
         own.ip_addrs().any(|here| {

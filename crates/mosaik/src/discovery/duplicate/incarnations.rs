@@ -1,13 +1,14 @@
-//! [`Incarnations`]: whether another process uses this node's key at the same time.
+//! [`Incarnations`]: detects whether another process uses this node's key at the same time.
 //!
-//! Each restart with the same key is a new incarnation (`Life`), whose entries replace those of the
-//! previous one. Two concurrent incarnations would overwrite each other forever and receive each
-//! other's messages. To detect this without clocks, an entry names another incarnation that its
-//! signer has seen. A process that finds itself named knows that both are running. The later one
-//! then stops publishing for a while.
+//! Each restart with the same key is a new incarnation (`Life`), whose catalog entries
+//! replace those of the previous one. Two concurrent incarnations would overwrite each
+//! other's entries forever and receive each other's messages. To detect this without
+//! clocks, a process that sees an entry of another incarnation lists that incarnation in
+//! its own entry. A process that finds itself listed knows that both are running. The one
+//! that started later then stops publishing for a while.
 //!
-//! A node that resumes from a data directory checks for a duplicate before it publishes anything:
-//! see [`check`](super::check).
+//! A node that resumes from a data directory checks for a duplicate before it publishes
+//! anything: see [`check`](super::check).
 
 use {
     crate::peer::{Life, PeerEntry, PeerEntryVersion},
@@ -54,14 +55,16 @@ pub(in crate::discovery) struct Incarnations {
     /// Whether this node has published an entry saying that it has seen the process `other`.
     named: bool,
     yields_until: Option<Instant>,
-    /// Another process with this key, and `true` if comparing uptimes showed that it is older.
+    /// The result of comparing uptimes with another process that has this key: that process,
+    /// and whether it started first.
     decided: Option<(Life, bool)>,
 }
 
 /// The actions to take after seeing an entry that another process signed with this node's key.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::discovery) struct Reaction {
-    /// A process to mention in this node's entry, which tells that process that both are running.
+    /// The other process, if it must be listed in this node's entry. When that process sees
+    /// itself listed, it knows that both are running.
     pub(in crate::discovery) name: Option<Life>,
     /// Whether to pause publishing the local entry.
     pub(in crate::discovery) yields: bool,
@@ -70,7 +73,7 @@ pub(in crate::discovery) struct Reaction {
 }
 
 impl SharedKey {
-    /// Logs a warning. Call it only once per duplicate.
+    /// Logs a warning about the shared key. Call this only once for each other process.
     pub(in crate::discovery) fn warn(&self) {
         let addresses: Vec<_> = self.address.ip_addrs().collect();
         let peer = self.address.id.fmt_short();
@@ -155,7 +158,8 @@ impl Incarnations {
             self.latest = entry.update_version();
             let is_known = self.yields_until.is_some();
             reaction.yields = self.is_after(life);
-            // Set even if this node does not pause, so that the duplicate is reported only once.
+            // `yields_until` also marks the duplicate as reported, so set it even if this node does
+            // not pause publishing.
             self.yields_until = Some(now + YIELD_PERIOD);
             reaction.shared = (!is_known).then(|| SharedKey {
                 address: entry.address().clone(),

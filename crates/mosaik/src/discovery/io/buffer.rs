@@ -9,12 +9,13 @@ use {
     tokio::sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-/// Memory that one peer's queued messages may use, unless a single message is allowed to be larger.
+/// The memory, in KiB, that one peer's queued messages may use. The quota is raised if the
+/// maximum size of a single message exceeds it.
 const QUOTA_KIB: u32 = 8 << 10;
 /// Total capacity, as a multiple of the per-peer quota.
 const TOTAL_QUOTAS: u32 = 4;
-/// KiB added to each message's size. This limits how many small messages fit in a peer's quota, so
-/// that one peer can fill only half of the discovery driver's queue.
+/// Extra KiB charged to a peer's quota for each message. This caps the number of small
+/// messages per peer, so that one peer can fill at most half of the driver's input queue.
 const ITEM_KIB: u32 = 16;
 
 /// Tracks the memory used by queued messages. Cheap to clone.

@@ -174,8 +174,9 @@ impl Gossip {
         }
     }
 
-    /// Restarts gossip so that it forgets peers that are no longer admitted. Call it for
-    /// non-neighbours too: iroh-gossip keeps spare peers and dials them without an admission check.
+    /// Restarts gossip so that it forgets peers that are no longer admitted. Call this even if
+    /// such a peer is not a current neighbour, because iroh-gossip also remembers standby peers
+    /// and dials them without an admission check.
     pub(in crate::discovery) fn part(&self) {
         self.command(Command::Evict);
     }

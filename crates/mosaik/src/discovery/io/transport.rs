@@ -41,7 +41,7 @@ use {
 
 /// Capacity of the driver's input queue. Excess messages are dropped, and their senders retry.
 const INBOX_CAPACITY: usize = 1_024;
-/// A link to a probed peer is kept this long after the last probe.
+/// How long the connection to a peer is kept open after the peer was last probed.
 const LINK_LINGER: Duration = Duration::from_secs(10);
 /// Time limit for a whole sub-stream exchange, including a long message's body.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -131,7 +131,8 @@ impl Transport {
         &self.0.links
     }
 
-    /// Queues the outcome of a send, or drops it if the queue is full.
+    /// Queues an input for the driver that reports the outcome of an outgoing message. Drops
+    /// the input if the queue is full.
     fn arrived(&self, input: Input) {
         self.queue(input, None);
     }
@@ -189,7 +190,7 @@ impl Transport {
                 incoming.refuse(GracefulShutdown).await;
             }
             Some(Greeting::WhoAreYou) => {
-                // Answer only if no earlier process uses this key.
+                // Reply only if no older process is running with this node's key.
                 if self.0.state.takes_part().await.is_ok() {
                     let _ = incoming.accept(self.0.state.me().encode()).await;
                 }
@@ -208,7 +209,8 @@ impl Transport {
         }
     }
 
-    /// Answers another process that claims to have this node's key. It dials with a temporary key.
+    /// Answers another process that claims to have this node's key. That process connects under
+    /// a temporary key, because it cannot dial its own id.
     async fn serve_duplicate(&self, incoming: Incoming, call: &[u8]) {
         let mine = self.0.state.process_info();
         let reply = mine.as_ref().map(ProcessInfo::encode).unwrap_or_default();
@@ -243,7 +245,8 @@ impl Transport {
             return;
         };
         let Some(bytes) = self.read_exactly(&mut recv, len, &mut reservation).await else {
-            // Reset so that the sender does not assume delivery. Fails only if the sender is gone.
+            // Reset the stream, so that the sender does not assume that its message was delivered.
+            // The reset fails only if the sender is gone.
             let _ = send.reset(REJECTED);
             return;
         };
@@ -386,8 +389,8 @@ impl Transport {
         let transport = self.clone();
         self.0.links.tasks().spawn(async move {
             let input = match transport.open(peer, Greeting::Probe).await {
-                // Report the peer as alive, but without an RTT, which connection setup would
-                // inflate.
+                // Report the peer as alive, but record no round-trip time, because this exchange
+                // included connection setup.
                 Ok(_) => {
                     transport.hold(peer);
                     Input::Heard(node_key(&peer))

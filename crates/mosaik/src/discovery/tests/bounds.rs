@@ -85,7 +85,8 @@ async fn full_catalog_rejects_new_peers() {
     close(others.into_iter().chain([limited])).await;
 }
 
-/// Uses up the victim's 32 MiB receive budget by declaring message lengths but sending no bodies.
+/// Tries to use up the victim's 32 MiB receive budget by declaring long messages without
+/// sending their bodies.
 async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
     let longest = victim.discovery().state().max_message_bytes;
     let mut lengths = vec![longest; 25];
@@ -117,7 +118,8 @@ async fn assert_accepts_others(victim: &Network) {
     let peer = other.local().id();
     until(
         victim.discovery(),
-        // Must be under 10 s: then the attacker's messages time out and the test passes trivially.
+        // This limit must stay under 10 s. After that, the attacker's messages time out, and the
+        // test would pass even if they had blocked other peers.
         seconds(5),
         "the large entry",
         |catalog| {

@@ -7,8 +7,9 @@ use {
     tokio::time::Instant,
 };
 
-/// Time limit for detecting a crash: up to 10 s until a new peer is monitored, 0.5 s to probe it, 1
-/// s to suspect it and 2.75 s to await a refutation. Connections time out only after 30 s.
+/// Time limit for detecting a crash. Detection takes up to 10 s to start monitoring a new
+/// peer, 0.5 s to probe it, 1 s to suspect it, and 2.75 s to let it refute the suspicion.
+/// A connection timeout cannot cause detection within this limit, because it takes 30 s.
 const DETECTION_SECONDS: u32 = 15;
 
 /// Starts a node in its own runtime. Shutting the runtime down simulates a crash.

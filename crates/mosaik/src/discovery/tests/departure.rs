@@ -16,8 +16,8 @@ use {
     tokio::sync::oneshot::error::TryRecvError,
 };
 
-/// Announcing a departure times out if a peer never answers the dial. The gossip and endpoint tasks
-/// must still end.
+/// If a peer never answers a connection attempt, sending the leave message times out. The
+/// node's gossip and endpoint tasks must still end.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_interrupted_leave_leaks_no_tasks() {

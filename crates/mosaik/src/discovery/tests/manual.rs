@@ -187,7 +187,8 @@ async fn subscribing_before_reading_the_catalog_misses_no_peer() {
         let newcomer = entry(id, &secret);
         let (peer, discovery) = (secret.public(), node.discovery().clone());
         let looking = tokio::task::spawn_blocking(move || {
-            // The latest event receivers that were created before the peer appeared in the catalog.
+            // The last few event receivers that were created while the peer was not yet in the
+            // catalog. Each of them must receive the peer's discovery event.
             let mut waiting = VecDeque::new();
             loop {
                 let events = discovery.events();

@@ -235,7 +235,8 @@ async fn networks_do_not_mix() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_a_silent_peer_comes_back_with_its_next_announcement() {
     let id = fresh();
-    // Purge after 1.5 s but announce every 4 s, so that the speaker is forgotten in between.
+    // Entries are purged after 1.5 s but announced only every 4 s, so the listener forgets the
+    // announcing node between two announcements.
     let impatient = Config::builder().with_purge_after(Duration::from_millis(1_500));
     let quiet = impatient
         .clone()
@@ -263,7 +264,7 @@ async fn timed_a_silent_peer_comes_back_with_its_next_announcement() {
     close([speaker, listener]).await;
 }
 
-/// The first measurement must not wait for `rtt_probe_interval` (30 s).
+/// The first round-trip time measurement must not wait for `rtt_probe_interval` (30 s).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_round_trips_are_measured() {
     let id = fresh();

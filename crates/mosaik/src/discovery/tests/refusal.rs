@@ -123,7 +123,8 @@ async fn timed_forged_version_does_not_freeze_the_local_entry() {
     close([victim, attacker]).await;
 }
 
-/// A node that once signed an entry dated 20 s ahead must supersede it without waiting those 20 s.
+/// A node restarts after its clock was set back, so its previous entry is dated 20 s in the
+/// future. The node's new entry must replace that one without waiting for the 20 s to pass.
 // Guarantees: D1
 #[tokio::test]
 async fn timed_node_supersedes_its_entry_from_before_a_clock_rollback() {

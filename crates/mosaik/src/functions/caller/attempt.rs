@@ -55,7 +55,8 @@ impl Pool {
         let begun = Instant::now();
         let ended = loop {
             match self.ask(to, slot, encoded_call, is_sent).await {
-                // The handler does not know our types. Describe them in a retry and in later calls.
+                // The handler does not recognise this caller's types. Retry with their descriptions
+                // attached, and attach them to later calls too.
                 Ended::NotRun(Refusal::Rejected(reason))
                     if reason == UnknownType::REASON && !slot.record.needs_types() =>
                 {

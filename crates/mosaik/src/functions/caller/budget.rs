@@ -6,7 +6,7 @@ const TOKENS_PER_CALL: f64 = 0.2;
 /// Capacity of the token bucket that limits retries. The bucket starts full.
 const MAX_TOKENS: f64 = 100.0;
 
-/// A token bucket that limits retries. A call's first switch to another handler costs no token.
+/// A token bucket that limits retries. The first retry of each call needs no token.
 pub(super) struct Budget(Mutex<f64>);
 
 impl Budget {

@@ -174,11 +174,12 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Also sends a request to a second handler if the first exceeds this quantile of recent
-    /// latencies, such as 0.95. The first response wins. Default: never.
+    /// Hedges slow calls: if a handler takes longer than the `share` quantile of recent call
+    /// latencies, such as 0.95, also sends the request to a second handler. The first response
+    /// wins. Default: no hedging.
     ///
-    /// Only idempotent calls are hedged. Attempts after the second are limited to about one per
-    /// five calls.
+    /// Only idempotent calls are hedged. Third and later attempts draw on a shared budget of
+    /// about one attempt per five calls.
     pub const fn hedge_at(mut self, share: f64) -> Self {
         self.config.hedge_at = Some(share);
         self

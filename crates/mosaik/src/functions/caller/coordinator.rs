@@ -70,7 +70,8 @@ async fn watch(pool: &Pool) {
 async fn throttled_change(rtts: &mut watch::Receiver<()>) {
     tokio::time::sleep_until(Instant::now() + RTT_DEBOUNCE).await;
     if rtts.changed().await.is_err() {
-        // Discovery has stopped. Never resolve, and let the catalog watcher end the task.
+        // Discovery has stopped. Stay pending, because the task ends anyway when it sees the
+        // catalog's channel close.
         pending::<()>().await;
     }
 }
@@ -85,7 +86,8 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         if !peer.functions().contains(&settings.id) {
             continue;
         }
-        // Measure the round-trip time if it is unknown or decides whether the handler may be used.
+        // Measure the round-trip time if it is unknown, or if the handler's eligibility depends
+        // on it.
         if peer.rtt().is_none() || nearness::decides(&peer, |peer| discovery.is_eligible(peer)) {
             unmeasured.push(peer.clone());
         }
@@ -96,7 +98,8 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         let known = before.get(&id);
         match settings.policy.known(&peer) {
             Some(Ok(_)) => {}
-            // The handler's tickets are still being validated. Keep it if it was a candidate.
+            // The handler's tickets are still being validated. If it was already a candidate, keep
+            // it until the result is known.
             None if known.is_some() => {}
             _ => continue,
         }

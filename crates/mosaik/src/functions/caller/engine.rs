@@ -38,14 +38,17 @@ use {
 
 /// Retry delay for a handler that was unreachable or did not know the function.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Time allowed for this node's new ticket to reach a handler.
+/// How long after this node's catalog entry changes a `NotAllowed` refusal is still
+/// retried, because the handler may not have received this node's new ticket yet.
 const TICKET_PROPAGATION: Duration = Duration::from_secs(2);
 /// Maximum concurrent attempts per call.
 const MAX_ATTEMPTS: usize = 3;
-/// A handler that refused a call is retried only if the time left is at least this many times what
-/// the refusal took. A retry that times out would turn a definite refusal into an unknown outcome.
+/// A handler that refused a call is retried only if the time left is at least `MARGIN`
+/// times the duration of the refused attempt. Otherwise the retry might time out, which
+/// would turn a definite refusal into an unknown outcome.
 const MARGIN: u32 = 4;
-/// Divisors that keep the time needed for a retry ([`MARGIN`]) within 1/16 to 1/4 of the timeout.
+/// The time that must be left for a retry (see [`MARGIN`]) is clamped to the range from
+/// `timeout / LAST_PART_MIN` to `timeout / LAST_PART_MAX`.
 const LAST_PART_MIN: u32 = 16;
 const LAST_PART_MAX: u32 = 4;
 
@@ -60,7 +63,7 @@ pub(super) struct EncodedCall {
 }
 
 pub(super) enum Answered {
-    /// A unary result: the encoded value or application error.
+    /// The result of a non-streaming call: the encoded value or the encoded application error.
     One(Result<Bytes, Bytes>, Readings),
     Many {
         readings: Readings,
@@ -346,7 +349,8 @@ impl Pool {
             RequestTooLarge::REASON,
         ];
         if *reason == NoCapacity::REASON {
-            // Retry at once: handler selection already avoids a full handler for a while.
+            // Allow a retry at once. No delay is needed here, because handler selection already
+            // skips a handler for a while after it has reported being at capacity.
             return Some(now);
         }
         if *reason == NotAllowed::REASON {

@@ -146,8 +146,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         self
     }
 
-    /// Sets an idempotency key: a handler executes this node's request once and replays the
-    /// response.
+    /// Sets an idempotency key. If this node sends several requests with the same key, a
+    /// handler executes only the first, and answers the others with the stored response.
     ///
     /// Each handler remembers its own latest 4,096 requests and 8 MiB of responses. Use
     /// [`Preference::Sticky`] so that retries reach the same handler.

@@ -45,7 +45,7 @@ pub(super) struct Pool {
     pub(super) latencies: Latencies,
     /// Notified when a call ends and frees capacity.
     pub(super) slot_freed: Arc<Notify>,
-    /// Notified when a sub-stream is kept for reuse with a handler that had no idle ones.
+    /// Notified when a handler's pool of idle sub-streams goes from empty to non-empty.
     pub(super) kept: Notify,
     turns: AtomicU64,
 }

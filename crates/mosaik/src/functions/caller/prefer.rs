@@ -18,8 +18,8 @@ type Ranking = Arc<dyn Fn(&CandidateInfo) -> u64 + Send + Sync>;
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub enum Preference {
-    /// The handler with the lowest round-trip time. Once it has 64 open calls, the next nearest is
-    /// used. When all handlers have 64, the threshold rises to 128, and so on.
+    /// The handler with the lowest round-trip time. Once it has 64 calls in flight, the next
+    /// nearest is used. When every handler has 64, the threshold rises to 128, and so on.
     #[default]
     LowestRtt,
     /// The handler with the fewest running calls. See [`CandidateInfo::load`].

@@ -29,9 +29,11 @@ pub(in crate::functions) struct Record(Mutex<State>);
 struct State {
     /// Calls in flight.
     open: usize,
-    /// How many concurrent calls the handler seems to accept. `None` until it refuses one.
+    /// An estimate of how many concurrent calls the handler accepts from this caller. `None`
+    /// until the handler first refuses a call for lack of capacity.
     window: Option<usize>,
-    /// Responses received while `open` was at the `window` limit. Enough of them raise the limit.
+    /// Counts the responses received while `open` was at the `window` limit. When the count
+    /// reaches `window`, the limit grows by one.
     answered: usize,
     /// When one call may next exceed `window`, to test whether the handler has more capacity.
     next_probe: Instant,
@@ -39,10 +41,12 @@ struct State {
     /// When the handler last reported its load, and how much of it came from other callers.
     others: Option<(Instant, usize)>,
     failures: u32,
-    /// When the last failure was counted. Calls that began before then add no further failures.
+    /// When the last failure was counted. Failures of calls that began earlier are ignored, so
+    /// that one outage does not count once per concurrent call.
     failed_at: Instant,
     broken_until: Instant,
-    /// The turn number at which this handler was last chosen, for breaking ties.
+    /// The sequence number of the caller's most recent choice of this handler. Among equally
+    /// ranked handlers, the one chosen least recently goes first.
     turn: u64,
     /// Whether requests must include the caller's type descriptions.
     needs_types: bool,
@@ -91,8 +95,9 @@ impl Record {
         state.open + others.map_or(0, |(_, others)| others)
     }
 
-    /// Returns whether the handler counts as failing and the turn in which it was last chosen,
-    /// which are used to rank handlers. If it is at capacity, the error says when to try again.
+    /// Returns two inputs for ranking this handler: whether it has been failing repeatedly, and
+    /// the sequence number of the last time it was chosen. If the handler is at capacity,
+    /// returns the time at which to try it again as the error.
     pub(super) fn standing(&self, now: Instant) -> Result<(bool, u64), FullUntil> {
         let state = self.0.lock();
         let is_full = state.window.is_some_and(|window| state.open >= window);
@@ -110,7 +115,8 @@ impl Record {
     ) -> Slot {
         let mut state = self.0.lock();
         if state.window.is_some_and(|window| state.open >= window) {
-            // This call exceeds the handler's estimated limit, to test it. Schedule the next test.
+            // This call exceeds the estimated limit on purpose, to test whether the handler has
+            // more capacity. Schedule the next such test.
             state.next_probe = now + state.pause.delay();
         }
         state.open += 1;
@@ -210,7 +216,8 @@ impl Record {
     }
 }
 
-/// Each clone counts as an open call, so a call that outlives its attempt can stay counted.
+/// Each clone counts as one more open call. A clone can thus keep a call counted after the
+/// attempt that started it has returned.
 impl Clone for Slot {
     fn clone(&self) -> Self {
         self.record.0.lock().open += 1;

@@ -43,7 +43,8 @@ struct Reading {
     _held: Held,
 }
 
-/// The link and handler slot, held until the stream ends.
+/// Keeps the connection open, and the call counted against its handler, until the stream
+/// ends.
 type Held = (LinkUse, Slot);
 
 impl<Res: Datum, E: Datum> Answers<Res, E> {

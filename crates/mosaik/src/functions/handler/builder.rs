@@ -106,7 +106,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Admits only callers that meet this predicate and all that were added before.
+    /// Admits only callers that satisfy `pred`, in addition to any predicates added earlier.
     pub fn require<F>(mut self, pred: F) -> Self
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,

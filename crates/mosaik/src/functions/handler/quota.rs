@@ -11,13 +11,13 @@ const TOTAL_CALLS_FACTOR: usize = 16;
 /// The total byte limit, as a multiple of the per-peer limit.
 const TOTAL_BYTES_FACTOR: usize = 4;
 
-/// `QuotaPermit::resize` ignores changes smaller than this. The bytes that go uncounted stay few,
-/// because the number of calls is limited too.
+/// `QuotaPermit::resize` ignores size changes below this many bytes. The total error stays
+/// small, because the number of concurrent calls is limited too.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// Limits each peer's concurrent calls to half the number of sub-streams that it may open, and
-/// their total size to twice `Limits::frame_bytes`. Responses count until they are written, so a
-/// peer that does not read them exhausts its quota.
+/// Limits each peer's concurrent calls to half the number of QUIC streams that the peer may
+/// open, and the calls' total size to twice `Limits::frame_bytes`. A response counts until
+/// it is written, so a peer that does not read its responses exhausts its quota.
 pub(in crate::functions) struct CallQuota(Arc<Quota<2>>);
 
 /// A call's permit, held from reading the request until the response is delivered.
@@ -40,7 +40,8 @@ impl CallQuota {
 }
 
 impl QuotaPermit {
-    /// Charges the call for `bytes`, even beyond the quota, because the data is already in memory.
+    /// Sets the call's share of the byte quota to `bytes`. This may exceed the quota, because
+    /// the data is already in memory.
     pub(super) fn resize(&mut self, bytes: usize) {
         let [calls, held] = self.0.amount();
         if bytes.abs_diff(held) >= SMALL_BYTES {

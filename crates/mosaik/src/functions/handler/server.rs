@@ -1,7 +1,8 @@
 //! Serves calls: admits the caller, reads and executes the request, and sends the outcome.
 //!
-//! A refused request was never executed, so the caller can retry safely. Execution starts only once
-//! the whole request has arrived. Receiving it does not count towards the limit on handshakes.
+//! A refused request was never executed, so the caller can retry safely. Execution starts
+//! only once the whole request has arrived. A call whose request is still arriving does not
+//! count towards the node's limit on concurrent handshakes.
 
 use {
     super::{
@@ -49,7 +50,8 @@ use {
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a caller's discovery entry is cached.
 const PEER_CACHE_TTL: Duration = Duration::from_millis(250);
-/// How long after a call's deadline the handler waits for the caller to time out on its own.
+/// How long to wait for the caller to notice its own timeout, before the handler resets the
+/// stream of a call whose deadline has passed.
 const DEADLINE_GRACE: Duration = Duration::from_secs(1);
 /// How long to wait for a caller to acknowledge the end of a response.
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -107,7 +109,7 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
 struct Caller {
     peer: PeerId,
     function: FunctionId,
-    /// The cached peer info and its lookup time.
+    /// When the caller was last looked up in discovery, and the result of that lookup.
     known: Option<(Instant, PeerInfo)>,
 }
 
@@ -247,14 +249,16 @@ enum Skip {
     Repeat(watch::Receiver<Option<Outcome>>),
 }
 
-/// Reservations of an idempotency key: in this handler, and among handlers that share their keys.
+/// A call's claims on its idempotency key: one in this handler's cache, and one in the
+/// store that handlers share, if there is such a store.
 #[derive(Default)]
 struct Claims<'s> {
     own: Option<Claim>,
     shared: Option<Box<dyn SharedClaim + 's>>,
 }
 
-/// Acquires a concurrency permit, unless the request is a duplicate.
+/// Claims the call's idempotency key, if any, and acquires a concurrency permit. Returns
+/// `Err` if the request is a duplicate or is refused, and so must not be executed.
 async fn begin<'s>(
     functions: &Functions,
     serving: &'s Arc<Serving>,
@@ -400,7 +404,8 @@ impl<'f> RunningCall<'f> {
         if let Some(claim) = claims.own.filter(|_| !was_cancelled) {
             claim.settle(outcome.clone());
         }
-        // Release the permit before responding, since the next call may follow immediately.
+        // Release the concurrency permit before responding. The caller may send its next call as
+        // soon as it has the response, and that call must not be refused for lack of a permit.
         drop(self);
         if is_wanted {
             return responder.end(outcome).await;
@@ -517,7 +522,8 @@ impl<'f> Responder<'f> {
         }
     }
 
-    /// Returns the response header on the first call, and an empty buffer afterwards.
+    /// Returns the response header the first time that this method is called, and an empty
+    /// buffer afterwards.
     fn front(&mut self) -> BytesMut {
         if std::mem::replace(&mut self.has_begun, true) {
             return BytesMut::new();

@@ -36,7 +36,8 @@ impl CandidateInfo {
         self.record.open()
     }
 
-    /// Estimates the handler's running calls, from this caller's calls and the last load report.
+    /// Estimates how many calls the handler is running: this caller's unanswered calls, plus
+    /// the other callers' calls that the handler reported recently.
     pub fn load(&self) -> usize {
         self.record.load()
     }

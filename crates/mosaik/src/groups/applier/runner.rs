@@ -366,7 +366,7 @@ impl<M: StateMachine> Runner<M> {
         });
     }
 
-    /// Reports the end of a sync session, so that the core can resume.
+    /// Tells the driver that a state sync session has ended, so that consensus can resume.
     fn caught_up(&mut self, end: CaughtUp) {
         let CaughtUp {
             position,

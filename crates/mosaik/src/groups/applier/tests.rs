@@ -122,7 +122,8 @@ impl StateSyncProvider for SizeProvider {
         let SyncMessage::Request = message else {
             return Err(message);
         };
-        // Instead of serving the state, propose its length as a command, which the test can see.
+        // Do not send the state. Propose its length as a command instead, so that the test can
+        // observe which state the provider saw.
         self.0 = cx.state_machine().0.len();
         let payload = u32::try_from(self.0).expect("few");
         cx.feed_command(payload).map_err(|_| SyncMessage::Request)

@@ -74,7 +74,7 @@ impl Bond {
 enum HelloDecision {
     Accepted(Rights),
     Refused(ApplicationClose),
-    /// Run the ticket validators, then handle the hello again.
+    /// The peer's tickets must be validated first. Its hello is handled again afterwards.
     NeedsValidation(PeerInfo),
 }
 
@@ -148,7 +148,7 @@ impl Member {
         }
     }
 
-    /// Sends a hello if the lane to the peer is open.
+    /// Sends a hello (the handshake message) if the outgoing stream to the peer is open.
     pub(super) fn send_hello(&mut self, key: PeerKey, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -337,8 +337,8 @@ impl Member {
             return;
         };
         let lane = Arc::clone(lane);
-        // Both nodes must derive the same bond id, so both use the same connection: the one on
-        // which the node with the lower peer id sends.
+        // The bond id is derived from a connection's secret, so both nodes must pick the same
+        // connection. They use the one on which the node with the lower peer id sends.
         let named = if io.local() < peer {
             Some(link)
         } else {
@@ -454,7 +454,8 @@ impl Member {
             "bond handshake failed",
         );
         self.shared.metrics.refusals.increment(1);
-        // Do not report `UnknownPeer`, which resolves itself once the discovery entry is fetched.
+        // Do not report `UnknownPeer` to the application. That refusal is temporary: it ends once
+        // the refusing node has fetched the other node's discovery entry.
         if reason.error_code != close::UnknownPeer::REASON.code.into() {
             self.shared.notify(Event::Refused { peer, reason, by });
         }
@@ -526,7 +527,8 @@ impl Member {
             return;
         };
         let Some(up) = &bond.up else {
-            // Retry a refused peer without waiting for the backoff, as it may have a ticket now.
+            // If this node has rejected the peer's tickets, retry the handshake without waiting for
+            // the backoff, because the peer may have a valid ticket now.
             if bond.evidence.answered != 0 {
                 self.send_hello(key, io);
             }

@@ -1,9 +1,10 @@
-//! Rewrites a collection's commands when two forks of a group merge, so that they describe the
-//! effect that they had on the losing fork (ADR 13).
+//! Rewrites a collection's commands when two forks of a group merge, so that they describe
+//! the effect that they had on the losing fork (ADR 13).
 //!
-//! The core sends the losing side's commands in batches, and resends each until the winner has it.
-//! The driver drops the first send and starts a rewrite on another thread. A later resend then
-//! carries the rewritten commands. Operation ids stay the same, so each write still arrives once.
+//! The consensus core sends the losing side's commands in batches, and resends each batch
+//! until the winning side has it. The driver drops the first message and starts to rewrite
+//! the batch on another thread. A later resend then carries the rewritten commands.
+//! Operation ids stay the same, so the winning side still applies each write only once.
 
 use {
     super::{io::Io, member::Member},
@@ -39,10 +40,11 @@ struct Batch {
 #[derive(Default)]
 pub(super) struct Carrying {
     current: Option<(Batch, Rewritten)>,
-    /// The losing lineage of the last merge that logged an outdated peer. Prevents repeat warnings.
+    /// The losing lineage of the last merge in which a warning about an outdated peer was
+    /// logged. Used to log that warning only once per merge.
     warned_of: Option<Lineage>,
-    /// Peers whose mosaik version is too old to apply some entries, which are therefore not sent to
-    /// them. Disconnected peers are removed whenever a peer is added.
+    /// Peers from which entries are withheld, because their mosaik version is too old to apply
+    /// those entries. Disconnected peers are removed from this list whenever a peer is added.
     withheld: Vec<PeerKey>,
 }
 
@@ -125,7 +127,7 @@ impl Member {
             spare: BATCH_BYTES.saturating_sub(bytes),
             has_legacy_peer,
         };
-        // The uncommitted tail can be read whole, because `limits::BACKLOG_BYTES` bounds its size.
+        // Read all uncommitted entries at once. `limits::BACKLOG_BYTES` bounds their total size.
         let tail = (status.commit.next(), status.last.index);
         let mut stored = None;
         match (&self.store, &io.disk) {

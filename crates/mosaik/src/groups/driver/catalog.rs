@@ -119,7 +119,7 @@ impl Member {
         self.want_bonds(io);
     }
 
-    /// Bonds with all members once this member stops being an observer.
+    /// Stops advertising this member as an observer, and connects to all other members.
     pub(super) fn bond_as_voter(&mut self, io: &mut Io) {
         if std::mem::replace(&mut self.observes, false) && self.leaving.is_none() {
             io.list(*self.config.group_id(), false);

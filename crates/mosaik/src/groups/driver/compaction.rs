@@ -23,8 +23,8 @@ use {
     std::{collections::VecDeque, sync::Arc},
 };
 
-/// Entries that may accumulate while another member fetches a snapshot. Beyond this the log is
-/// compacted, even if that member must restart its transfer.
+/// How many entries the log may grow to while compaction waits for another member to fetch
+/// a snapshot. Beyond this, the log is compacted even if that member must start over.
 const MAX_RETAINED_ENTRIES: u64 = 262_144;
 /// Like `MAX_RETAINED_ENTRIES`, but limits the size of the log in bytes.
 const MAX_RETAINED_BYTES: u64 = 64 << 20;
@@ -88,7 +88,7 @@ pub(super) struct Compaction {
 }
 
 impl Compaction {
-    /// Creates the state of a member that resumes from a snapshot.
+    /// Creates the compaction state for a member that resumes from a snapshot.
     pub(super) fn start(last: LogIndex, commands: consensus::Index, base: LogIndex) -> Self {
         Self {
             marks: Marks::start(last, commands),
@@ -118,7 +118,8 @@ impl Compaction {
         self.deferred.is_some()
     }
 
-    /// Reserves space for a message if inputs are being deferred. Returns `false` if none is left.
+    /// Reserves `bytes` for a message that has to wait for a snapshot installation. Returns
+    /// `false` if the message does not fit, and always `true` if no messages are deferred.
     pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
         let fits = self.deferred_bytes + bytes <= DEFERRED_BYTES;
         if self.is_frozen() && fits {
@@ -159,7 +160,8 @@ impl Compaction {
         self.wanted.take().map(|meta| meta.last)
     }
 
-    /// Returns whether a member may still be fetching a snapshot that a new one would invalidate.
+    /// Returns whether compaction should wait, because a member may still be fetching the
+    /// current snapshot and the log has not yet outgrown its retention limits.
     fn is_being_fetched(&self, now: Instant, timeout: Duration, last: LogIndex) -> bool {
         let recent = self.offered.is_some_and(|at| now.since(at) < timeout);
         recent
@@ -209,7 +211,7 @@ impl Member {
         }
     }
 
-    /// Reports, once, that a log which can never be compacted has grown large.
+    /// Logs a warning, at most once, if a log that cannot be compacted has grown large.
     fn note_growth(&mut self) {
         let bytes = self.compaction.marks.bytes_since(self.compaction.base);
         if bytes < GROWTH_WARNING_BYTES || self.compaction.growth_reported {
@@ -226,7 +228,8 @@ impl Member {
 
     fn take_snapshot(&mut self, safe: Index, io: &mut Io) {
         if self.compaction.wanted.is_some() {
-            // Take no snapshot now: one from another member may have partly replaced the state.
+            // Do not take a snapshot now. This member is fetching one from another member, which
+            // may have partly replaced the state already.
             return;
         }
         let Some(meta) = self.core.snapshot_meta(self.applied) else {
@@ -250,7 +253,7 @@ impl Member {
             self.snapshot_taken(*meta, cut.index, io);
         } else if self.compaction.cannot_save {
             // The state cannot be saved, so keep the whole log on disk to replay after a restart.
-            // Only the commands kept on the state machine's side can be discarded.
+            // Only prune the application's command store and other data kept per command.
             self.machine.compact(cut.commands.into());
             self.note_growth();
         } else {
@@ -258,7 +261,7 @@ impl Member {
         }
     }
 
-    /// Compacts the log once its snapshot is in place.
+    /// Compacts the log up to `upto`, now that a snapshot covers those entries.
     fn snapshot_taken(&mut self, meta: SnapshotMeta, upto: LogIndex, io: &mut Io) {
         let (base, commands) = (self.compaction.base, meta.commands);
         self.handle(Input::SnapshotTaken { meta, upto }, io);

@@ -65,7 +65,8 @@ impl Member {
         Event::Continued { from, into }
     }
 
-    /// Backs the node's store up before a restore replaces this group's data.
+    /// Backs up the node's store, before a fork that was restored from a backup replaces this
+    /// member's data.
     pub(super) fn set_aside(&self, io: &Io) {
         let disk = io
             .disk

@@ -3,8 +3,9 @@
 use super::member::Member;
 
 impl Member {
-    /// Returns whether the group's stored data may be erased: `can_discard` must agree, and no
-    /// other node may ever have been a member, as it could come back and wait for this node's vote.
+    /// Returns whether the group's stored data may be erased. `can_discard` must return `true`,
+    /// and this node must always have been the only member. Any other member could come back
+    /// and would then wait for this node's vote.
     pub(super) fn is_disposable(&self) -> bool {
         let Some(can_discard) = self.shared.can_discard.get() else {
             return false;

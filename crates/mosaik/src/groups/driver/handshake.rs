@@ -1,6 +1,7 @@
-//! The three-way [`Hello`] exchange by which two nodes confirm that both hold a group's key.
+//! The three-way [`Hello`] exchange by which two nodes confirm that both hold a group's
+//! key.
 //!
-//! Performs no I/O. The caller handles proofs, tickets and lanes.
+//! Performs no I/O. The caller checks key proofs and tickets, and sends the messages.
 
 use crate::groups::lanes::Hello;
 

@@ -27,7 +27,7 @@ use {
 
 /// Identifies a group within the driver. Never reused in a process.
 pub(crate) type Slot = u32;
-/// Identifies a lane within the driver. Never reused in a process.
+/// Identifies a lane (a one-way stream of group messages). Never reused in a process.
 pub(crate) type LaneId = u64;
 
 /// Maximum number of queued application requests.
@@ -100,7 +100,7 @@ pub(crate) enum Action {
     Leave {
         permanently: bool,
     },
-    /// Turn an observer into a voting member.
+    /// Make this member, so far an observer, eligible to vote.
     Vote(LeadershipPreference),
     CloseBond {
         peer: PeerId,
@@ -110,7 +110,7 @@ pub(crate) enum Action {
 
 #[derive(Debug)]
 pub(crate) enum LaneEvent {
-    /// The peer opened a lane.
+    /// The peer opened a lane (a one-way stream of group messages) to this node.
     Accepted {
         link: Link,
         /// Dropping this stops the task that reads the peer's frames.
@@ -163,7 +163,8 @@ pub(crate) enum Command {
     },
     /// Prompts the driver to read the applied index. Sent after a set number of applied bytes.
     Applied(Slot),
-    /// The result of backing up the store before a restored group replaces this member's data.
+    /// The result of backing up this node's store, which is done before a fork that was
+    /// restored from a backup replaces this member's data.
     SetAside {
         slot: Slot,
         result: Result<std::path::PathBuf, String>,
@@ -229,10 +230,12 @@ struct Queue {
     closed: bool,
 }
 
-/// The driver's command queue. The driver takes all commands at once, to batch concurrent calls.
+/// The driver's command queue. The driver takes all commands at once, so that it can batch
+/// concurrent calls.
 ///
-/// The queue limits the number and size of application requests. Received frames are limited by
-/// their reader's permits. Other commands need no limit: they occur once per group, peer or lane.
+/// The queue limits the number and size of application requests. Received frames are
+/// limited by a semaphore in the task that reads them. Other commands need no limit,
+/// because they occur once per group, peer or stream.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     queue: Mutex<Queue>,

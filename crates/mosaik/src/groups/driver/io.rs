@@ -37,7 +37,8 @@ pub(super) struct Io {
     pub(super) disk: Option<Disk>,
     /// Scratch space for a core's outputs.
     pub(super) outputs: Outputs,
-    /// The record that shows local peers that this process runs. Created on first use.
+    /// This process's id, and the record by which other nodes on this machine can tell that the
+    /// process is alive. Created on first use.
     presence: Option<(ProcessId, Presence)>,
 }
 
@@ -69,7 +70,8 @@ impl Io {
 
     /// Returns the id that peers on this machine use to check whether this node is running.
     pub(super) fn process(&mut self) -> ProcessId {
-        /// One in this many nodes, at random, deletes the presence records left by dead processes.
+        /// With a probability of 1 in `SWEEP_EVERY`, a node also deletes the presence records that
+        /// dead processes have left behind.
         const SWEEP_EVERY: u64 = 32;
         if let Some((process, _)) = &self.presence {
             return *process;

@@ -1,4 +1,5 @@
-//! Handles incoming frames and the opening and closing of lanes.
+//! Handles incoming frames and the opening and closing of lanes, the one-way QUIC streams
+//! that carry group messages.
 
 use {
     super::{
@@ -33,13 +34,15 @@ use {
 /// Maximum KiB of received frames that may await processing, per peer and kind of lane. A frame
 /// larger than this is charged the full amount, so it waits until no others are pending.
 const QUOTA_KIB: usize = 4 << 10;
-/// An idle lane is closed after this many handshake timeouts, unless its peer has proven that it
-/// holds a group key. By default, that is long enough for a refused member to retry.
+/// An idle lane is closed after this multiple of the handshake timeout, unless its peer has
+/// proven that it holds a group key. With the default timeout, a refused member has enough
+/// time to retry before its lane is closed.
 const IDLE_TIMEOUT_FACTOR: u32 = 8;
 /// Maximum size of a lane's first message.
 const MAX_HEADER_BYTES: usize = 64;
 
-/// Limits unprocessed bytes. A peer's lanes of one kind share a quota, so more lanes do not help.
+/// Limits the bytes that a peer has sent but the driver has not yet processed. A peer's
+/// lanes of the same kind share one quota, so the peer cannot raise it by opening more.
 #[derive(Default)]
 struct Quotas(Mutex<HashMap<(PeerId, LaneKind), Weak<Semaphore>>>);
 
@@ -150,8 +153,9 @@ impl IncomingLane {
                     }
                 }
                 Some(Ok(Read::NeedsProof)) => {
-                    // Large frames require proof that the peer knows the group key. It may be in an
-                    // earlier frame, so wait until those are processed and release their quota.
+                    // Large frames are accepted only once the peer has proven that it has a group
+                    // key. That proof may be in a frame that the driver has not processed yet.
+                    // Acquiring the whole quota waits until all earlier frames are processed.
                     drop(self.quota.acquire_many(QUOTA_KIB as u32).await.ok()?);
                     if !self.is_proven() {
                         return Some("oversized frame before the group key was proven".to_owned());
@@ -173,7 +177,8 @@ impl IncomingLane {
             let inbound = self.reader.read(frames, false);
             match tokio::time::timeout(self.idle_timeout, inbound).await {
                 Ok(read) => return Some(read),
-                // Keep reading if the peer has meanwhile proven a group key on another lane.
+                // Keep reading if the peer has meanwhile proven, on another lane, that it has a
+                // group key.
                 Err(_) if self.is_proven() => {}
                 Err(_) => return None,
             }

@@ -19,7 +19,7 @@ const SLOW_STORE_LATENCY: Duration = Duration::from_micros(500);
 pub(super) struct Batch {
     pub(super) calls: usize,
     pub(super) commands: usize,
-    /// Earlier calls that still await their outcome.
+    /// The number of calls in earlier batches that still await their outcome.
     pub(super) in_flight: usize,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Linger {
     until: Option<Instant>,
     /// Estimated write latency without queueing. Zero for an in-memory store.
     store_time: Duration,
-    /// Recent peak of concurrent calls.
+    /// The estimated number of concurrent callers: a decaying peak of the concurrent calls.
     callers: usize,
     /// When a call was last answered.
     answered: Option<Instant>,
@@ -60,7 +60,8 @@ impl Linger {
         self.callers = self.callers.max(callers);
         self.until = self.deadline(batch, since).filter(|until| *until > now);
         if self.until.is_none() {
-            // Lower the estimated number of callers by a quarter, but not below the actual count.
+            // The batch is about to be proposed. Decay the estimated number of callers by a
+            // quarter, but not below the number of calls that are pending now.
             self.callers = callers.max(self.callers - self.callers.div_ceil(4));
             self.since = None;
         }
@@ -176,8 +177,9 @@ mod tests {
     fn callers_share_one_batch_on_a_slow_store() {
         for callers in [2, 7, 63, 64] {
             let (entries, answered) = run(callers, Duration::from_millis(4), at(300).since(at(0)));
-            // A write (4 ms) plus the caller's delay (0.3 ms) allows about 232 calls per second.
-            // Each caller reaches 215 only if all callers share every batch.
+            // A write (4 ms) plus the delay before the next call (0.3 ms) limits each caller to
+            // about 232 calls per second. Reaching 215 requires all callers to be in the same
+            // batches.
             assert!(answered >= callers * 215, "{callers}: {answered}");
             assert!(entries * callers <= answered + 4 * callers, "{entries}");
         }

@@ -13,8 +13,9 @@ pub(super) const COMPACT_ENTRIES: u64 = 8_192;
 pub(super) const COMPACT_BYTES: u64 = 4 << 20;
 /// Entries retained after compaction, for members that lag slightly.
 const TAIL_ENTRIES: u64 = 1_024;
-/// Limit on the bytes of recent entries kept after compaction. The consensus core can only compact
-/// at an entry that is in its cache, so this must be well below the cache size.
+/// Limit on the bytes of recent entries kept after compaction. The consensus core can only
+/// compact up to an entry that it still has cached, so this must be well below the size of
+/// its cache.
 const TAIL_BYTES: u64 = 256 << 10;
 /// Assumed overhead per entry, in bytes.
 const ENTRY_BYTES: u64 = 64;
@@ -26,7 +27,7 @@ const STEP_ENTRIES: u64 = 128;
 /// The log position is sampled after this many bytes, or after `STEP_ENTRIES` if that is sooner.
 const STEP_BYTES: u64 = 64 << 10;
 
-/// A log position with cumulative command and byte counts.
+/// A log position, with the running totals of commands and bytes up to that position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) index: LogIndex,
@@ -91,8 +92,9 @@ impl Marks {
         let bytes = self.last.bytes - self.asked.bytes;
         let entries = self.last.index.0.saturating_sub(self.asked.index.0);
         let is_due = if self.soon {
-            // Compaction always keeps some recent entries. Wait for twice that amount, so that
-            // everything up to the last snapshot is old enough to be removed.
+            // Compaction always keeps a tail of recent entries. Wait until the log has grown by
+            // twice that tail, so that the last snapshot ends before the tail and the log can be
+            // compacted up to the snapshot.
             entries >= 2 * TAIL_ENTRIES || bytes >= 2 * TAIL_BYTES
         } else {
             entries >= COMPACT_ENTRIES || bytes >= COMPACT_BYTES
@@ -106,14 +108,16 @@ impl Marks {
         self.soon = false;
     }
 
-    /// Makes the next compaction due early. Called when compaction failed because the chosen entry
-    /// was not cached. The retry can compact at the snapshot's last entry, which needs no cache.
+    /// Makes the next compaction due early. Called when compaction failed because the core no
+    /// longer had the chosen entry cached. The retry can compact up to the snapshot's last
+    /// entry, which does not have to be cached.
     pub(super) const fn ask_soon(&mut self) {
         self.soon = true;
     }
 
-    /// Picks the position up to which the log is compacted. It keeps some recent entries, and lies
-    /// neither after the end of `snapshot` nor after `safe`, the last command that may be removed.
+    /// Picks the position up to which the log is compacted. The position leaves some recent
+    /// entries in the log, and is at or before both the end of `snapshot` and `safe`, the last
+    /// command that may be removed.
     pub(super) fn compact_point(&self, snapshot: (LogIndex, Index), safe: Index) -> Option<Mark> {
         let leaves_tail = |mark: &Mark| {
             self.last.index.distance(mark.index) >= TAIL_ENTRIES
@@ -136,7 +140,7 @@ impl Marks {
         })
     }
 
-    /// Returns the command count at the last mark at or before `index`.
+    /// Returns the number of commands up to the last sampled position at or before `index`.
     pub(super) fn commands_at(&self, index: LogIndex) -> Index {
         let mark = self.samples.iter().rev().find(|mark| mark.index <= index);
         mark.map_or(Index::ZERO, |mark| mark.commands)

@@ -46,8 +46,8 @@ use {
 /// How often the consensus core of an active group is told the wall-clock time.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many times longer than usual a leaving voter may take to hand over if the group has at most
-/// two voters. Such a group would stall if the voter just disappeared.
+/// Multiplies the timeout for leaving a group that has at most two voters. Such a group
+/// would stall if a voter disappeared without handing over, so the voter tries for longer.
 pub(crate) const HAND_OVER_WINDOWS: u32 = 4;
 
 #[derive(Debug)]
@@ -88,7 +88,7 @@ pub(super) struct Member {
     pub(super) observes: bool,
     pub(super) proposals: Slab<Waiting>,
     pub(super) reads: Slab<ErasedQuery>,
-    /// Proposals to submit at the end of the round.
+    /// Proposals to submit at the end of the round (one iteration of the driver's loop).
     batch: Vec<Proposal>,
     pub(super) linger: Linger,
     /// A finished store write, to be reported to the consensus core at the end of the round.
@@ -98,7 +98,7 @@ pub(super) struct Member {
     /// The index of the last entry handed over to be applied to the state machine.
     pub(super) dispatched: LogIndex,
     pub(super) applied: LogIndex,
-    /// Counts the state machine's resets.
+    /// How many times the state machine has been reset.
     pub(super) epoch: u64,
     pub(super) compaction: Compaction,
     pub(super) carrying: Carrying,
@@ -116,10 +116,10 @@ pub(super) struct Member {
     pub(super) pacing: Pacing,
     /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
-    /// The incarnation (run) of this member in which [`is_role_settled`] last returned `true`. The
-    /// member goes online only if this is its current incarnation.
+    /// This member's incarnation number when [`is_role_settled`] last returned `true`. The
+    /// member goes online only if that is still its incarnation.
     settled: Option<u64>,
-    /// The lineage and log index of the membership for which `pacing` was last updated.
+    /// Identifies, by lineage and log index, the membership that `pacing` was last updated for.
     paced_as: Option<(Lineage, LogIndex)>,
     /// If set, the member is dropped at the end of the round.
     pub(super) over: Option<EndReason>,
@@ -346,8 +346,9 @@ impl Member {
         if self.core.is_leader() {
             return self.handle(Input::Tick, io);
         }
-        // Tell the core whether a reachable peer has yet to be heard from. No separate `Tick` is
-        // needed, because every input advances the core's timers.
+        // Tell the core whether any connected peer has yet to send its first consensus message.
+        // While one has not, the core waits longer before it bootstraps a group. No separate `Tick`
+        // is needed, because every input advances the core's timers.
         let mut bonds = self.bonds.values();
         let connecting = bonds.any(|bond| {
             !bond.evidence.is_rejected
@@ -357,8 +358,8 @@ impl Member {
         self.handle(Input::Connecting(connecting), io);
     }
 
-    /// Proposes the batch, confirms writes and publishes status changes. Returns `false` if the
-    /// group has ended.
+    /// Ends an iteration of the driver's loop: proposes the pending batch, reports finished
+    /// writes to the core and publishes status changes. Returns `false` if the group has ended.
     pub(super) fn finish_round(&mut self, io: &mut Io) -> bool {
         if self.compaction.is_frozen() {
             return self.over.is_none();
@@ -634,8 +635,8 @@ impl Member {
         self.machine.close();
     }
 
-    /// Handles a halted state machine. If it only failed to reset after a merge, the member keeps
-    /// voting and storing the log.
+    /// Handles a halted state machine. Usually this stops the group on this node. If the
+    /// machine only failed to reset after a merge, the member keeps voting and storing the log.
     pub(super) fn on_halted(&mut self, why: Halted) {
         if why != Halted::CannotStartOver {
             self.halt(why);
@@ -658,8 +659,9 @@ impl Member {
     }
 }
 
-/// Returns whether a newly joined member has reached its final role. That requires the group to be
-/// missing no voter and, if this member is a learner, that it is not about to become a voter.
+/// Returns whether a newly joined member has reached its final role. Every voter must be
+/// responsive or already considered dead, and if this member is a learner, there must be no
+/// vacancy that it is about to fill.
 fn is_role_settled(status: &Status) -> bool {
     let standing = status.membership.standing(&status.me);
     status.strength.is_some_and(|strength| match standing {

@@ -1,10 +1,12 @@
 //! The driver: one task that owns the consensus core of every group of its node.
 //!
-//! Each round feeds all pending requests, frames and timers to the cores and executes their
-//! outputs. Proposals from one round form a batch. The driver never waits for a peer, a disk or
-//! user code: lanes queue or drop frames, and the store and state machines run separately.
+//! Each round (iteration of its loop) feeds all pending requests, frames and timers to the
+//! cores and executes their outputs. Proposals from one round form a batch. The driver
+//! never waits for a peer, a disk or user code: outgoing frames are queued or dropped, and
+//! the store and the state machines run separately.
 //!
-//! Typed commands and queries are handled by the applier.
+//! The driver does not know the types of commands and queries. The applier, the task that
+//! runs a group's state machine, handles those.
 
 mod bond;
 mod carrying;

@@ -67,7 +67,8 @@ impl Member {
         }
     }
 
-    /// Queues a message. It is dropped if the lane is full or the bond is down; the core resends.
+    /// Queues a message for a peer. The message is dropped if the send queue is full or the
+    /// peer is disconnected. That is safe, because the consensus core retransmits.
     fn send(&mut self, message: Message, now: Instant) {
         let up = self
             .bonds

@@ -1,11 +1,11 @@
 //! [`Pacing`]: limits how fast non-voters catch up while the group is committing.
 //!
-//! Unlimited catch-up takes CPU and bandwidth from commits, which never wait for a non-voter.
-//! Delaying its acknowledgements delays the next entries that the core sends to it. Voters and idle
-//! groups are not paced.
+//! Commits never wait for a non-voter, but its catch-up competes with them for CPU and
+//! bandwidth. The leader therefore holds back a non-voter's acknowledgements, which makes
+//! the consensus core send it the next entries later. Voters and idle groups are not paced.
 //!
-//! The limit is a fixed floor plus twice the commit rate, so a lagging member always catches up and
-//! an up-to-date member is never delayed.
+//! The limit is a fixed minimum rate plus twice the commit rate, so a lagging member always
+//! catches up and an up-to-date member is never delayed.
 
 use {
     core::time::Duration,
@@ -22,10 +22,12 @@ const COMMIT_RATE_FACTOR: f64 = 2.0;
 const BURST_S: f64 = 0.05;
 /// The group counts as active for this long after a commit.
 const ACTIVE_WINDOW: Duration = Duration::from_millis(100);
-/// Maximum number of delayed messages per member. The leader has fewer unacknowledged appends than
-/// this, so only a misbehaving member exceeds it. Its messages are then released without delay.
+/// Maximum number of delayed messages per member. The leader never has this many appends
+/// awaiting acknowledgement, so only a misbehaving member exceeds the limit. That member's
+/// messages are then released without delay.
 const MAX_DELAYED: usize = 256;
-/// Maximum size of one member's delayed messages, which can include many large forwarded commands.
+/// Maximum total size of one member's delayed messages. A size limit is needed because the
+/// messages can include large commands that the member forwards to the leader.
 const MAX_DELAYED_BYTES: usize = 16 << 20;
 /// Maximum number of in-flight appends whose size is tracked.
 const MAX_TRACKED_APPENDS: usize = 256;
@@ -259,7 +261,8 @@ mod tests {
         assert_eq!(second(2, Some(100)), 1_000, "a voter is not paced");
         let paced = second(1, Some(100));
         assert!((floor..floor + 6).contains(&paced), "{paced}, not {floor}");
-        // The group commits 100 entries per second, which allows 200 more than the minimum rate.
+        // The group commits 100 entries per second. The limit rises by twice the commit rate, so
+        // the member gets 200 entries more than at the minimum rate.
         let writing = second(1, Some(ENTRY));
         assert!(
             (floor + 190..floor + 210).contains(&writing),

@@ -32,7 +32,7 @@ use {
 
 /// A lane that stays open this long resets the reconnect backoff.
 const STABLE_LANE_AGE: Duration = Duration::from_secs(2);
-/// Maximum probes handled per peer within [`PROBE_WINDOW`].
+/// Maximum number of group key probes handled per peer within [`PROBE_WINDOW`].
 const MAX_PROBES: u32 = 64;
 const PROBE_WINDOW: Duration = Duration::from_secs(1);
 /// Maximum number of refusal messages queued for a peer while the stream to it is being opened.
@@ -132,7 +132,8 @@ pub(super) enum Change {
     None,
     /// The outgoing main lane has opened.
     Opened,
-    /// A main lane was lost, which invalidates the handshakes made on it.
+    /// A main lane (the stream for regular group traffic) was lost, which invalidates the
+    /// handshakes made on it.
     Lost,
 }
 
@@ -297,7 +298,8 @@ impl Peers {
         }
     }
 
-    /// Counts a probe for `peer`. Returns `false` if the peer is unknown or over its rate limit.
+    /// Counts a probe received from `peer`. Returns `false` if the peer is unknown or has
+    /// exceeded its rate limit.
     pub(super) fn may_probe(&mut self, peer: &PeerId, now: Instant) -> bool {
         let Some(entry) = self.table.get_mut(peer) else {
             return false;
@@ -321,7 +323,8 @@ impl Peers {
         }
     }
 
-    /// Sends on the bulk lane, opening it if needed. Returns `false` if the frame was dropped.
+    /// Sends a frame on the bulk lane, the separate stream for catch-up traffic, and opens that
+    /// lane if needed. Returns `false` if the frame was dropped.
     pub(super) fn send_bulk(&mut self, peer: PeerId, frame: Frame) -> bool {
         let Some(entry) = self.table.get_mut(&peer) else {
             return false;
@@ -506,7 +509,8 @@ impl Peers {
         timers.set(Timer::Lane(peer), &mut entry.retry, Some(at));
     }
 
-    /// Handles an outgoing lane closing. If it had been open for long, it reopens without backoff.
+    /// Handles the end of an outgoing lane. A main lane that is still needed is reopened: at
+    /// once if it stayed open for at least `STABLE_LANE_AGE`, and after a backoff otherwise.
     pub(super) fn out_ended(
         &mut self,
         peer: PeerId,
@@ -540,7 +544,8 @@ impl Peers {
         Change::Lost
     }
 
-    /// Aborts the stream to `peer`. Used when it is too slow to take frames that cannot be dropped.
+    /// Aborts the stream to `peer`. Used when the send queue is too full for a frame that must
+    /// not be dropped.
     pub(super) fn abort(&mut self, peer: &PeerId, code: u32) {
         if let Some(Out::Open { sender, .. }) = self.table.get(peer).map(|peer| &peer.out) {
             tracing::debug!(peer = %peer.fmt_short(), "aborting lane: peer is not reading");

@@ -29,7 +29,8 @@ const PEERS_PER_ROUND: usize = 16;
 /// Replaces the group id in a probe's proof, because the two nodes' group ids may differ.
 static PROBE_GROUP_ID: LazyLock<Digest> = LazyLock::new(|| Digest::from("mosaik/groups/probe"));
 
-/// When a member that has found no peers next looks for nodes with its key but other settings.
+/// The schedule on which a member that has found no peers looks for nodes that have the
+/// same group key but different settings.
 #[derive(Debug, Default)]
 pub(super) struct Probing {
     timer: Option<Instant>,

@@ -1,8 +1,9 @@
 //! Tracks whether other members refuse this node's tickets.
 //!
-//! A refused node must not start a second group, or acknowledge writes in one that it started
-//! earlier. Anyone can send a refusal, so it counts only if the sender has proven that it knows the
-//! group key and has tickets that this node accepts.
+//! A refused node must not bootstrap a second copy of the group, or acknowledge writes in a
+//! copy that it bootstrapped earlier. Anyone can send a refusal, so a refusal counts only
+//! if its sender has proven that it knows the group key and has tickets that this node
+//! accepts.
 
 use {
     super::{io::Io, member::Member},
@@ -10,7 +11,8 @@ use {
     mosaik_protocol::consensus::Input,
 };
 
-/// Whether this node and a peer accepted each other in the handshakes on their current sub-streams.
+/// Records whether this node and a peer accepted each other's handshakes. Reset when a
+/// stream between the two nodes breaks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
     /// Whether this node accepted the peer's latest hello message as proof of membership.
@@ -19,7 +21,8 @@ pub(super) struct Evidence {
     pub(super) refuses_us: bool,
     /// Whether this node rejected the peer's tickets or its proof of knowing the group key.
     pub(super) is_rejected: bool,
-    /// The nonce of the last hello rejected for its tickets, kept to reply to each hello only once.
+    /// The nonce of the peer's last hello that this node refused because of invalid tickets, or
+    /// 0 if there is none. If a hello repeats this nonce, this node sends no hello in reply.
     pub(super) answered: u64,
 }
 

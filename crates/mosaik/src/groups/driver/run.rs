@@ -59,7 +59,8 @@ pub(crate) struct Driver {
     pub(super) by_id: HashMap<Digest, Slot>,
     /// Joins that wait for this node to finish leaving the same group.
     waiting: HashMap<Digest, Box<Join>>,
-    /// Requests to rejoin a group that wait until the writes from before it was left are on disk.
+    /// Requests to rejoin a group. Each waits until the previous member's pending writes are on
+    /// disk, so that the new member does not load outdated state.
     settling: HashMap<Slot, Box<Join>>,
     opening: HashMap<Slot, Opening>,
     /// The groups that received input in the current iteration of the event loop.
@@ -141,7 +142,8 @@ impl Driver {
         loop {
             let (wake_at, clock) = (self.io.wake_at(), self.io.clock());
             if let Some(at) = wake_at {
-                // Only move a pending timer earlier: waking too soon is cheaper than resetting it.
+                // Reset a pending timer only if the new deadline is earlier. If the deadline is
+                // later, a spurious wakeup costs less than resetting the timer.
                 if at < alarm.deadline() || alarm.is_elapsed() {
                     alarm.as_mut().reset(at);
                 }
@@ -325,8 +327,9 @@ impl Driver {
                 let mut opened = store::open(&mut reader, id, fresh)?;
                 opened.restored.place = place;
                 opened.restored.backup = reader.copy_id();
-                // The core detects a copied store by comparing the saved location `hard.place` with
-                // the actual `place`. If a backup has none saved (0), make up one that differs.
+                // The core detects a copied store when the saved location fingerprint,
+                // `hard.place`, differs from the actual one, `place`. A backup may have no saved
+                // fingerprint (0), so give it one that differs.
                 if reader.is_copy()
                     && let Some(hard) = &mut opened.restored.hard_state
                     && hard.place == 0

@@ -26,7 +26,8 @@ pub(super) enum Timer {
 pub(super) struct Timers(BTreeSet<(Instant, Timer)>);
 
 impl Timers {
-    /// Reschedules a timer from `at` to `next`, and updates `at`.
+    /// Moves `timer` from its current deadline `at` to `next`, and stores `next` in `at`.
+    /// `None` means that the timer is not scheduled.
     pub(super) fn set(&mut self, timer: Timer, at: &mut Option<Instant>, next: Option<Instant>) {
         if *at == next {
             return;

@@ -10,8 +10,9 @@
 //! probe    kind 5 │ answer u8 │ proof 32 │ consensus 32 │ machine 32 │ sync 32 │ auth 32
 //! ```
 //!
-//! A slot is the receiver's own id for a group, announced in its hello. Because the receiver
-//! chooses the ids, a sender cannot exhaust its memory by inventing new ones.
+//! A slot is the receiver's own id for a group, announced in its hello. Because the
+//! receiver chooses the ids, a sender cannot exhaust the receiver's memory by inventing new
+//! ones.
 
 use {
     bytes::{Buf, BufMut, Bytes, BytesMut},
@@ -29,7 +30,7 @@ const PROBE: u8 = 5;
 pub(super) const PREFIX: usize = 5;
 /// Header size of a `Core` or `Sync` frame: length, kind and the four-byte `slot`.
 const SLOTTED: usize = PREFIX + 4;
-/// Maximum size of a frame without a payload.
+/// Maximum size of a control frame, which is any frame other than `Core` and `Sync`.
 pub(super) const CONTROL_BYTES: usize = 256;
 
 /// The handshake message that establishes a bond between two members of a group.

@@ -12,7 +12,7 @@ const CHUNKS: usize = 64;
 /// Frames up to this size are copied, so that a long-lived frame does not pin the receive buffer.
 /// Larger frames share that buffer.
 const COPY_BYTES: usize = 16 << 10;
-/// Capacity that an empty buffer may retain.
+/// The capacity, in bytes, that the parser's buffer may keep allocated while it is empty.
 const KEPT_BYTES: usize = 64 << 10;
 /// Maximum payload frame size until the peer has proven that it holds a group key.
 const UNPROVEN_BYTES: usize = 4 << 10;
@@ -77,12 +77,13 @@ impl Reader {
             if !complete {
                 return Ok(Read::NeedsProof);
             }
-            // Only allocates on the first read. Later reads reuse the emptied slots.
+            // This allocates only on the first read. Later reads reuse the same vector.
             self.chunks.resize(CHUNKS, Bytes::new());
             match self.recv.read_many_chunks(&mut self.chunks).await? {
                 Some(count) => {
                     for chunk in &mut self.chunks[..count] {
-                        // Take the chunk out of its slot, so that iroh's buffer is freed.
+                        // Move the chunk out of the vector, so that iroh's buffer is freed after
+                        // the copy.
                         let chunk = std::mem::take(chunk);
                         self.parser.buffer.extend_from_slice(&chunk);
                     }
@@ -107,7 +108,8 @@ struct Parser {
 }
 
 impl Parser {
-    /// Parses all complete frames. Returns `false` if the next is too large for an unproven peer.
+    /// Parses all complete frames. Returns `false` if the next frame is too large to accept
+    /// until the peer has proven that it holds a group key.
     fn parse(&mut self, frames: &mut Vec<Frame>, proven: bool) -> Result<bool, FrameError> {
         while let Some((head, _)) = self.buffer.split_first_chunk::<PREFIX>() {
             let len = u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize;

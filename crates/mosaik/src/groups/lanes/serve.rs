@@ -70,7 +70,8 @@ pub(crate) async fn open(
     let opened = links
         .open(peer, Protocol::Groups, ASK_REVISION, greeting)
         .await?;
-    // The driver task flushes regular traffic itself, but not bulk data, which would delay it.
+    // The driver writes regular traffic to the stream itself. Bulk data is left to the lane's
+    // writer task, because writing it would hold up the driver.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
     let (mut sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
     sender.set_legacy(opened.reply.is_empty());

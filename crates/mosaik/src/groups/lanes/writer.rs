@@ -176,7 +176,8 @@ impl LaneSender {
         )
     }
 
-    /// Returns whether the peer is too old to accept messages about recovery from a lost majority.
+    /// Returns whether the peer runs a mosaik version that is too old to accept the messages
+    /// for recovering from a lost majority.
     pub(crate) const fn is_legacy(&self) -> bool {
         self.is_legacy
     }
@@ -226,7 +227,8 @@ impl Drop for LaneSender {
     }
 }
 
-/// Writes the frames of a [`LaneSender`] that were not flushed inline.
+/// The task that writes any frames of a [`LaneSender`] that the driver did not write
+/// itself.
 #[derive(Debug)]
 pub(crate) struct Writer(Arc<Shared>);
 
@@ -269,7 +271,8 @@ impl Writer {
             return;
         };
         if finished && send.finish().is_ok() {
-            // Dropping `link` may close the connection. Wait until the peer has all data or left.
+            // Dropping `link` may close the connection, so first wait until the peer has received
+            // all data or has disconnected.
             let _ = stopped.await;
         } else if let Some(code) = self.0.queue.lock().abort {
             // Fails only when the stream has ended already.

@@ -49,7 +49,8 @@ impl<M: StateMachine> Replica<M> {
     ) -> Result<(), Halted> {
         let position = meta.last;
         if self.durability == Durability::Disk && !self.initial.can_save() {
-            // This member stores its data on disk, but could not save the state that it receives.
+            // A durable member must write a received snapshot to disk, but this state machine does
+            // not support saving.
             return Err(Halted::CannotSave);
         }
         // `touched` means that a sync session has modified the state. Clear it, unless the previous
@@ -75,8 +76,8 @@ impl<M: StateMachine> Replica<M> {
         self.catching_up.is_some() && self.parts.touched
     }
 
-    /// Cancels the sync session if its snapshot is older than `upto` and the state is still
-    /// untouched.
+    /// Cancels the sync session if its snapshot ends before command `upto` and the session has
+    /// not modified the state yet.
     pub(in crate::groups) fn abandon_before(&mut self, upto: Index) -> Option<CaughtUp> {
         let overtaken = |catching_up: &CatchingUp<M>| catching_up.target.index() < upto;
         if self.is_torn() || !self.catching_up.as_ref().is_some_and(overtaken) {
@@ -174,7 +175,8 @@ impl<M: StateMachine> Replica<M> {
         } = self;
         let reached = guarded("state synchronisation", || {
             if !is_torn {
-                // Ignore the result: the provider is polled again either way.
+                // Ignore the result. `Ready` only means that the provider has no work at the
+                // moment.
                 let _: Poll<()> = provider.poll(cx, parts);
             }
             match catching_up {

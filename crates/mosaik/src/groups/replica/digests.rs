@@ -33,7 +33,8 @@ pub(super) struct Digests {
     every: NonZero<u64>,
     lineage: Option<Digest>,
     own: BTreeMap<Index, Statement>,
-    /// The latest state digest of each peer that is ahead, to compare once this node catches up.
+    /// The latest digest from each peer that has applied more commands than this node. It is
+    /// compared once this node has applied the same commands.
     ahead: BTreeMap<PeerId, Statement>,
 }
 

@@ -46,7 +46,8 @@ type Decoded<C> = (Vec<Committed<C>>, End);
 enum End {
     /// All commands were decoded.
     Reached,
-    /// Decoding stopped before a command that no member can decode.
+    /// The next command is one that no member can decode. The commands decoded so far must be
+    /// applied before it is skipped.
     Before,
     /// No member can decode the next `count` commands, up to `last`, so they must be skipped.
     Unreadable { last: Cursor, count: u64 },
@@ -77,7 +78,7 @@ pub(super) struct Replica<M: StateMachine> {
     digests: Option<Digests>,
     /// The state before the first command.
     initial: Initial<M>,
-    /// Whether skipped commands have been reported.
+    /// Whether the warning about skipping undecodable commands has been logged.
     skip_reported: bool,
 }
 
@@ -294,7 +295,8 @@ impl<M: StateMachine> Replica<M> {
         let term = shared.leadership.borrow().term;
         self.parts.applying.set_member(log, term);
         let (machine, applying) = (&mut self.parts.machine, &self.parts.applying);
-        // After a panic, either the group halts or every member keeps the same partial changes.
+        // `AssertUnwindSafe` holds: after a panic, either the group halts, or every member skips
+        // the command and keeps the same partial changes.
         catch_unwind(AssertUnwindSafe(|| applying.apply(machine, commands))).map_err(|panic| {
             Halted::Panicked {
                 index: self.committed().index(),
@@ -367,9 +369,9 @@ impl<M: StateMachine> Replica<M> {
 
 /// Decodes a command.
 ///
-/// Earlier versions omitted field names that some command types need, so no member can decode those
-/// commands. If `is_read_back` is set, the proposer checked that the command decodes, so a failure
-/// is specific to this member.
+/// Older mosaik versions encoded commands without field names, which some command types
+/// need, so no member can decode those commands. `is_read_back` means that the proposer
+/// checked that the command decodes, in which case a failure is specific to this member.
 fn decode<M: StateMachine>(bytes: &[u8], is_read_back: bool) -> Read<M::Command> {
     // Catch panics in the user's decoder, so that the preceding commands are still applied.
     let read = catch_unwind(AssertUnwindSafe(|| match M::Command::decode(bytes) {
@@ -394,8 +396,9 @@ fn is_same<C: Command>(held: Option<(C, Term)>, committed: &Committed<C>) -> boo
 
 /// Returns whether commands must be kept in a command store of type `S`.
 ///
-/// Only the default in-memory store is skipped, and only with `LogReplaySync`. That protocol reads
-/// the consensus log or a snapshot instead, so filling the store would just double the memory use.
+/// This is `false` only for the default in-memory store combined with `LogReplaySync`. That
+/// protocol reads the consensus log or a snapshot instead, so filling the store would just
+/// double the memory use.
 fn is_store_read<M: StateMachine, S: Storage<M::Command>>() -> bool {
     let is_own = TypeId::of::<S>() != TypeId::of::<InMemoryLogStore<M::Command>>();
     is_own || !LogReplaySync::<M>::is_used_by_machine()

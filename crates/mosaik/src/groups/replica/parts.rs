@@ -37,7 +37,8 @@ pub(super) struct Parts<M: StateMachine> {
     pub(super) source: PeerId,
     /// Whether the machine or log was borrowed mutably since this flag was cleared.
     pub(super) touched: bool,
-    /// The lineage that this replica last switched to, or `None` if it has not since startup.
+    /// The lineage that this replica last switched to, or `None` if it has not switched since
+    /// the node started.
     pub(super) lineage: Option<Digest>,
     /// The reason why catching up from another member failed permanently, if it did.
     pub(super) failed: Option<String>,

@@ -162,7 +162,7 @@ impl<M: StateMachine> Replica<M> {
         let mut buffer = LimitedBuffer::default();
         let machine = &self.parts.machine;
         let saved = guarded("state machine", || machine.save(&mut buffer))?;
-        // An error may be transient, so assume that saving is supported.
+        // If `save` returned an error, assume that it is supported, as the error may be transient.
         let can_save = saved.as_ref().map_or(true, |can| *can);
         let is_whole = saved.is_ok_and(|can| can) && !buffer.overflowed;
         self.initial.can_save = can_save;

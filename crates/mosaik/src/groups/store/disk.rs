@@ -20,7 +20,8 @@ const READ_BYTES: usize = 8 << 20;
 /// The reason for a write batch, reported with its completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Writes requested by the consensus core. If they span batches, only the last has the token.
+    /// Writes that the consensus core requested. The token acknowledges them to the core, so if
+    /// they are split into several batches, only the last batch carries it.
     Step(Option<Token>),
     /// A snapshot installation, with the attempt's id.
     Install(u64),
@@ -352,8 +353,9 @@ impl DiskLog {
         self.group
     }
 
-    /// Converts the consensus core's writes to atomic batches. A batch orders its operations by
-    /// kind, so a new batch is started wherever that would change the order of `writes`.
+    /// Converts the consensus core's writes to atomic batches. The store executes a batch's
+    /// operations in a fixed order by kind, so a new batch is started wherever that order would
+    /// differ from the order of `writes`.
     fn batches(&mut self, writes: Vec<Write>) -> Vec<WriteBatch> {
         let mut batches = vec![WriteBatch::new(self.group)];
         for write in writes {
@@ -396,7 +398,8 @@ impl DiskLog {
                 }
             }
             Write::Compact(upto) => batch.compact_through(upto.0),
-            // `Reset` to a snapshot's position needs no write: installing it emptied the log.
+            // A `Reset` to a snapshot's position needs no write, because installing the snapshot
+            // has already emptied the log.
             _ => batch,
         }
     }

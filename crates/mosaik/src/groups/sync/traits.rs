@@ -31,21 +31,22 @@ pub type Provider<S> = <S as StateSync>::Provider;
 
 /// How group members that have fallen behind catch up.
 ///
-/// A member that is only a little behind gets the missing entries from the logs of the others. A
-/// `StateSync` takes over if those logs no longer reach back far enough, because they have been
-/// compacted. Each member compacts its log up to the command that its provider names
-/// ([`StateSyncProvider::safe_to_prune_prefix`]), and a member that needs earlier entries starts a
-/// session. If the provider never names a command, the group keeps its whole log. The provider of
-/// [`LogReplaySync`](super::LogReplaySync) names one if the state machine can be saved.
+/// A member that is only a little behind gets the missing entries from the logs of the
+/// others. A `StateSync` takes over if those logs no longer reach back far enough, because
+/// they have been compacted. Each member compacts its log up to the index that its provider
+/// returns from [`StateSyncProvider::safe_to_prune_prefix`], and a member that needs
+/// earlier entries starts a session. If the provider always returns `None`, the group keeps
+/// its whole log. The provider of [`LogReplaySync`](super::LogReplaySync) allows compaction
+/// if the state machine can be saved.
 ///
 /// # When logs are compacted
-/// Each member compacts its own log. It asks its provider once 8,192 entries or 4 MiB of them have
-/// been committed since it last asked. A member that keeps its log on disk also waits until the new
-/// entries are as large as the state was when it was last saved. The latest 1,024 entries or 256
-/// KiB, whichever is less, stay in the log for members that are a little behind. While another
-/// member may be running a session, the leader does not compact its log until 262,144 entries or 64
-/// MiB have accumulated. The program's [`Storage`](crate::groups::Storage) is pruned up to the same
-/// command.
+/// Each member compacts its own log. It asks its provider once 8,192 entries or 4 MiB of
+/// them have been committed since it last asked. A member that keeps its log on disk also
+/// waits until the new entries are as large as the state was when it was last saved. The
+/// latest 1,024 entries or 256 KiB, whichever is less, stay in the log for members that are
+/// a little behind. While another member may be running a session, the leader does not
+/// compact its log until 262,144 entries or 64 MiB have accumulated. The program's
+/// [`Storage`](crate::groups::Storage) is pruned up to the same command as the log.
 ///
 /// A member that keeps its log on disk saves the state first, see [`StateMachine::save`].
 pub trait StateSync: Sized + Send + 'static {
@@ -68,13 +69,13 @@ pub trait StateSync: Sized + Send + 'static {
     /// Creates a session. Called when the member has to catch up.
     ///
     /// The session has to bring the state to `position` in the group's log; the group itself
-    /// supplies the commands after it. `leader_commit` is the last command that was committed when
-    /// the session was created. `entries` holds commands that follow `position`. It is empty if the
-    /// group supplies all of them, as mosaik's groups do.
+    /// supplies the commands after it. `leader_commit` is the last command that was committed
+    /// when the session was created. `entries` is for commands that follow `position`, but
+    /// mosaik always passes an empty list and replicates those commands itself.
     ///
-    /// The state machine may be empty, may hold what this member had applied before, or may hold
-    /// what an earlier session left behind: the group drops a session if it can offer a later
-    /// position.
+    /// The state machine may be empty, may hold the commands that this member applied before,
+    /// or may hold the partial changes of an earlier session. The last case arises because the
+    /// group replaces a running session when a later position becomes available.
     fn create_session(
         &self,
         cx: &mut dyn SyncSessionContext<Self>,
@@ -90,7 +91,7 @@ pub trait StateSyncProvider: Send + 'static {
     type Owner: StateSync;
 
     /// Does pending work. Called after each call of another method, and when the task is woken.
-    /// Return `Ready` if there is nothing left to do until then. Not called once a session on this
+    /// Return `Ready` if there is no work left for now. Not called once a session on this
     /// member has begun to change the state machine, until that session is done.
     fn poll(
         &mut self,

@@ -23,7 +23,8 @@ use {
 
 /// Response timeout. A busy node sends a heartbeat every second.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Response timeout when listing all local nodes. Short, as a suspended node never answers.
+/// Response timeout when listing all local nodes. It is short, so that a suspended node,
+/// which never answers, does not hold up the listing for long.
 const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
 /// Maximum number of nodes queried concurrently.
 const CONCURRENT: usize = 64;
@@ -174,7 +175,8 @@ async fn ask<D: Datum>(
     };
     let mut stream = match Socket::connect(&socket).await {
         Ok(stream) => stream,
-        // Nothing listens, so the node is probably stopped. Only locking its store can prove it.
+        // Nothing listens on the socket, so the node is probably stopped. The caller can be sure
+        // only once it has acquired the lock on the node's store.
         Err(error)
             if matches!(
                 error.kind(),
@@ -200,7 +202,7 @@ async fn ask<D: Datum>(
             let next = Arrived::read(&mut stream, message::ANSWER_BYTES);
             let arrived = timeout(silence, next).await??;
             match arrived.kind {
-                // Disconnecting cancels the request on the node.
+                // Returning closes the connection, which makes the node cancel the request.
                 Kind::Working if !wanted() => {
                     return Ok(Err(Refused::new("the request was cancelled")));
                 }

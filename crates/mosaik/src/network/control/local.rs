@@ -60,7 +60,8 @@ pub(super) async fn sweep() {
         .filter(|path| process(path).is_some_and(has_exited))
         .collect();
     for path in orphans {
-        // Try to connect first, because the process may be alive in another PID namespace.
+        // A process that seems to have exited may be alive in another PID namespace, so remove its
+        // socket only if connecting to it is refused.
         let connected = Socket::connect(&path).await;
         if connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
             // Another node may have removed the socket already.

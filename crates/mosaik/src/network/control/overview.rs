@@ -16,7 +16,7 @@ use {
 /// started can need this long to discover it.
 const LEAST_SILENCE: Duration = Duration::from_secs(10);
 
-/// A node, as its operator sees it.
+/// A status report on a node and its groups, for the node's operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeOverview {
     /// Whether the node is running.
@@ -37,7 +37,7 @@ pub struct NodeOverview {
     pub process: Option<u32>,
 }
 
-/// A group, as a member of it sees it.
+/// A status report on a group, from the point of view of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOverview {
     /// The group.
@@ -59,7 +59,7 @@ pub struct GroupOverview {
     /// Number of commands known to be committed. `None` if the program has not joined the group,
     /// because the stored count may be stale.
     pub committed: Option<u64>,
-    /// Number of commands applied here; `None` where no state machine runs.
+    /// Number of commands applied on this node, or `None` if it runs no state machine.
     pub applied: Option<u64>,
     /// See [`GroupStatus::log_entries`].
     pub log_entries: u64,
@@ -67,7 +67,7 @@ pub struct GroupOverview {
     pub snapshot: u64,
     /// The members, voters first.
     pub members: Vec<MemberOverview>,
-    /// Why the group has stopped on this node.
+    /// Why the group has stopped on this node, or `None` if it has not stopped.
     pub halted: Option<String>,
     /// Why recovering the group from this member would be refused, or `None` if recovery is allowed
     /// because a majority of the voters is lost.
@@ -96,7 +96,8 @@ pub struct StallOverview {
     pub missing: Vec<Digest>,
     /// The number of voters, including the missing ones.
     pub voters: u64,
-    /// How many more voting writers must join for the group to continue; zero if that cannot help.
+    /// How many more writers must join as voters before the group can continue. Zero if adding
+    /// writers would not end the stall.
     pub writers_needed: u64,
     /// The cause and the remedy, in words.
     pub message: String,
@@ -245,7 +246,8 @@ impl GroupOverview {
         self.members.iter().filter(|member| member.is_voter())
     }
 
-    /// Returns the reason to refuse recovery, if any. `death` is the group's dead-voter timeout.
+    /// Returns why a request to recover the group must be refused, or `None` if it is allowed.
+    /// `death` is how long a voter must be silent before the group considers it dead.
     fn objection(&self, death: Duration) -> Option<String> {
         let max_wait = death.max(LEAST_SILENCE);
         let voters = self.voters().count();

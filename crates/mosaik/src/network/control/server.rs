@@ -192,7 +192,8 @@ impl Control {
         let goes_on = async {
             loop {
                 let after = now();
-                // Recovery normally starts a new lineage, but a stalled group may simply resume.
+                // Recovery normally starts a new lineage (Raft history). A group that was stalled
+                // may instead resume its old lineage, so do not wait for a new one in that case.
                 let has_changed = after.lineage != before.lineage || before.stall.is_some();
                 if has_changed && after.leader.is_some() && after.stall.is_none() {
                     return after;
@@ -235,7 +236,8 @@ impl Control {
             return Err(Refused::new("the node has no data directory"));
         };
         let (store, from) = (disk.store.clone(), disk.directory.clone());
-        // Dropping this future (on disconnect or shutdown) drops `asked`, which cancels the backup.
+        // The backup runs only while `asked` is alive. Dropping this future (on disconnect or
+        // shutdown) drops `asked`, and so cancels the backup.
         let asked = Arc::new(());
         let wanted = Arc::downgrade(&asked);
         let written = blocking(tasks, move || {
@@ -247,7 +249,8 @@ impl Control {
     }
 }
 
-/// Sends heartbeats until `work` ends, then its result. Cancels `work` if the client disconnects.
+/// Sends heartbeats to the client while `work` runs, and then sends the result of `work`.
+/// Cancels `work` if the client disconnects.
 async fn reply<D: Datum>(
     stream: &mut UnixStream,
     work: impl Future<Output = Result<D, Refused>>,

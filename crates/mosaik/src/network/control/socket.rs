@@ -63,7 +63,8 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Listens in a data directory. The caller holds its lock, so any existing socket is stale.
+    /// Listens on the control socket of a data directory. The caller must hold the directory's
+    /// lock, so no other node is using it and any existing socket can be replaced.
     pub(super) fn listen(directory: &Path) -> io::Result<(Self, UnixListener)> {
         // Use an absolute path, as the working directory may change before the socket is removed.
         let directory = std::path::absolute(directory)?;
@@ -93,8 +94,8 @@ impl Socket {
         name: &str,
     ) -> io::Result<(Self, UnixListener)> {
         let short = ShortPath::new(directory)?;
-        // Bind under a hidden name and rename, or others could see the socket before it listens and
-        // mistake it for the leftover of a dead process.
+        // Bind under a hidden name and then rename. Otherwise another process could find the socket
+        // before it is listening, and mistake it for one left behind by a dead process.
         let staging = short.join(format!(".{name}"));
         let listener = UnixListener::bind(&staging)?;
         let path = directory.join(name);

@@ -280,7 +280,7 @@ pub(super) struct Shared<D> {
     events: OnceLock<broadcast::Sender<ConsumerEvent>>,
     pub(super) channels: ChannelsSender,
     pub(super) meter: Meter,
-    /// Wakes the coordinator when a worker ends or a producer's admission expires.
+    /// Wakes the coordinator task when a worker ends or a producer's ticket expires.
     pub(super) recheck: Notify,
     pub(super) offsets: Mutex<ResumeOffsets>,
     pub(super) sources: Sources,

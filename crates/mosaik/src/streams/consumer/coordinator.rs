@@ -130,7 +130,7 @@ async fn throttled_change(rtts: &mut watch::Receiver<()>, checked_at: Instant) {
     }
 }
 
-/// The credentials by which producers admit this node.
+/// The tags and ticket ids of this node, which producers check before admitting it.
 #[derive(PartialEq)]
 struct Credentials {
     tags: BTreeSet<Tag>,
@@ -147,7 +147,7 @@ impl Credentials {
     }
 }
 
-/// Producers with invalid tickets, and the reason last reported to the application.
+/// Maps each producer whose tickets were rejected to the reason last reported for it.
 type Refused = HashMap<PeerId, &'static str>;
 
 /// Starts and stops workers so that each eligible producer has one. Returns whether the choice of
@@ -176,7 +176,7 @@ fn reconcile<D: Datum>(
         rtt_decides |= decides;
         let is_wanted = wanted(&peer);
         let denial = match is_wanted.then(|| shared.policy.known(&peer)) {
-            // Keep an existing subscription while validation is pending.
+            // The producer's tickets are still being validated, so keep any existing subscription.
             Some(None) => {
                 refused.extend(refused_before.get_key_value(&id));
                 continue;
@@ -253,7 +253,8 @@ fn assign<D: Datum>(
         .filter(|worker| !worker.target.is_closed())
     {
         Some(worker) if worker.version == version && !worker.is_expired() => {
-            // Update the expiry without waking the worker, which would cut its backoff short.
+            // Update the expiry without waking the worker, because waking would cut its backoff
+            // short.
             worker.target.send_if_modified(|target| {
                 target.expiration = expiration;
                 false

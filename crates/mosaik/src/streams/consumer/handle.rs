@@ -33,7 +33,8 @@ use {
 pub struct Consumer<D: Datum> {
     shared: Arc<Shared<D>>,
     when: When,
-    /// Items drained from the queue. The wrapper makes the consumer `Sync` without `D: Sync`.
+    /// Items moved out of the queue but not yet returned to the application. `SyncWrapper`
+    /// makes the consumer `Sync` without requiring `D: Sync`.
     taken: SyncWrapper<VecDeque<D>>,
     _coordinator: AbortOnDropHandle<()>,
 }

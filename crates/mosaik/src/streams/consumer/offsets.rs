@@ -11,7 +11,8 @@ use {
     std::collections::VecDeque,
 };
 
-/// Maximum number of offsets. The oldest is evicted, and its subscription then starts afresh.
+/// Maximum number of producers whose resume offset is kept. Beyond that, the oldest offset
+/// is dropped, and the next subscription to that producer starts as a new one.
 const MAX_OFFSETS: usize = 256;
 
 /// Resume offsets, oldest first.

@@ -35,7 +35,7 @@ impl Preferred {
             Some((SourceState::Expected | SourceState::Refused | SourceState::Lost, _)) => {
                 Availability::Failing
             }
-            // Treat an ended producer as new, because its node may start another one.
+            // Treat an ended producer as new, because its node may start another producer.
             Some((SourceState::Ended, _)) | None => Availability::New,
         };
         // Break ties in favour of connected producers.

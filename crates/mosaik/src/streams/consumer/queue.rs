@@ -27,7 +27,8 @@ struct State<D> {
     next_id: LaneId,
     receiver: Option<Waker>,
     closed: bool,
-    /// The count and size of all queued items. The bytes of an item over the limit are left out.
+    /// The count and total size of the queued items. An oversized item (see `has_oversized`) is
+    /// included in the count, but not in the size.
     held: Amount,
     /// Whether a lane holds an item that exceeded the byte limit.
     has_oversized: bool,
@@ -271,7 +272,8 @@ impl<D> State<D> {
         let mut moved = false;
         while let Some(bytes) = batch.first_bytes() {
             let one = Amount { items: 1, bytes };
-            // An empty lane accepts an item of any size, or one above the quota would never fit.
+            // An empty lane accepts an item of any size. Otherwise an item larger than the lane's
+            // quota could never be queued.
             let by_lane = lane.items.is_empty() || lane.held().has_capacity_for(one, quota);
             if !by_lane || self.held.items >= self.max.items {
                 break;

@@ -10,7 +10,8 @@ use {
 
 /// Maximum number of producers tracked. The oldest finished one is evicted first.
 const MAX_SOURCES: usize = 4_096;
-/// Time allowed for discovering a new producer after all known ones have finished.
+/// How long to wait after all known producers have finished before reporting the end of the
+/// stream, in case another producer is about to be discovered.
 const END_GRACE: Duration = Duration::from_millis(500);
 
 /// The state of a producer, as one consumer sees it.
@@ -41,7 +42,7 @@ pub struct Source {
     pub received: u64,
     /// How many of the producer's items this consumer is known to have missed.
     pub missed: u64,
-    /// Whether a subscription broke off, so that more items may be missing than `missed` counts.
+    /// Whether a subscription ended abruptly, so more items may be lost than `missed` says.
     pub torn: bool,
 }
 

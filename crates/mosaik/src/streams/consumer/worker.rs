@@ -42,17 +42,17 @@ use {
     tokio::sync::watch,
 };
 
-/// The message for a subscription that exceeds the per-peer limit.
+/// The error text for when the producer's node allows no more subscriptions from this node.
 const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more subscriptions of this \
      node (Limits::substreams_per_peer)";
 /// A subscription that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
-/// How long to keep reconnecting after a connection breaks, even to an unadvertised producer. A
-/// lossless producer retains the subscription for the same time.
+/// How long to keep trying to reconnect after a connection breaks, even if discovery no
+/// longer lists the producer. A lossless producer keeps the subscription for equally long.
 const RECONNECT_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum retry delay while reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
-/// Bytes reserved in the handshake for all but the criteria and the item type's description.
+/// Bytes reserved for the handshake fields other than the criteria and the item's schema.
 const HANDSHAKE_OVERHEAD: usize = 1 << 10;
 /// Timeout for telling the producer how many items were delivered, when a subscription ends.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -104,7 +104,8 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
             break;
         }
         if target.expiration.is_expired() {
-            // The producer's ticket expired. A recheck either updates `targets` or ends this task.
+            // The producer's ticket has expired. Ask the coordinator to check it again: it will
+            // either send a renewed expiry through `targets`, or end this task.
             shared.recheck.notify_one();
             if targets.changed().await.is_err() {
                 break;
@@ -141,7 +142,8 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
         }
     }
     drop(guard);
-    // Drop `targets` first: the notified task checks for closed channels to find ended workers.
+    // Drop `targets` before notifying the coordinator, because the coordinator recognizes a
+    // finished worker by its closed channel.
     drop(targets);
     shared.recheck.notify_one();
 }
@@ -258,7 +260,8 @@ impl<'s, D: Datum> Attempt<'s, D> {
             }
         };
         if [Success::REASON, GracefulShutdown::REASON].contains(&reason) {
-            // The producer awaits the final count of delivered items. Send it before we can exit.
+            // The producer is waiting for the final count of delivered items, so send it now,
+            // before this process has a chance to exit.
             let last = reporter.end(offset.received.delivered);
             if tokio::time::timeout(FINAL_REPORT_TIMEOUT, last)
                 .await
@@ -309,8 +312,9 @@ impl<'s, D: Datum> Attempt<'s, D> {
     /// least as old as the producer (`age`), or else at its next item.
     fn since(&self, age: Duration) -> Since {
         let mut own_age = self.shared.since.elapsed();
-        // `age` was measured during the handshake, so this consumer may wrongly seem older. If it
-        // asks for past items, it expects to be younger, so deduct the handshake time from its age.
+        // The producer measured `age` earlier in the handshake, so this consumer can seem to be the
+        // older one when it is not. A consumer that asks for history expects to have joined late,
+        // so resolve the doubt that way by subtracting the handshake time from its age.
         if self.shared.config.criteria.history() > 0 {
             own_age = own_age.saturating_sub(self.started.elapsed());
         }
@@ -410,7 +414,8 @@ impl<'s, D: Datum> Attempt<'s, D> {
             // Deliver the items decoded before any error.
             self.deliver(&mut batch, lane, received, reporter).await;
             if matches!(read, Ok(Read::Parsed)) {
-                // Report the delivered count first: the producer may not send more until we do.
+                // Report the delivered count before waiting for more data, because the producer may
+                // have paused until it gets that report.
                 log_report_error(&reporter.report(received.delivered).await);
                 read = if reporter.is_behind(received.delivered) {
                     let fetch_briefly = tokio::time::timeout(report::IDLE_DELAY, reader.fetch());
@@ -492,7 +497,8 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 reporter.got(bytes);
                 return;
             }
-            // The queue is still full. If the application is reading, tell the producer so.
+            // The queue is still full. If the application is still taking items, send a report, so
+            // that the producer does not consider this consumer stalled.
             let now = self.shared.taken.get();
             let is_reading = std::mem::replace(&mut taken, now) != now;
             if is_reading || reporter.is_behind(received.delivered) {
@@ -534,7 +540,8 @@ pub(super) fn not_allowed(why: &Denial) -> ApplicationClose {
     reason
 }
 
-/// Only logs a failure to report progress, because reading from the producer reveals the cause.
+/// Logs a failure to send a progress report. No other handling is needed, because reading
+/// from the producer will reveal why the subscription ended.
 fn log_report_error(reported: &Result<(), WriteError>) {
     if reported.is_err() {
         tracing::trace!("the producer stopped reading reports");
@@ -544,7 +551,8 @@ fn log_report_error(reported: &Result<(), WriteError>) {
 impl<D: Datum> Drop for Attempt<'_, D> {
     fn drop(&mut self) {
         if self.shared.sources.state(&self.producer) == Some(SourceState::Connected) {
-            // An attempt that ends normally updates this state, so this one was cancelled.
+            // An attempt that ends normally changes the state from `Connected`, so this attempt
+            // must have been cancelled.
             self.shared.sources.close(&self.producer);
         }
         self.state.send_replace(State::Terminated);

@@ -36,13 +36,15 @@ impl Missed {
         }
     }
 
-    /// Returns the missed items still to be reported after a subscription ends. `self` is what was
-    /// missed before it began, and `offered` is the number of items that matched its filter.
-    /// `received` is the consumer's count of items that were delivered or announced as missed.
+    /// Returns the missed items that remain to be reported after a subscription ends. `self` is
+    /// the items missed before the subscription began, and `offered` is the number of items
+    /// that matched its filter. `received` is the consumer's count of the items that were
+    /// delivered to it or reported to it as missed.
     pub(super) const fn and(self, offered: u64, received: u64) -> Self {
         match self {
             Self::Counted(missed) => Self::Counted((missed + offered).saturating_sub(received)),
-            // The consumer received nothing, so it may have missed the notice of the unknown loss.
+            // The consumer received nothing, so it may not have been told yet that an unknown
+            // number of items was lost.
             Self::Uncounted if received == 0 => Self::Uncounted,
             Self::Uncounted => Self::Counted(offered.saturating_sub(received)),
         }

@@ -40,7 +40,8 @@ pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
     }
 }
 
-/// The version of the discovery entry that a subscriber was admitted with, and until when.
+/// The version of the discovery entry that admitted a subscriber, and when that admission
+/// expires.
 type Validity = (PeerEntryVersion, Expiration);
 
 /// The current admission of each of a producer's subscriptions.
@@ -64,8 +65,8 @@ impl Admissions {
         }
     }
 
-    /// Sets a subscription's expiry from version `by` of the subscriber's discovery entry, unless a
-    /// newer version has already set it.
+    /// Sets a subscription's expiry to `until`, which comes from version `by` of the
+    /// subscriber's discovery entry. Does nothing if the expiry came from a newer version.
     pub(super) fn renew(&self, id: SubscriptionId, by: PeerEntryVersion, until: Expiration) {
         if let Some(known) = self.0.lock().get(&id) {
             known.send_if_modified(|known| {
@@ -98,7 +99,8 @@ impl Drop for Admission {
     }
 }
 
-/// Resolves when the expiry that `until` reads from `admission` passes. Renewals extend the wait.
+/// Resolves when `admission` expires. `until` extracts the expiry time from the watched
+/// value, and is called again after each change, so that a renewal extends the wait.
 pub(in crate::streams) async fn expired<T>(
     admission: &mut watch::Receiver<T>,
     until: impl Fn(&T) -> Expiration,

@@ -28,7 +28,7 @@ use {
 };
 
 pub(in crate::streams) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
-/// Refines the condition that makes a producer or consumer online.
+/// A callback that builds the condition under which a producer or consumer is online.
 pub(in crate::streams) type OnlineWhen =
     Box<dyn Fn(ChannelConditions) -> ChannelConditions + Send + Sync>;
 

@@ -29,13 +29,14 @@ use {
 
 /// Items are appended to a chunk until it reaches this size. A larger item gets its own chunk.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Lower bound for the limit on a consumer's unconfirmed bytes. It exceeds both the data in flight
-/// on a connection and the data sent between two of the consumer's confirmations.
+/// The minimum for the limit on how many bytes a consumer may leave unconfirmed. To avoid
+/// throttling a healthy consumer, it is larger than both the data in flight on a connection
+/// and the data sent between two of the consumer's confirmations.
 const UNCONFIRMED_BYTES_MIN: usize = 2 << 20;
 /// Frames at least this long become chunks without being copied.
 pub(super) const LARGE_FRAME_BYTES: usize = 4 << 10;
 
-/// Names a subscription within its producer, for the lifetime of the producer.
+/// Identifies a subscription within its producer. A producer never reuses an id.
 pub(crate) type SubscriptionId = u64;
 
 #[derive(Debug)]
@@ -71,7 +72,7 @@ struct Subscription {
     own_offered: u64,
     waker: Option<Waker>,
     disconnect: Option<Reason>,
-    /// Total bytes of completely written batches.
+    /// The total size in bytes of the batches that were completely written to the consumer.
     passed_bytes: u64,
     writer_state: Arc<WriterState>,
     in_flight: Option<Batch>,
@@ -180,7 +181,8 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// Returns how many bytes a consumer may leave unconfirmed. A single item may be larger.
+    /// Returns how many bytes a consumer may leave unconfirmed. A single large item may exceed
+    /// this limit.
     fn unconfirmed_bytes(self) -> usize {
         self.bytes.max(UNCONFIRMED_BYTES_MIN)
     }
@@ -260,7 +262,8 @@ impl Fanout {
             .map_or(self.head - self.open_items, |chunk| chunk.first)
     }
 
-    /// Like [`Fanout::has_capacity`], but records a full queue for slow-consumer detection.
+    /// Like [`Fanout::has_capacity`], but if the queue is full, also records that a sender was
+    /// refused, which the check for slow consumers relies on.
     pub(super) fn check_capacity(&mut self) -> bool {
         let mut has_capacity = self.has_capacity();
         if !has_capacity && self.may_release_first && self.holds_first {
@@ -362,7 +365,8 @@ impl Fanout {
     /// Queues a frame for all unfiltered subscriptions. Large frames are shared instead of copied.
     pub(super) fn push(&mut self, frame: &mut FrameSource<'_>, wake: &mut Vec<Waker>) {
         if self.followers() == 0 {
-            // Count the item anyway, so that returning consumers learn how many they missed.
+            // Nobody needs the item, but advance the offset anyway, so that a consumer that
+            // reconnects can learn how many items it missed.
             self.head += 1;
             return;
         }
@@ -480,7 +484,8 @@ impl Fanout {
         (id, writer_state)
     }
 
-    /// Detaches a subscription's writer. Returns whether the subscription is retained for resuming.
+    /// Records that no task is sending a subscription's items any more. Returns whether the
+    /// subscription is kept so that its consumer can resume it.
     pub(super) fn detach(&mut self, id: SubscriptionId) -> bool {
         let in_flight = self.subscriptions.get_mut(&id).and_then(|one| {
             one.served = false;

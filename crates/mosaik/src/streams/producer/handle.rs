@@ -56,7 +56,8 @@ pub struct Producer<D: Datum> {
     closed: bool,
     /// The future with which `poll_close` waits for consumers to confirm all items.
     closing: Option<SyncWrapper<BoxFuture<'static, ()>>>,
-    /// When this handle first woke a network writer task since it last yielded. See `YIELD_AFTER`.
+    /// When this handle first woke a task that writes to the network. Cleared whenever the
+    /// sending task yields. See `YIELD_AFTER`.
     woke: Option<Instant>,
 }
 
@@ -90,7 +91,8 @@ impl<D: Datum> Core<D> {
         }
     }
 
-    /// Encodes an item and queues it, unless `admit` refuses it by returning an error constructor.
+    /// Encodes an item and queues it. `admit` can refuse the item by returning a function that
+    /// wraps the item in an error.
     fn push(
         &self,
         item: D,
@@ -140,7 +142,7 @@ impl<D: Datum> Drop for Core<D> {
     fn drop(&mut self) {
         self.shared.close();
         let stream_id = self.shared.config.stream_id;
-        // Stay registered while consumers still have items to fetch.
+        // Unregister the producer now only if it has nothing left to deliver to its consumers.
         if self.shared.is_over() {
             self.streams.retire(&self.shared);
         }

@@ -1,9 +1,12 @@
-//! A producer's background task that disconnects slow consumers and those no longer admitted.
+//! A producer's background task that disconnects consumers that are slow or no longer
+//! admitted.
 //!
-//! A consumer is too slow if it blocks senders and either stalls for [`MAX_STALLED_CHECKS`] or lags
-//! a whole buffer behind others for [`MAX_LAGGING_CHECKS`]. If all are equally slow, they set the
-//! pace instead. Progress includes bytes written, since one item may be huge, and items taken by
-//! the consuming application, since thousands may be buffered there.
+//! A consumer is too slow if it blocks senders and either makes no progress for
+//! [`MAX_STALLED_CHECKS`] checks, or stays a whole buffer behind the other consumers for
+//! [`MAX_LAGGING_CHECKS`] checks. If all consumers are equally slow, senders wait for them.
+//!
+//! Writing part of an item counts as progress, because one item may be huge. So does the
+//! consuming application taking an item, because the consumer may have thousands buffered.
 
 use {
     super::{
@@ -86,8 +89,8 @@ impl LagDetector {
             } else {
                 0
             };
-            // A large item takes long to send, so do not count a consumer as lagging once more than
-            // half of the bytes that it is behind by have been sent.
+            // A large item takes a long time to send. So do not count a consumer as lagging if more
+            // than half of its backlog, measured in bytes, has already been written.
             let has_half = one.part_bytes > one.lag_bytes / 2;
             record.behind = if holds_up && someone_keeps_up && !has_half {
                 record.behind + 1
@@ -140,7 +143,8 @@ async fn revalidate(streams: &Streams, shared: &Shared) {
     loop {
         let changed = tokio::select! {
             event = events.recv() => match event {
-                // Include discoveries, because a subscriber can leave the catalog and return.
+                // Handle `PeerDiscovered` too, because a subscriber can leave the catalog and then
+                // return with a changed entry.
                 Ok(Event::PeerUpdated(entry) | Event::PeerDiscovered(entry)) => Some(*entry.id()),
                 Ok(_) => continue,
                 // Events were lost, so recheck all subscribers.

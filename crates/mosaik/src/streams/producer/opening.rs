@@ -16,11 +16,12 @@ use {
 const DISCOVERY_DELAY: Duration = Duration::from_millis(200);
 /// Maximum wait for consumers once the producer is online.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much longer a new producer keeps its first items, in case it has yet to discover a consumer.
-/// The items are released earlier if the buffer fills up.
+/// How long a new producer keeps its first items after it has stopped waiting for the known
+/// consumers, in case it discovers another. A full buffer releases the items earlier.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// Subscription attempts per peer. Each consumer on a peer subscribes separately.
+/// Counts subscription attempts per peer. Each consumer on a peer subscribes separately, so
+/// the count can be compared with the number of consumers that the peer advertises.
 #[derive(Default)]
 pub(super) struct Arrivals {
     counts: Mutex<HashMap<PeerId, u32>>,

@@ -79,7 +79,8 @@ async fn admit(
     let serving: Vec<Registered> = {
         let producers = streams.0.producers.lock();
         let of_stream = producers.get(&incoming.resource).into_iter().flatten();
-        // List producers oldest first: an old, closed one may still hold this consumer's items.
+        // Keep the producers in order of creation, so that the oldest is preferred: one that has
+        // already closed may still hold items for this consumer.
         let serves = |one: &&Registered| one.shared.serves(greeting.resume.as_ref());
         let serving = of_stream.map(|(_, one)| one).filter(serves);
         serving.cloned().collect()
@@ -103,8 +104,8 @@ async fn admit(
     }
     let admitted = shared.policy.admit(&peer).await;
     let expiration = admitted.map_err(|_| refuse(NotAllowed::REASON))?;
-    // Ticket validators inspect only a peer's open connections. If this one closed during
-    // validation, it may not have been checked, so refuse it.
+    // A validator that checks connections sees only the peer's open ones. If this connection
+    // closed during validation, it may have escaped that check, so refuse the subscription.
     if !incoming.is_connected() {
         return Err(refuse(NotAllowed::REASON));
     }
@@ -118,7 +119,8 @@ async fn admit(
     })
 }
 
-/// Replies with the item shape, so that the consumer can diagnose the type mismatch.
+/// Rejects a consumer whose item type is incompatible. The reply describes the producer's
+/// item type, so that the consumer can report what differs.
 async fn reject_mismatch(
     streams: &Streams,
     incoming: Incoming,
@@ -243,8 +245,8 @@ async fn run_subscription(
         stats: Arc::new(Stats::new(streams.labels(&shared.config.stream_id))),
     };
     let channel = Channel::open(subscription, channel, state);
-    // Changes to the peer's discovery entry are noticed only once the channel is open. If the entry
-    // changed between admission and now, check again that the peer is allowed.
+    // The background task rechecks a subscriber on entry changes only once its channel is
+    // listed. So if the peer's discovery entry has changed since admission, recheck it here.
     let known = streams.0.discovery.entry(&subscription.peer);
     if known.is_some_and(|known| known.update_version() != admitted_by) {
         keeper::recheck(streams, &shared, subscription.id, &consumer);

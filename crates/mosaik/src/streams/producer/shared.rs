@@ -45,7 +45,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Evaluates a filter on an encoded item.
 type Matches = fn(&mut Selector, &[u8]) -> bool;
 
-/// A type-erased registry entry that does not keep the producer open.
+/// A producer's entry in the node's registry of producers. It hides the item type, and does
+/// not keep the producer open.
 #[derive(Clone)]
 pub(in crate::streams) struct Registered {
     pub(in crate::streams) shared: Arc<Shared>,
@@ -181,7 +182,8 @@ pub(super) struct Subscription {
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,
     pub(super) writer_state: Arc<WriterState>,
-    /// The stream offset at which this subscription begins, counting items reported as missed.
+    /// The stream offset at which this subscription begins. Items that are reported as missed
+    /// count as part of the subscription, so this may precede the first item that is sent.
     pub(super) start: u64,
     /// Items that the consumer missed since its previous subscription.
     pub(super) missed: Missed,
@@ -428,14 +430,14 @@ impl Shared {
             let mut known = of_peer.map(|(id, info)| (*id, *info));
             let (old, info) =
                 known.find(|(id, info)| *id == name || info.continues == Some(name))?;
-            // If the consumer resumes with an earlier id than `old`, it never learned of the
-            // subscription `old`, and so has received none of its items.
+            // If the consumer asks to resume an id from before `old`, then the reply that assigned
+            // the id `old` never reached it, so it has received none of that subscription's items.
             let received = if old == name { resume.received } else { 0 };
             let announced = info.missed.at_least();
             let items = received.saturating_sub(announced);
             let (id, writer_state) = state.fanout.resume(old, items, &mut wake)?;
-            // `received` also counts items that were announced as missed. If it has reached their
-            // number, the consumer got that announcement, so do not repeat it.
+            // `received` includes the items that the consumer was told it had missed. If it is at
+            // least `announced`, that notice has arrived, so do not send it again.
             let missed = if received > 0 && received >= announced {
                 Missed::Counted(0)
             } else {
@@ -565,8 +567,8 @@ impl Shared {
         self.ended.notify_waiters();
         self.confirmed.notify_waiters();
         if let Some((consumer, items)) = given_up {
-            // Count the items as dropped, since the producer has given up on this consumer. If a
-            // consumer resumes instead, its missed items are counted at that point.
+            // The producer has given up on this consumer, so add its items to the `dropped` metric
+            // now. For a consumer that resumes, the missed items are added when it resumes.
             self.meter.dropped.increment(items);
             let (stream, consumer) = (self.config.stream_id, consumer.fmt_short());
             tracing::warn!(%stream, %consumer, items, ?ended, "a consumer missed items");

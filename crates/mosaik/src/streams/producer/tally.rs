@@ -6,7 +6,8 @@ use {
     std::{collections::HashMap, error::Error},
 };
 
-/// Maximum number of disconnected consumers tracked in case they resume. Others count as ended.
+/// Maximum number of disconnected consumers that are remembered in case they resume. Any
+/// further subscriptions that disconnect are counted as having ended for good.
 const ABSENT_MAX: usize = 4_096;
 
 /// A successful delivery: every consumer that stayed subscribed received all its items.

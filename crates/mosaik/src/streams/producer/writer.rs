@@ -70,7 +70,8 @@ pub(super) async fn run(
             subscription.shared.confirm(subscription.id, items);
         };
         reported.listen(&mut recv, on_report).await;
-        // The reports have ended. Stay pending, and let the writing future determine the outcome.
+        // The consumer will send no more reports. Never resolve, so that one of the other futures
+        // in the `select!` below decides how the subscription ended.
         core::future::pending::<Ended>().await
     };
     let stopped = send.stopped();

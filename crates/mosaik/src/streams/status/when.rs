@@ -36,7 +36,8 @@ impl When {
         self
     }
 
-    /// Records that the application has started waiting to be online.
+    /// Records that the application has started waiting to be online, so that a warning can be
+    /// logged if the wait takes long.
     pub(crate) fn begins(&self) {
         if let Some(waiting) = &self.waiting {
             waiting.begins();

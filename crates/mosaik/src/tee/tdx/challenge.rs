@@ -1,13 +1,15 @@
 //! [`Challenged`]: requires a fresh attestation on every connection.
 //!
-//! A ticket is bound only to a peer's key, so a stolen key makes it usable from any machine. To
-//! prevent that, both ends export a secret from the TLS session, and the peer returns a quote over
-//! it. A guest quotes only its own connections, so the quote proves that the guest is the remote
-//! end. The challenge is an empty request on the connection being attested.
+//! A ticket is bound only to a peer's key, so anyone who steals the key can use the ticket
+//! from any machine. To prevent that, both ends export a secret from the TLS session, and
+//! the peer returns a quote (a hardware-signed attestation) that covers the secret. A guest
+//! creates quotes only for its own connections, so the quote proves that the guest is the
+//! remote end. The challenge is an empty request on the connection being attested.
 //!
-//! Admission is per key, so an unattested connection blocks its peer. To stop a key thief from
-//! locking the guest out, once one connection is attested, new ones are held until they are
-//! attested too, and closed if that fails.
+//! Peers are admitted by key, so one unattested connection makes its peer inadmissible.
+//! A key thief could use that to lock the real guest out. Therefore, once a peer has an
+//! attested connection, its new connections are paused until they are attested too, and are
+//! closed if that fails.
 
 use {
     super::{Claims, Tdx},
@@ -38,7 +40,7 @@ use {
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik attestation";
 /// Retry delay after a missing or invalid response.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Poll interval for collateral changes.
+/// How often to check whether the collateral (Intel's data for verifying quotes) changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings that a peer's key may be stolen.
 const WARN_INTERVAL: Duration = Duration::from_mins(1);
@@ -86,13 +88,15 @@ struct Inner {
 #[derive(Default)]
 struct Peers {
     known: HashMap<PeerId, PeerState>,
-    /// Set once a peer that may still be admitted has been evicted from `known`.
+    /// Set when a peer that may still be admitted is evicted from `known`. A new connection
+    /// from any peer that is not in `known` must then trigger revalidation.
     evicted_admitted: bool,
 }
 
 #[derive(Default)]
 struct PeerState {
-    /// Whether the peer may be admitted at present, so a new connection must trigger revalidation.
+    /// Whether the peer may currently be admitted. If so, a new connection from it must trigger
+    /// revalidation.
     may_be_admitted: bool,
     /// When the last stolen-key warning was logged.
     warned_at: Option<Instant>,
@@ -235,7 +239,8 @@ impl Inner {
             });
         }
         let known = peers.known.entry(*peer).or_default();
-        // Set this first, so that a connection missing from the list below triggers revalidation.
+        // Set this before listing the connections. A connection that opens too late to be listed
+        // then sees the flag and triggers revalidation.
         known.may_be_admitted = true;
 
         let links = self.links.each(peer).into_iter();

@@ -1,4 +1,4 @@
-//! Shares collateral with peers and persists it to disk.
+//! Shares collateral (Intel's data for verifying quotes) with peers, and saves it to disk.
 
 use {
     super::CollateralStore,
@@ -21,7 +21,8 @@ pub(super) const OFFER_CLASS: TicketClass = Digest::from_bytes([
     0x74, 0x9a, 0xc0, 0x9b, 0x1b, 0x7a, 0x13, 0x27, 0x1b, 0x6d, 0x2d, 0xa6, 0x96, 0x07, 0xba, 0xad,
 ]);
 
-/// Poll interval for store changes. Collateral stays valid for weeks.
+/// How often to check the store for changes. A short delay is harmless, because collateral
+/// stays valid for weeks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Publishes the store's collateral whenever it changes.

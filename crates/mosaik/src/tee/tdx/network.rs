@@ -70,7 +70,8 @@ impl fmt::Debug for NetworkTdxOps<'_> {
 }
 
 impl NetworkTdxOps<'_> {
-    /// Overrides the quote source, with another directory ([`Reader::at`]) or a software device.
+    /// Sets where quotes come from: for example, a non-default directory of the kernel's quote
+    /// interface ([`Reader::at`]), or a device that is simulated in software.
     #[must_use]
     pub fn with_source(mut self, source: impl Source) -> Self {
         self.issuer.source = Arc::new(source);

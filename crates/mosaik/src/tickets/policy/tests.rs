@@ -260,7 +260,7 @@ async fn peers_are_validated_serially_and_get_their_own_verdict() {
     assert_eq!(validator.calls(), 200);
 }
 
-/// Models a busy producer whose consumers' tickets were issued together.
+/// Models a producer with many consumers whose tickets all expire at the same moment.
 // Guarantees: T1
 #[tokio::test]
 async fn timed_a_thousand_tickets_that_expire_at_once_are_rejected_within_5_s() {

@@ -104,7 +104,8 @@ impl Incoming {
     }
 }
 
-/// Idle timeout between requests on a sub-stream. Clients use a shorter one.
+/// How long the server waits for the next request on a sub-stream. Clients stop reusing an
+/// idle sub-stream sooner than this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An incoming sub-stream whose request is being processed and has not been answered yet.
@@ -162,7 +163,8 @@ impl Begun {
     }
 }
 
-/// Encodes the acceptance with which a response must start if [`Incoming::begin`] was called.
+/// Encodes the frame that accepts a request. After [`Incoming::begin`], the response must
+/// start with this frame.
 pub(crate) fn accepted(reply: Bytes) -> Bytes {
     Answer::Accepted(reply).encode()
 }
@@ -305,8 +307,9 @@ impl Links {
                     Err(error) => break error,
                 },
                 () = &mut silence, if !conn.is_greeted() => {
-                    // Keep the connection if a header arrived during the timeout, or if the peer is
-                    // active on another connection.
+                    // The timeout for the first sub-stream header has passed. Keep the connection
+                    // if a header has arrived in the meantime, or if the peer is active on another
+                    // connection.
                     if conn.is_greeted() || self.is_active_elsewhere(&conn) {
                         conn.set_greeted();
                     } else {
@@ -332,7 +335,8 @@ impl Links {
         let links = self.clone();
         let link = LinkUse::new(Arc::clone(conn));
         if conn.is_retired() {
-            // The idle connection is being closed. Leave the request unread, so a retry is safe.
+            // The connection is being closed as idle. Do not read the request: the peer relies on
+            // such a request never having started, and may retry it.
             return;
         }
         self.0.tasks.spawn(async move {

@@ -40,7 +40,8 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// How many requests a reused sub-stream carries between checks for a better connection.
+/// A reused sub-stream checks, once per this many requests, whether its connection is still
+/// the preferred one for the peer.
 const REQUESTS_PER_CHECK: u32 = 64;
 
 #[derive(Clone, Debug)]
@@ -101,8 +102,9 @@ impl Ended {
         }
     }
 
-    /// Returns whether this reset proves that the peer never started request number `request`. A
-    /// `HandshakeTimeout` code does: the peer sends it when it cannot deliver a refusal in time.
+    /// Returns whether this reset proves that the peer never started request number `request`.
+    /// That holds if the peer reset the sub-stream as idle before reaching that request, or
+    /// with `HandshakeTimeout`, which it sends when it cannot deliver a refusal in time.
     const fn is_before(self, request: u32) -> bool {
         let is_unused =
             self.code == Success::REASON.code && self.requests != request % Self::MODULUS;

@@ -33,7 +33,8 @@ pub(crate) struct Conn {
     idle_since: Mutex<Instant>,
     /// Set when the peer has stopped responding to pings.
     lost: AtomicBool,
-    /// Set once the first valid header arrived, or from the start when this side dialled.
+    /// Set when the peer's first valid sub-stream header arrives. Set from the start if this
+    /// node dialled the connection.
     greeted: AtomicBool,
     /// Number of [`Hold`](super::each::Hold)s pausing the connection.
     pub(super) holds: watch::Sender<usize>,
@@ -146,8 +147,8 @@ impl Conn {
 
 /// Counts opened and accepted sub-streams to size the connection's receive window.
 ///
-/// The window never shrinks. QUIC cannot take back permission to send, so shrinking the window and
-/// growing it again would let the peer send the difference twice.
+/// The window never shrinks, because QUIC cannot revoke flow control credit. After a shrink
+/// the peer would keep its credit, and growing the window again would grant it more.
 #[derive(Debug)]
 struct Windows {
     /// Window size per sub-stream, in bytes.

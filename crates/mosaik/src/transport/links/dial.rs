@@ -26,8 +26,8 @@ const MAX_HANDSHAKES: usize = 3;
 /// time, but no sooner than `STAGGER_MIN`. A busy machine thus starts fewer handshakes.
 const STAGGER_MIN: Duration = Duration::from_secs(2);
 const STAGGER_FACTOR: u32 = 4;
-/// The delay between parallel handshakes is slept in steps of this length. Each step overshoots on
-/// a busy machine, so the delay grows with the load.
+/// The delay between parallel handshakes is made up of many sleeps of this length. On a
+/// busy machine every sleep runs late, so the total delay grows with the load, as intended.
 const STEP: Duration = Duration::from_millis(50);
 
 type Outcome = Result<Arc<Conn>, LinkError>;
@@ -41,7 +41,8 @@ pub(super) struct Dials {
 impl Dials {
     fn took(&self, time: Duration) {
         let mut handshake_time = self.handshake_time.lock();
-        // Limit the effect of outliers caused by packet loss, such as after system sleep.
+        // Let the estimate at most double per handshake, so that one handshake slowed by packet
+        // loss (such as after system sleep) does not distort it.
         *handshake_time = if handshake_time.is_zero() {
             time
         } else {
@@ -100,7 +101,8 @@ impl Links {
     async fn attempt(&self, addr: EndpointAddr) -> Outcome {
         let peer = addr.id;
         let endpoint = self.endpoint().ok_or(LinkError::Shutdown)?;
-        // List every relay up front, or iroh would try further paths only after this one fails.
+        // Add all custom relays to the address now. Otherwise iroh would try the other relays only
+        // after the given address has failed.
         let addr = relay::everywhere(self.relays()).fold(addr, EndpointAddr::with_relay_url);
         let connecting = connect(&self.0.dials, &endpoint, addr);
         let outcome = tokio::time::timeout(self.0.limits.handshake_timeout, connecting).await;

@@ -21,8 +21,9 @@ use {
 pub(crate) struct AlpnServer {
     /// Takes ownership of an incoming connection.
     pub(crate) take: Box<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
-    /// Returns whether the protocol talks to this peer on any connection. If so, a silent
-    /// connection is left open: when both sides dial at once, one of the two may go unused.
+    /// Returns whether the protocol is talking to this peer on any connection. If so, a
+    /// connection on which the peer has sent nothing is left open, because when both sides dial
+    /// at once, one of the two connections may legitimately go unused.
     pub(crate) knows: Box<dyn Fn(&PeerId) -> bool + Send + Sync>,
 }
 
@@ -33,7 +34,7 @@ pub(crate) struct AlpnServer {
 pub(crate) struct Others(Arc<Mutex<HashMap<PeerId, Vec<WeakConnectionHandle>>>>);
 
 impl Others {
-    /// Closes all connections to a silent peer.
+    /// Closes all tracked connections to `peer`, after it has stopped responding.
     pub(super) fn end(&self, peer: &PeerId) {
         let all = self.0.lock().remove(peer).unwrap_or_default();
         for connection in all.iter().filter_map(WeakConnectionHandle::upgrade) {

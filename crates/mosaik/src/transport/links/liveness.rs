@@ -1,8 +1,9 @@
-//! Finds silent peers and unused connections.
+//! Detects unresponsive peers and closes unused connections.
 //!
-//! A killed process sends no reset over UDP. A connection in use is therefore pinged after
-//! [`PING_AFTER`] without traffic, and is lost after [`SILENCE_TIMEOUT`]. Local pauses do not count
-//! and scheduling delays extend the timeout, so a starved process keeps its peers.
+//! UDP gives no notice when a peer's process is killed. A connection in use is therefore
+//! pinged after [`PING_AFTER`] without traffic, and counts as lost after
+//! [`SILENCE_TIMEOUT`]. Time during which this process was paused does not count, and
+//! scheduling delays extend the timeout, so a CPU-starved process does not drop its peers.
 
 use {
     super::{
@@ -100,7 +101,8 @@ impl Links {
         }
     }
 
-    /// Closes all connections to a peer if iroh still routes to it through a dead relay.
+    /// Closes all connections to a peer if each has either no network path or one that
+    /// `is_dead` rejects, such as a path through a dead relay.
     ///
     /// iroh keeps using a peer's last network path for as long as any connection to the peer is
     /// open, even for new connections. Closing all of them lets iroh select a working path.
@@ -170,7 +172,8 @@ fn check(
 
 pub(super) fn send_ping(conn: &Conn) {
     let ping = Bytes::from_static(&[DatagramKind::Ping as u8]);
-    // If the send buffer is full, no ping is needed: the peer will acknowledge the queued packets.
+    // Ignore a failure. If the send buffer is full, the queued packets serve as the ping,
+    // because the peer will acknowledge them.
     let _ = conn.connection.send_datagram(ping);
 }
 

@@ -1,6 +1,7 @@
 //! [`Share`]: limits a peer's unanswered sub-streams across all its connections.
 //!
-//! Excess sub-streams wait in order, whereas a [`Quota`](crate::util::Quota) would reject them.
+//! Sub-streams over the limit wait their turn. This differs from a
+//! [`Quota`](crate::util::Quota), which would reject them.
 
 use {
     super::header::Protocol,

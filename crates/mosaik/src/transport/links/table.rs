@@ -29,7 +29,8 @@ use {
     tokio::sync::{broadcast, watch},
 };
 
-/// Capacity of the event channel. A lagging receiver must reread [`Links::connected`].
+/// Capacity of the event channel. A receiver that falls further behind loses events, and
+/// must call [`Links::connected`] to get the current state.
 const EVENTS_BACKLOG: usize = 1024;
 
 /// The first byte of a datagram, which selects its handler.
@@ -83,7 +84,8 @@ impl Table {
 
 pub(super) struct Inner {
     local_id: PeerId,
-    /// Cleared on close. Otherwise a surviving producer or consumer would keep the socket open.
+    /// Set to `None` on close. Otherwise a producer or consumer that outlives the network would
+    /// keep the endpoint, and with it the socket, open.
     endpoint: RwLock<Option<Endpoint>>,
     pub(super) network_id: NetworkId,
     pub(super) limits: Limits,
@@ -445,7 +447,8 @@ impl Links {
         self.announce(event, &table);
     }
 
-    /// Sends an event. Requires the table lock, so that events are in the order of the changes.
+    /// Sends an event. Takes the table's lock guard as proof that the lock is held, so that
+    /// events are sent in the same order as the changes that they describe.
     fn announce(&self, event: LinkEvent, _changed: &MutexGuard<'_, Table>) {
         // Sending fails only if nobody is subscribed. Later subscribers read the table instead.
         let _ = self.0.events.send(event);
@@ -456,7 +459,8 @@ impl Links {
         table.links.values().flatten().cloned().collect()
     }
 
-    /// Returns whether another connection to the same peer has been dialled or used.
+    /// Returns whether there is another connection to the same peer that this node dialled, or
+    /// on which the peer has sent a valid sub-stream header.
     pub(super) fn is_active_elsewhere(&self, conn: &Arc<Conn>) -> bool {
         let table = self.0.table.lock();
         let others = table.links.get(&conn.peer()).into_iter().flatten();

@@ -105,7 +105,8 @@ async fn link_events_are_sent_under_the_table_lock() {
     tasks.wait().await;
 }
 
-/// A link closed as idle must carry no request, because callers assume that none was started.
+/// A link that is closed as idle must have no request in progress, because callers take
+/// that close reason as proof that their request was never started.
 #[tokio::test]
 async fn only_idle_links_are_retired_and_they_stay_retired() {
     let (here, there) = (endpoint().await, endpoint().await);

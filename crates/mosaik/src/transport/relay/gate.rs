@@ -1,12 +1,14 @@
 //! [`Gate`]: a loopback proxy that keeps a dead relay from blocking iroh's other relays.
 //!
-//! iroh drains a relay's send queue only while connected or connecting, and one full queue blocks
-//! all relays (see ADR 14). The proxy therefore hides fast failures:
+//! iroh drains a relay's send queue only while it is connected or connecting to that relay,
+//! and one full queue blocks all relays (see ADR 14). iroh therefore connects through this
+//! proxy, which keeps it in one of those two states even when the relay is failing:
 //!
 //! - A connection attempt stays pending until the relay accepts it or iroh gives up.
-//! - Attempts are delayed after repeated failures, such as a bad certificate or a denied node.
-//! - When a relay dies, iroh's connection stays open and its data is discarded until the relay
-//!   recovers. The proxy reports the failure to [`HealthChecker::lost`].
+//! - After repeated failures, such as a bad certificate or the relay denying this node
+//!   access, further attempts are kept pending for a while before they proceed.
+//! - When a relay dies, iroh's connection stays open and its data is discarded until the
+//!   relay recovers. The proxy reports the failure to [`HealthChecker::lost`].
 
 use {
     super::{
@@ -43,8 +45,9 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_LIFETIME: Duration = Duration::from_secs(2);
 /// Number of consecutive failures after which attempts are delayed.
 const MAX_FAILURES: u32 = 4;
-/// How long to keep iroh's connection attempt pending after repeated failures. This must exceed 3
-/// s, because only then does iroh start to drain the relay's send queue.
+/// How long to keep iroh's connection attempt pending after repeated failures. This must be
+/// more than 3 s, because iroh starts to drain the relay's send queue only once an attempt
+/// has been pending for that long.
 const FAILURE_DELAY: Duration = Duration::from_secs(4);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -83,7 +83,7 @@ impl HealthChecker {
         }
     }
 
-    /// Checks whether a relay has died silently.
+    /// Checks whether a relay has died without closing its connections.
     pub(super) async fn check(&self, url: &RelayUrl) {
         if let Some(relay) = self.relays.at(url)
             && self.reach(&relay.url).await.is_err()

@@ -26,7 +26,8 @@ pub(super) struct Relay {
     /// The configuration passed to iroh when it starts using this relay.
     config: Mutex<Arc<RelayConfig>>,
     is_dead: watch::Sender<bool>,
-    /// An access ticket set after startup. iroh does not send it to the relay, so this node must.
+    /// The relay access token, if it was replaced after startup. iroh sends only the original
+    /// token, so mosaik must send this one to the relay itself.
     ticket: Mutex<Option<Ticket>>,
 }
 

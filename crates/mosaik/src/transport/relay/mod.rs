@@ -107,7 +107,8 @@ impl Relays {
 #[derive(Debug)]
 pub(crate) struct Everywhere(RelayMap);
 
-/// Returns the relays to try when dialling a peer: the custom ones, recognized by their auth token.
+/// Returns the relays to try when dialling a peer. These are the custom relays, which can
+/// be told from public ones because only they are configured with an auth token.
 pub(super) fn everywhere(relays: &RelayMap) -> impl Iterator<Item = RelayUrl> {
     let named = relays.relays::<Vec<Arc<RelayConfig>>>().into_iter();
     let named = named.filter(|relay| relay.auth_token.is_some());
@@ -189,8 +190,8 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
                 }
                 relays.leave_out_dead(&endpoint).await;
             }
-            // The home relay is disconnected, so make iroh choose again. Once the relay is marked
-            // dead, `leave_out_dead` above takes care of that.
+            // The home relay is disconnected, so make iroh select a relay again. Skip this once
+            // the relay is marked dead, because `leave_out_dead` above then removes it from iroh.
             () = tokio::time::sleep(wait), if is_down && !is_dead && has_others => {
                 wait = (wait * 2).clamp(FAILOVER_INTERVAL_MIN, FAILOVER_INTERVAL_MAX);
                 look_again(&links).await;

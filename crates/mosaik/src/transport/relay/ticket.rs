@@ -1,4 +1,5 @@
-//! Sends a renewed ticket to a relay, because iroh only ever sends the ticket that it started with.
+//! Sends a renewed access token (ticket) to a relay. iroh cannot do this, because it only
+//! ever sends the token that it was started with.
 
 use {
     super::{health::HealthChecker, known::port},
@@ -28,7 +29,8 @@ pub(super) enum RenewalError {
     Silent(#[from] io::Error),
 }
 
-/// Submits this node's ticket to a relay, with a proof of ownership.
+/// Sends the access token `text` to a relay, signed with this node's key to prove which
+/// node is presenting it.
 pub(super) async fn show(
     checker: &HealthChecker,
     relay: &RelayUrl,

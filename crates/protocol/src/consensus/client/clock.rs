@@ -1,16 +1,17 @@
-//! The committed time: the timestamp that a leader puts on commands.
+//! The timestamps that a leader puts on commands (the group's "committed time").
 //!
-//! The time follows the leader's wall clock and never decreases. If a new leader's clock is behind
-//! the committed time, the time advances slightly slower until the clock catches up. The interval
-//! between two commands of one leader therefore stays close to real time.
+//! Timestamps follow the leader's wall clock and never decrease. If a new leader's clock is
+//! behind the latest timestamp in the log, timestamps advance slightly slower than real
+//! time until the clock catches up. The difference between the timestamps of two commands
+//! from one leader therefore stays close to the real time between them.
 
 use {
     crate::consensus::core::{Core, Role},
     mosaik_primitives::time::{Instant, UnixMillis},
 };
 
-/// While command timestamps are ahead of the leader's wall clock, they advance `1 / SLOWDOWN`
-/// slower than real time, so that the wall clock catches up.
+/// While command timestamps are ahead of the leader's wall clock, they advance at
+/// `1 - 1 / SLOWDOWN` times the real rate, so that the wall clock catches up.
 const SLOWDOWN: u64 = 8;
 
 /// A wall-clock time and the monotonic instant at which it was taken.

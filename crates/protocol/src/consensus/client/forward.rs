@@ -49,9 +49,9 @@ impl Core {
         self.gathering.is_some() || self.rival.is_some()
     }
 
-    /// Returns whether the leader may append more commands, given a limit of `entries` uncommitted
-    /// entries. Its own proposals get a lower limit than forwarded ones, as they can wait and be
-    /// batched.
+    /// Returns whether the leader may append more commands, given a limit of `entries`
+    /// uncommitted entries. The leader uses a lower limit for its own proposals than for
+    /// forwarded ones, because its own can wait in the local queue and be batched.
     pub(crate) fn has_capacity(&self, entries: usize) -> bool {
         !self.is_suspended()
             && self.log.last_index().distance(self.commit) < entries as u64
@@ -96,8 +96,8 @@ impl Core {
                 .taken(batch.first, batch.commands.len() as u64, at, term, out);
             return;
         }
-        // A previous leader already appended part of this batch. A proposal never spans entries, so
-        // each is either fully in the log or absent.
+        // A previous leader already appended part of this batch, so check each proposal separately.
+        // A proposal never spans entries, so it is either wholly in the log or absent.
         let proposals = batch.proposals.clone();
         for at in proposals {
             let pending = &self.proposals.pending[at];
@@ -230,7 +230,8 @@ impl Core {
             );
             return;
         }
-        // The sender may be retrying. Reply with the status of duplicates, and append the rest.
+        // If the sender is retrying, the first `known` operations have been seen before. Reply with
+        // their status, and append only the rest.
         let known = (last + 1).saturating_sub(first).min(count);
         if known > 0 {
             self.answer_known(from, first, known, out);

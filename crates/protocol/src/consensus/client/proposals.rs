@@ -42,7 +42,8 @@ pub(crate) struct Pending {
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
     pub(crate) state: State,
-    /// Whether a leader may have received the proposal, which rules out `Outcome::NotDone`.
+    /// Whether a leader may have received the proposal. If so, it might still be committed and
+    /// must not be reported as `Outcome::NotDone`.
     pub(crate) exposed: bool,
     pub(crate) accepted: bool,
 }
@@ -210,7 +211,8 @@ impl Proposals {
         Ok(())
     }
 
-    /// Reports the outcome of each proposal that the first `emitted` committed commands decide.
+    /// Reports the outcome of each proposal whose fate is known from the first `emitted`
+    /// commands of the log, which are committed and have been passed to the driver.
     pub(crate) fn settle(
         &mut self,
         me: Member,

@@ -1,11 +1,13 @@
 //! The deduplication window, which keeps a retried operation from being applied twice.
 //!
-//! The window is derived from the log, so it is the same on all members, and snapshots include it.
-//! The log accepts an origin's operations only in increasing order. Each origin therefore needs
-//! only a high-water mark, plus a few runs to look up the index of a retried operation.
+//! The window is derived from the log, so it is the same on all members, and snapshots
+//! include it. The log accepts the operations of one origin (proposer) only in increasing
+//! order. For each origin, the window therefore needs only the highest sequence number,
+//! plus a few runs (ranges of consecutive operations) to find a retried operation's index.
 //!
-//! Runs are pruned only once they are applied, because their proposer still needs the index and the
-//! log may be truncated. The number of unapplied runs grows only with the entries held.
+//! A run is pruned only after it has been applied. Until then, its proposer still needs the
+//! index, and the log may be truncated. The number of unapplied runs is bounded by the
+//! number of log entries held.
 
 use {
     crate::consensus::{
@@ -41,7 +43,8 @@ struct Run {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Track {
-    /// The highest sequence number dropped from `runs`. No operation up to it can be appended.
+    /// The highest sequence number that was pruned from `runs`. Operations with this or a lower
+    /// number can no longer be appended.
     forgotten: u64,
     runs: VecDeque<Run>,
 }
@@ -182,7 +185,8 @@ impl Window {
         match self.seen(origin, seq) {
             Seen::At(index) if index > committed => Seen::New,
             Seen::Skipped => {
-                // A later operation overtook `seq`, which is final only once that one is committed.
+                // A later operation was appended ahead of `seq`. Until that operation is committed,
+                // it may be truncated, and `seq` could still be appended.
                 let track = &self.origins[origin];
                 let at = track.runs.partition_point(|run| run.seq <= seq);
                 match track.runs.get(at) {

@@ -43,7 +43,8 @@ pub(crate) struct Following {
     pub(crate) acked: LogIndex,
     /// Whether this follower owes the leader an acknowledgement.
     pub(crate) ack_due: bool,
-    /// The fault tolerance in the leader's latest heartbeat, and how many heartbeats reported one.
+    /// The group's fault tolerance according to the leader's latest heartbeat, and the number
+    /// of heartbeats that have reported a fault tolerance so far.
     pub(crate) strength: (Strength, u32),
 }
 
@@ -255,7 +256,8 @@ impl Core {
     fn ask_for_pre_votes(&mut self, out: &mut Outputs) {
         if !self.is_voter() || self.is_observer() {
             if matches!(self.role, Role::Candidate(_)) {
-                // This member is no longer a voter. As a candidate, it would retry in a busy loop.
+                // This member is no longer a voter. Become a follower, because a candidate would
+                // keep retrying the election in a busy loop.
                 self.role = Role::Follower;
                 self.reset_election_timer();
             }
@@ -416,7 +418,8 @@ impl Core {
         }
     }
 
-    /// Handles a campaign by `from`: a leader sends heartbeats, an idle follower pings its leader.
+    /// Reacts to an election attempt by `from`. A leader sends heartbeats to show that it is
+    /// alive. A follower in an idle group pings its leader to check that it is still there.
     fn defend_leader(&mut self, from: Member, out: &mut Outputs) {
         self.wake();
         if let Some((leader, mut cx)) = self.leading() {

@@ -33,8 +33,8 @@ impl Core {
             progress.matched >= self.commit
                 && self.now.since(progress.heard) < self.retry_interval()
         });
-        // Proceed only if the other voter has sent a profile of its state. Older mosaik versions
-        // send none, and could not rejoin after this member has continued the group alone.
+        // Proceed only if the other voter has sent its `Profile`. Older mosaik versions send none,
+        // and they could not rejoin the group after this member has continued it alone.
         let report = self
             .survey
             .reports

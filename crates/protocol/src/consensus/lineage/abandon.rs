@@ -19,8 +19,8 @@ use crate::consensus::{
 };
 
 impl Core {
-    /// If `newer` is one of the initial voters, restarted without its state, records that its vote
-    /// in the first election will never come.
+    /// Checks whether `newer` is a later incarnation of one of the initial voters. If so,
+    /// records that the first election will never get that voter's vote.
     pub(crate) fn note_replaced(&mut self, newer: Member, out: &mut Outputs) {
         if !self.has_only_genesis() {
             return;
@@ -51,8 +51,9 @@ impl Core {
         voters.min(self.config.min_voters as usize)
     }
 
-    /// Counts the voters known to have left for a lineage that the predicate `lineage` accepts. For
-    /// a voter that restarted without its state, the predicate is given [`Lineage::NONE`].
+    /// Counts the voters that are known to have moved to another lineage for which the
+    /// predicate `lineage` returns `true`. A voter that restarted without its state is tested
+    /// with [`Lineage::NONE`].
     fn lost_to(&self, lineage: impl Fn(&Lineage) -> bool) -> usize {
         let voters = self.log.membership().voters().iter();
         let lost = voters.filter(|voter| {
@@ -71,8 +72,8 @@ impl Core {
         self.log.last_index() == LogIndex(1) && self.commit.is_zero()
     }
 
-    /// Abandons the lineage if so many voters have refused or forgotten its genesis that it can
-    /// never elect a leader.
+    /// Abandons the lineage if it can never elect a leader, because too many voters have
+    /// refused or forgotten its first log entry (the genesis).
     pub(crate) fn abandon_if_blocked(&mut self, out: &mut Outputs) {
         let membership = self.log.membership();
         if !self.has_only_genesis()
@@ -87,8 +88,9 @@ impl Core {
         }
     }
 
-    /// Abandons the lineage if a crash during bootstrap persisted the vote but not the genesis. No
-    /// peer has that genesis, because it is sent only after it is persisted.
+    /// Abandons the lineage if this member proposed it, persisted its own vote, and crashed
+    /// before persisting the first log entry (the genesis). No peer has that entry either,
+    /// because the entry is sent only after it is persisted.
     pub(crate) fn forget_lost_genesis(&mut self, out: &mut Outputs) {
         let hard = self.storing.hard();
         let founded = !hard.lineage.is_none() && hard.vote == Some(hard.member);

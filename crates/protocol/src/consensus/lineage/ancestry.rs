@@ -29,7 +29,7 @@ pub struct Branch {
     pub commands: Index,
     /// The prefix of this branch that was known to be committed.
     pub committed: Prefix,
-    /// Whether it is certain that `lineage` has not committed, and will not commit, beyond `last`.
+    /// Whether `lineage` is known to have no committed entries after `last`, now or later.
     pub complete: bool,
 }
 
@@ -41,7 +41,7 @@ impl Branch {
         }
     }
 
-    /// Returns the entries that two branches of one lineage certainly have in common.
+    /// Returns the longest log prefix that two branches of one lineage are known to share.
     pub(crate) fn common(&self, other: &Self) -> Prefix {
         if self.last.term == other.last.term {
             // The same leader wrote both logs, so the shorter is a prefix of the longer.
@@ -63,7 +63,8 @@ impl Branch {
 pub struct Ancestry {
     /// The oldest ancestor: the lineage that was created when the group bootstrapped.
     pub root: Lineage,
-    /// When this lineage or an ancestor was last restored from a backup, or 0 if none ever was.
+    /// The time of the latest restore from a backup in this lineage or its ancestors, or 0 if
+    /// there was none. A lineage with a higher value stems from a later restore.
     pub generation: u64,
     /// The latest [`limits::ANCESTORS`] ancestors, the parent first.
     pub branches: Vec<Branch>,
@@ -87,7 +88,8 @@ impl Ancestry {
             if branch.last.index <= tip.last.index {
                 return *branch;
             }
-            // The new lineage inherits the log only up to `tip`, so end this ancestor's part there.
+            // This ancestor's log extends beyond `tip`. The new lineage inherits nothing after
+            // `tip`, so shorten the ancestor's branch to end there.
             let committed = branch.committed.min(tip.whole());
             Branch {
                 lineage: branch.lineage,

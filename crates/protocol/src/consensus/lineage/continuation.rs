@@ -78,7 +78,8 @@ impl Core {
         {
             return Some(Grounds::Ended);
         }
-        // After a restore from a backup, do not wait for voters that keep their state in memory.
+        // A member that was restored from a backup does not wait for voters that keep their
+        // state only in memory.
         let is_overruled = |voter: &Member| history.restored_at != 0 && self.fate(voter).is_some();
         if membership.voters().len() >= self.config.min_voters as usize
             && membership.voters().iter().all(|voter| {
@@ -102,7 +103,8 @@ impl Core {
             .grounds()
             .filter(|_| self.is_cut_off() && !self.is_observer());
         let is_new = self.log.membership().standing(&self.me()).is_none();
-        // Finish copying a peer's log once started: a partial log can make `grounds()` `None`.
+        // Once this member has started to copy a peer's log, it must finish. `grounds()` cannot
+        // decide this, because it may return `None` while the log is only partly copied.
         let has_begun = self
             .leaderless
             .as_ref()
@@ -115,8 +117,9 @@ impl Core {
         if let Some(source) = self.better_copy().filter(|_| needs_copy && !skips) {
             self.copy_from(source, out);
         } else if self.log.last_index().is_zero() {
-            // The log is empty. If no peer is left to copy it from, become a new member again. A
-            // member on disk that a leader has contacted must wait, as it may already be a voter.
+            // The log is empty. If no peer is left to copy it from, leave the lineage. However, a
+            // member with disk storage stays if a leader has ever contacted it, because that leader
+            // may already count it as a voter.
             let may_forget = recovering
                 || has_begun
                 || self.config.process.is_some()
@@ -147,7 +150,8 @@ impl Core {
     /// the same position as that voter's final log.
     fn holds_final_log(&self) -> bool {
         let last = self.log.last();
-        // Until the log has an entry of the current lineage, it lists the parent lineage's voters.
+        // Until the log has an entry of the current lineage, its membership is still that of the
+        // parent lineage, whose voters say nothing about this lineage's final log.
         let parent = self.storing.hard().history.ancestry.branches.first();
         parent.is_none_or(|parent| parent.last.index < last.index)
             && matches!(self.log.membership().voters(), [only] if self.fate(only) == Some(Fate::Ended(last)))
@@ -183,9 +187,9 @@ impl Core {
         }
     }
 
-    /// Returns whether this member ranks above all reachable members that can vote. Prefers a
-    /// member restored from a backup, then the newest log, then storage on disk, then the highest
-    /// key.
+    /// Returns whether this member is a better choice to continue the group than every
+    /// reachable member that can vote. The criteria, in order, are: being restored from a
+    /// backup, having the newest log, having disk storage, and having the highest key.
     fn has_best_log(&self) -> bool {
         let restored = self.storing.hard().history.restored_at != 0;
         let own = (

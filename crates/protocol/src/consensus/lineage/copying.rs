@@ -41,7 +41,7 @@ impl Core {
             .map(|report| report.member)
     }
 
-    /// Asks for the next part of the source's log, unless a request is under way.
+    /// Requests the next log entries from `source`, unless a request is already in flight.
     pub(crate) fn copy_from(&mut self, source: Member, out: &mut Outputs) {
         let committed = self.log.mark(self.commit).unwrap_or_default().at;
         let Some(state) = &mut self.leaderless else {
@@ -147,7 +147,8 @@ impl Core {
         (copying.source == from && self.better_copy() == Some(from)).then_some(copying)
     }
 
-    /// Raises the current term to at least `term`, because no log entry may have a later term.
+    /// Raises the current term to at least `term`. A member's term must never be lower than
+    /// the term of an entry in its log.
     fn reach_term(&mut self, term: Term, out: &mut Outputs) {
         self.become_follower(term.max(self.storing.hard().term), None, out);
     }

@@ -26,7 +26,8 @@ pub(crate) struct Kinship {
     pub(crate) descends: bool,
     /// Whether the other lineage continues this one with all of its committed entries.
     complete: bool,
-    /// The part of this member's log that the other lineage certainly holds.
+    /// Whether the other lineage continues this member's lineage and has inherited every entry
+    /// that this member's lineage committed.
     pub(crate) shared: Prefix,
     /// The number of commands from before the lineages diverged. Both sides compute the same value.
     pub(crate) inherited: Index,
@@ -75,7 +76,8 @@ impl Core {
             kinship.descends = true;
             kinship.complete = branch.complete;
         } else if let Some(branch) = ours.branch_of(lineage) {
-            // Our lineage continues the other one. Only the other's committed entries are final.
+            // Our lineage descends from the other one. The other lineage may still replace its
+            // uncommitted entries, so compare only with its committed ones.
             let committed = Prefix {
                 index: profile.commit,
                 commands: hello.committed,
@@ -100,7 +102,8 @@ impl Core {
     /// Moves a leaderless member to a lineage that continues or supersedes its own. Returns `true`
     /// if such a lineage exists, in which case the member must not start another.
     pub(crate) fn follow_successor(&mut self, out: &mut Outputs) -> bool {
-        // Stay if this lineage can still elect a leader, which will then handle the merge.
+        // A voter stays while its own lineage can still elect a leader. That leader will then
+        // decide how to merge with the other lineage.
         if self.is_voter() && !self.is_cut_off() {
             return false;
         }
@@ -141,8 +144,9 @@ impl Core {
         let is_led = hello
             .leader
             .is_some_and(|leader| leader.peer != self.me().peer);
-        // Joining discards the commands beyond the shared prefix. If there are any, the other
-        // lineage must have all committed commands, and a leader that can send them back.
+        // Joining discards this member's commands beyond the shared prefix. That is safe if there
+        // are none, or if the other lineage inherited every committed command and has a leader
+        // that can replicate them to this member again.
         let has_no_more = self.log.end().commands <= kinship.shared.commands
             || kinship.complete && is_led
             || mutant!("descendant-always-wins");
@@ -204,8 +208,9 @@ impl Core {
     /// Drops the commands that a restore has rolled back, and joins the restored lineage.
     fn yield_to_restore(&mut self, report: &Report, shared: Prefix, out: &mut Outputs) {
         if !self.is_observer() {
-            // Do not discard data too soon. Our other voters may just be restarting, and the
-            // operator may have meant to restore one member rather than roll back the whole group.
+            // Wait before discarding data. This lineage's other voters may just be restarting, and
+            // the operator may have meant to restore one member rather than roll back the whole
+            // group.
             if self.leaderless_for() < self.config.death_timeout() {
                 return;
             }

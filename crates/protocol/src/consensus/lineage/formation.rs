@@ -36,7 +36,8 @@ struct Other {
 pub(crate) struct Fresh {
     others: BTreeMap<PeerKey, Other>,
     hello_at: Instant,
-    /// The time since which every discovered peer has been hearing from every other, if they are.
+    /// The time since which all discovered peers have been receiving each other's messages.
+    /// `None` while some of them are not, or while no peer has been discovered.
     settled: Option<Instant>,
     /// The lineage being joined, and the member to send the request to.
     joining: Option<(Lineage, Member)>,
@@ -97,8 +98,8 @@ impl Fresh {
         self.hello_at.min(founding).min(joining)
     }
 
-    /// Returns a set of members, including `me`, in which each receives messages from every other.
-    /// Pairs of observers are exempt from this requirement.
+    /// Returns a set of members, including `me`, that all receive each other's messages. Two
+    /// observers can both be in the set even if they do not hear from each other.
     fn circle(&self, me: Member) -> BTreeSet<Member> {
         let hears = |one: &Member, other: &Member| {
             let one = self.others.get(&one.peer);
@@ -206,7 +207,8 @@ impl Core {
         let Role::Fresh(fresh) = &mut self.role else {
             return;
         };
-        // Give up on a join that takes too long. Another hello from that group starts a new one.
+        // Give up on a join that takes too long. The next hello from that group starts a new
+        // attempt.
         let death_timeout = self.config.death_timeout();
         fresh
             .joining
@@ -499,7 +501,8 @@ impl Core {
         let known = fresh.others.insert(from.peer, other);
         let is_new = known.is_none_or(|old| old.member != from);
         if is_new {
-            // Send the next hello now, to tell all peers that we can hear this new member.
+            // The sender is new to us. Send our next hello at once, so that all peers learn that we
+            // receive the sender's messages.
             fresh.hello_at = now;
         } else if unseen && !hello.answer {
             self.say_hello(from, false, out);
@@ -536,22 +539,24 @@ impl Core {
         }
     }
 
-    /// Handles a hello from the same lineage. If the sender knows a leader and this member does
-    /// not, it may have been removed, so it asks to rejoin. That is harmless if it was not.
+    /// Handles a hello from the same lineage. If the sender knows a leader but this member does
+    /// not, this member may have been removed from the group, so it asks to rejoin. The request
+    /// is harmless if it is still a member.
     fn on_hello_of_own(&mut self, from: Member, hello: &Hello, out: &mut Outputs) {
         let unsealed = self
             .seal_in_log()
             .is_none_or(|(index, _)| index > self.commit);
         if matches!(self.role, Role::Retired(_)) && unsealed && hello.leader == Some(from) {
-            // This member began merging into another lineage because its own seemed to have no
-            // leader. The sender is that leader, so cancel the merge.
+            // This member began merging into another lineage because its own lineage seemed to have
+            // no leader. The sender turns out to be its leader, so cancel the merge.
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);
         }
         let leads = [self.following.leader, hello.leader].contains(&Some(from));
         if self.following.quiet && leads {
-            // A hello from the leader may mean that this member was removed. Start expecting
-            // heartbeats again: only members get them, so a removed member will time out.
+            // While the group is idle, a hello from the leader may mean that this member was
+            // removed. To find out, expect heartbeats again: the leader sends them only to members,
+            // so a removed member will time out.
             self.following.quiet = false;
             self.following.heard = self.now;
             self.reset_election_timer();
@@ -571,8 +576,9 @@ impl Core {
         self.send(contact, Body::Join { member, preference }, out);
     }
 
-    /// Looks for a leader in any lineage. While nothing is committed, also resends the first log
-    /// entry (the genesis), as its proposer may have stopped before every voter received it.
+    /// Looks for a leader in any lineage. While nothing is committed, also resends the first
+    /// log entry (the genesis), because the member that proposed it may have stopped before
+    /// every voter received it.
     pub(crate) fn seek(&mut self, out: &mut Outputs) {
         let genesis = self.log.entry(LogIndex(1)).map(|entry| entry.body);
         if let Some(genesis) = genesis.filter(|_| self.commit.is_zero() && self.is_voter()) {

@@ -37,8 +37,8 @@ pub(crate) struct Leaderless {
     pub(crate) copying: Option<Copying>,
     /// Whether an operator has requested recovery, which first fetches the best surviving log.
     pub(crate) recovering: bool,
-    /// Whether the safety copy of the store, made before a restore replaces its data, is complete.
-    /// `None` if no copy was requested.
+    /// Whether the store has been copied for safekeeping, which must happen before this member
+    /// discards its data to join a restored group. `None` if no copy was requested.
     pub(crate) set_aside: Option<bool>,
 }
 
@@ -111,8 +111,8 @@ impl Core {
         }
         self.update_survey(out);
         if self.storing.is_busy() {
-            // The group can resume from this log only once all writes are on disk. Check again
-            // soon.
+            // This member cannot continue the group or move to another lineage until its pending
+            // writes are on disk. Check again soon.
             if let Some(state) = &mut self.leaderless {
                 state.look_at = now + interval / 32;
             }
@@ -143,7 +143,8 @@ impl Core {
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
         let is_electing = !self.is_cut_off();
-        // Leave the reported stall as it is while an election or an automatic recovery may end it.
+        // Do not update an already reported stall while an election or an automatic recovery is
+        // in progress, because either may end the stall.
         let is_under_way = is_electing || writers_help && lacking == 0;
         if is_electing && waited < timeout * 2 || is_under_way && self.stall.is_some() {
             return;

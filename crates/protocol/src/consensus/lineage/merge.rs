@@ -47,8 +47,9 @@ pub(crate) struct Foreign {
 /// A lineage's rank in a merge. The greater one wins.
 type Weight = (bool, bool, Index, u32, Reverse<Lineage>);
 
-/// Ranks a lineage for a merge. The loser must resubmit its commands, so a lineage that has
-/// compacted some away ranks higher, unless they are among the `inherited` ones that both have.
+/// Ranks a lineage for a merge. The loser must resubmit its commands to the winner, which
+/// is impossible for compacted commands. A lineage therefore ranks higher if it has
+/// compacted more than the first `inherited` commands, which both lineages have.
 fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
     let profile = hello.profile.as_ref();
     (
@@ -83,8 +84,8 @@ impl Core {
             && (!self.is_observer() || mutant!("reader-resubmits"))
     }
 
-    /// Returns whether this member has compacted commands beyond the `shared` log prefix. It cannot
-    /// resubmit those to the other lineage, so yielding in a merge would lose them.
+    /// Returns whether this member has compacted commands beyond the `shared` log prefix. It
+    /// cannot resubmit compacted commands, so joining the other lineage would lose them.
     fn must_stay(&self, shared: Prefix) -> bool {
         self.hands_over()
             && self.log.base().commands > shared.commands
@@ -173,7 +174,8 @@ impl Core {
         self.give_way_if_due(member, lineage, hello, out);
     }
 
-    /// Yields to `lineage` if it wins the merge. Runs on leaders and on members without a leader.
+    /// Starts merging into `lineage` if that lineage should win the merge. Called on leaders
+    /// and on members that have no leader.
     fn give_way_if_due(
         &mut self,
         member: Member,
@@ -197,8 +199,8 @@ impl Core {
         let silence = self.now.since(self.following.heard);
         let heavier = weight(lineage, hello, inherited)
             > weight(self.lineage(), &self.hello(false), inherited);
-        // Check whether the other lineage has taken over from this one. Older software sends no
-        // ancestry and only names its parent lineage in `hello.continues`.
+        // Check whether the other lineage is the successor of this one. Older mosaik versions send
+        // no ancestry, and only name their parent lineage in `hello.continues`.
         let goes_on = descends && self.is_cut_off()
             || hello.continues == self.lineage() && self.is_outlived();
         // A non-voter can leave without affecting elections in this lineage.
@@ -207,8 +209,9 @@ impl Core {
             && self
                 .fellows()
                 .all(|report| !report.votes() || self.is_outsider(report.member.peer));
-        // Without a leader, yield even to a lower-ranked lineage if it continues this one, if this
-        // member is not needed for elections, or if the leader has been silent for very long.
+        // A member without a leader joins even a lower-ranked lineage in three cases: that lineage
+        // is the successor of this one, this member is not needed for elections, or its leader has
+        // been silent for a very long time.
         let hopeless =
             !leads && (goes_on || is_spare || silence >= self.config.death_timeout() * 5);
         if !heavier && !hopeless {
@@ -229,14 +232,16 @@ impl Core {
         } else if leads {
             self.seal(lineage, member, out);
         } else if hopeless || waited_enough && !self.must_stay(shared) {
-            // A member usually cannot resubmit commands that it has compacted (`must_stay`), so it
-            // leaves only if `hopeless`. Until then, its vote may help to elect a leader.
+            // A member that has compacted commands (`must_stay`) cannot resubmit them, so it leaves
+            // only if `hopeless` is set. Otherwise it stays, as its vote may help to elect a
+            // leader.
             self.retire(lineage, Some(member), out);
         }
     }
 
-    /// Handles a hello after this member has lost a merge, and updates where it resubmits commands.
-    /// If the winner has gone silent, any unsealed lineage with a leader becomes the new winner.
+    /// Handles a hello from another lineage after this member has lost a merge, and updates the
+    /// peer to which it resubmits its commands. If the winner has stopped responding, any
+    /// unsealed lineage that has a leader becomes the new winner.
     fn on_foreign_while_retired(&mut self, member: Member, lineage: Lineage, hello: &Hello) {
         let (now, death_timeout) = (self.now, self.config.death_timeout());
         let kinship = self.kinship(lineage, hello);
@@ -257,7 +262,8 @@ impl Core {
         retired.winner = lineage;
         retired.contact = retired.contact.filter(|_| !lost && !leads).or(Some(member));
         if other {
-            // Start over, because the new winner lacks the earlier batches and needs them in order.
+            // The winner has changed. Resubmit from the beginning, because the new winner has not
+            // received the earlier batches and needs the commands in order.
             retired.heard = now;
             retired.start_over(start, lacking);
         } else if retired.next <= start.index || retired.lacks_commands() && lacking.is_none() {
@@ -307,8 +313,9 @@ impl Core {
         leader.wake(cx.now);
     }
 
-    /// As leader of a lineage that lost a merge: steps down to resubmit its commands, once all
-    /// followers know that the final entry (the seal) is committed, or after a timeout.
+    /// Makes the leader of a lineage that lost a merge step down and start resubmitting its
+    /// commands. First waits, up to a timeout, until all followers know that the lineage's
+    /// final entry (the seal) is committed.
     pub(crate) fn retire_once_seal_announced(&mut self, out: &mut Outputs) {
         let emitted = self.emitted;
         let Some((leader, mut cx)) = self.leading() else {
@@ -340,8 +347,8 @@ impl Core {
         }
     }
 
-    /// As follower in a lineage that lost a merge: stops following to resubmit its commands, once
-    /// the final entry (the seal) is committed and has been passed to the driver.
+    /// Makes a follower in a lineage that lost a merge start resubmitting its commands, once
+    /// the lineage's final entry (the seal) is committed and has been passed to the driver.
     pub(crate) fn retire_when_sealed(&mut self, out: &mut Outputs) {
         if !matches!(self.role, Role::Follower | Role::Candidate(_)) {
             return;
@@ -394,8 +401,8 @@ impl Core {
             .unwrap_or_default();
         let start = self.hand_over_after(shared);
         let discard = !self.hands_over();
-        // An observer resubmits nothing. If the log is sealed, however, the writers resubmit the
-        // same commands, so they do not count as dropped.
+        // An observer resubmits nothing, so its commands normally count as dropped. If the log is
+        // sealed, however, the writers resubmit the same commands, so they are not lost.
         let is_kept = !discard || sealed && self.config.merge != MergePolicy::Discard;
         let retired = Retired {
             winner,

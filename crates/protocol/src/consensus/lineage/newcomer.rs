@@ -15,9 +15,9 @@ impl Core {
         reports.filter(|report| report.has_state() && !is_orphan(report))
     }
 
-    /// Keeps time during which the process was suspended from counting towards the bootstrap delay.
-    /// A new member ticks at least once per heartbeat interval, so a much longer gap is such a
-    /// pause.
+    /// Extends the bootstrap delay by the time for which the process was suspended. A member
+    /// without a lineage ticks at least once per heartbeat interval, so a much longer gap
+    /// between two inputs is taken to be a suspension.
     pub(crate) fn discount_pause(&mut self, now: mosaik_primitives::time::Instant) {
         if let Role::Fresh(fresh) = &mut self.role
             && let gap = now.since(self.now)
@@ -55,9 +55,10 @@ impl Core {
         profile.cut_off.then_some(report.lineage)
     }
 
-    /// Runs on a new member whose peers already hold the group's state. If they have lost their
-    /// majority, joins them to copy their log. Otherwise, reports a stall if they stay without a
-    /// leader, or if a restore from a backup has left them with two leaders.
+    /// Handles a new member whose peers already hold the group's state. If those peers have
+    /// lost their majority, the member joins their lineage to copy their log. Otherwise, it
+    /// reports a stall if they remain leaderless, or if a restore from a backup has left the
+    /// group with two leaders.
     pub(crate) fn wait_beside_state(&mut self, out: &mut Outputs) {
         let Role::Fresh(fresh) = &self.role else {
             return;
@@ -93,8 +94,9 @@ impl Core {
     }
 }
 
-/// Returns whether the peer is a read-only member whose group's voters are gone and stored nothing
-/// on disk. Such a peer's copy of the state can no longer be trusted.
+/// Returns whether the peer is a read-only member that has lost contact with its voters,
+/// all of which kept their state only in memory. No writer is left to vouch for that peer's
+/// copy of the state, so the copy is ignored.
 fn is_orphan(report: &Report) -> bool {
     report.hello.profile.as_ref().is_some_and(|profile| {
         !profile.trusted

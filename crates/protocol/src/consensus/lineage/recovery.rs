@@ -55,8 +55,9 @@ impl Core {
             complete,
             ..self.tip()
         };
-        // A new epoch raises the fencing tokens of locks. Older versions, which send no profile,
-        // would compute different tokens, so start an epoch only if no peer runs one.
+        // If commands may have been lost, advance the term to the next epoch, which raises the
+        // fencing tokens of locks. Older mosaik versions would compute different tokens, so do
+        // this only if every peer is recent enough to send a profile in its hello.
         let knows_epochs = self
             .survey
             .reports
@@ -96,7 +97,8 @@ impl Core {
         self.campaign(false, out);
     }
 
-    /// If this member started its lineage by recovery, appends the `Recovery` entry if missing.
+    /// Appends the `Recovery` entry if this member started its lineage by continuing an earlier
+    /// one, and the log does not have that entry yet.
     pub(crate) fn append_recovery(&mut self) {
         let hard = self.storing.hard();
         let Some((index, parent)) = hard.continued else {

@@ -33,7 +33,7 @@ pub(crate) struct Retired {
     pub(crate) grace: Duration,
     /// The index of the last log entry to send to the lineage that won the merge.
     pub(crate) upto: LogIndex,
-    /// The last command to resubmit.
+    /// The index of the last command to resubmit.
     pub(crate) limit: Index,
 
     /// The commands being resubmitted. More are read once the winning lineage has committed these.
@@ -41,7 +41,8 @@ pub(crate) struct Retired {
     pub(crate) next: LogIndex,
     pub(crate) next_command: Index,
     pub(crate) resubmitted: u64,
-    /// The index of the last command that is included in the `resubmitted` total.
+    /// The index of the last command already counted in `resubmitted`. Keeps a batch that is
+    /// resent from being counted twice.
     pub(crate) counted: Index,
     pub(crate) dropped: u64,
     pub(crate) retry_at: Instant,
@@ -59,8 +60,8 @@ impl Retired {
         self.batch = lacking;
     }
 
-    /// Returns whether this member has compacted away the commands that are due next, and so has to
-    /// wait for other members to resubmit them.
+    /// Returns whether the next commands to resubmit have been compacted out of this member's
+    /// log, so that it has to wait for other members to resubmit them.
     pub(crate) fn lacks_commands(&self) -> bool {
         self.batch
             .as_ref()
@@ -70,7 +71,8 @@ impl Retired {
 
 /// Soft limit on the command bytes in one batch.
 const BATCH_BYTES: usize = 1 << 20;
-/// Soft limit on the ranges of consecutive operation ids in a batch. The last entry may exceed it.
+/// Soft limit on the number of runs (ranges of consecutive operation ids) in one batch. The
+/// last log entry added to a batch may take it over this limit.
 const BATCH_RUNS: usize = 256;
 
 impl Resubmit {
@@ -200,7 +202,8 @@ impl Core {
         }
     }
 
-    /// Asks the merge's winner whether it has the current batch. Returns `false` without a batch.
+    /// Asks the winner of the merge whether it already has the current batch. Returns `false`
+    /// if there is no current batch.
     fn ask_about_batch(&mut self, out: &mut Outputs) -> bool {
         let Role::Retired(retired) = &self.role else {
             return false;
@@ -333,7 +336,8 @@ impl Core {
             return;
         }
         if !leading {
-            // If the sender names this node as leader, it means an earlier incarnation: ignore it.
+            // This node is not the leader, so a redirect to it refers to one of its earlier
+            // incarnations. Ignore such a redirect.
             let leader = leader.filter(|leader| leader.peer != me);
             retired.contact = leader.or(retired.contact);
             return;

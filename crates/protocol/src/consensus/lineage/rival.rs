@@ -25,7 +25,8 @@ pub struct Generations {
     pub earlier: Member,
 }
 
-/// The leader of the opposite side, when a restored group and its original are both running.
+/// The leader of the other side, while a group that was restored from a backup and the
+/// original group are both running.
 #[derive(Debug)]
 pub(crate) struct Rival {
     leader: Member,
@@ -56,7 +57,8 @@ impl Core {
         }));
     }
 
-    /// Polls the rival leader, which may otherwise stay silent, and forgets it after a timeout.
+    /// Polls the rival leader, because it may send nothing unless asked. Forgets the rival if
+    /// it has not responded within a timeout.
     pub(crate) fn rival_tick(&mut self, out: &mut Outputs) {
         let now = self.now;
         // Give the other side enough time to elect a new leader before forgetting it.
@@ -95,8 +97,8 @@ impl Core {
         Some(Generations { restored, earlier })
     }
 
-    /// Marks the group as stalled while both its restored and its original side have a leader, and
-    /// clears the stall otherwise. `own` is the leader of this member's side.
+    /// Reports a stall while the restored group and the original group both have a leader, and
+    /// clears the stall otherwise. `own` is the leader that this member's side has.
     pub(crate) fn report_rival(&mut self, own: Member, out: &mut Outputs) {
         let Some(rival) = &self.rival else {
             return self.set_stall(None, out);

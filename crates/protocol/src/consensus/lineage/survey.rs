@@ -27,7 +27,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Returns the profile from the peer's hello, if marked as trusted. Only writers are trusted.
+    /// Returns the profile from the peer's hello, but only if the peer has write permission.
+    /// Profiles from read-only peers are not trusted.
     pub(crate) fn trusted(&self) -> Option<&Profile> {
         self.hello
             .profile
@@ -39,8 +40,8 @@ impl Report {
         self.hello.preference != Preference::Observer
     }
 
-    /// Returns whether the peer's log has ever had a leader. A restart can reset the peer's
-    /// `formed` flag, so a log with more than its initial entry also counts.
+    /// Returns whether the peer's lineage has ever had a leader. A restart can reset the peer's
+    /// `formed` flag, so a log with more than one entry also counts as evidence of a leader.
     pub(crate) fn has_state(&self) -> bool {
         !self.lineage.is_none() && (self.hello.formed || self.hello.last.index > LogIndex(1))
     }
@@ -51,7 +52,8 @@ pub(crate) struct Survey {
     pub(crate) reports: BTreeMap<PeerKey, Box<Report>>,
     /// Unresponsive voters whose process was still running on this machine at the last check.
     pub(crate) running: BTreeSet<Member>,
-    /// The membership index for which `update_survey` last ran. `None` forces it to run again.
+    /// The log index of the membership that `update_survey` last processed. `None` forces
+    /// `update_survey` to run again.
     noted: Option<LogIndex>,
     ask_at: Instant,
     /// Whether a peer is connected that has neither sent a hello message nor been rejected yet.
@@ -92,8 +94,9 @@ impl Core {
         self.survey.noted = None;
     }
 
-    /// Returns the latest hello of each peer heard from within the election timeout. A member
-    /// without a leader keeps asking for hellos, so in that case these are all reachable peers.
+    /// Returns the latest hello of each peer that was heard from within the election timeout. A
+    /// leaderless member polls its peers for hellos, so for such a member the result covers
+    /// every reachable peer.
     pub(crate) fn in_reach(&self) -> impl Iterator<Item = &Report> {
         let since = self.leaderless.as_ref().map(|state| state.since);
         self.survey
@@ -133,9 +136,9 @@ impl Core {
         self.links.is_subset(&known) && self.discovered.is_subset(&known)
     }
 
-    /// Returns how long to wait for peers before starting a new log. The wait is longer if some
-    /// peer has not sent its hello, and longer still if that peer is connected. The wait is bounded
-    /// so that a non-member cannot keep the group from forming.
+    /// Returns how long to wait for peers before starting a new lineage. The wait is longer if
+    /// some peer has not sent its hello, and longer still if that peer is connected. It is
+    /// bounded, so that a peer that never sends a hello cannot keep the group from forming.
     pub(crate) fn peer_wait(&self) -> core::time::Duration {
         let factor = if self.has_heard_everyone() {
             1
@@ -147,7 +150,8 @@ impl Core {
         self.config.bootstrap_delay.saturating_mul(factor)
     }
 
-    /// Returns whether a voter without disk storage has exited, or `None` if not known to be one.
+    /// Returns whether the process of `voter` has exited. Returns `None` unless `voter` is
+    /// known to keep its state only in memory.
     pub(crate) fn fate(&self, voter: &Member) -> Option<Fate> {
         fate_in(&self.storing.hard().history.volatile, voter)
     }
@@ -282,7 +286,8 @@ impl Core {
         {
             return;
         }
-        // Too many voters have exited to form a majority, so drop the leader without a timeout.
+        // The remaining voters cannot form a majority. Step down or stop following the exited
+        // leader now, instead of waiting for a timeout.
         if self.is_leader() || self.following.leader == Some(member) {
             self.become_follower(self.storing.hard().term, None, out);
         }

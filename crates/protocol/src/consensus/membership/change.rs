@@ -89,9 +89,9 @@ impl Leader {
         (!counted || self.could_commit(&next, cx)).then_some(next)
     }
 
-    /// Returns whether majorities of both the current voters and the voters of `next` have
-    /// responded recently. If not, the change to `next` might never commit and would block
-    /// elections.
+    /// Returns whether a majority of the current voters and a majority of the voters of `next`
+    /// have responded recently. Otherwise, the change to `next` might never commit, and the
+    /// uncommitted change would block elections.
     fn could_commit(&self, next: &Membership, cx: &Cx<'_>) -> bool {
         let recently = cx.config.answers_within();
         let heard = |voter: &Member| {
@@ -101,8 +101,8 @@ impl Leader {
         !next.voters().is_empty() && self.hears_quorum(cx) && next.is_quorum(heard)
     }
 
-    /// Replaces a dead voter with a caught-up learner. This is a single change, because between a
-    /// separate addition and removal one more failure could cost the majority.
+    /// Replaces a dead voter with a caught-up learner in one membership change. With two
+    /// separate changes, another failure between them could cost the group its majority.
     fn with_replacement(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
         let limit = cx.config.death_timeout();
         let dead = |voter: &&Member| {
@@ -126,9 +126,9 @@ impl Leader {
             .collect();
         let voters = now.voters();
         let dead_voters = dead.iter().filter(|member| voters.contains(member)).count();
-        // Remove dead voters only if that shrinks the quorum. For example, going from five voters
-        // to four does not. Keeping a voter is otherwise better, because it can vote as soon as it
-        // returns, whereas a removed voter must first catch up.
+        // Remove dead voters only if that shrinks the quorum, which going from five voters to
+        // four, for example, does not. In all other cases, keep them: a voter that returns can
+        // vote at once, whereas a removed voter must first rejoin and catch up.
         let gains = voters.len().is_multiple_of(2) || dead_voters > 1;
         // Also remove an in-memory voter whose process has exited, because it cannot return.
         let volatile = &cx.storing.hard().history.volatile;
@@ -187,8 +187,8 @@ impl Leader {
             .peers
             .get(&transfer.to)
             .is_some_and(|p| p.matched == last);
-        // Send `TimeoutNow` only once the hard state is stored. Until then the message would be
-        // held back, and the target might have fallen behind again by the time it goes out.
+        // Send `TimeoutNow` only once the hard state is persisted. Before that, outgoing messages
+        // are queued, and the target might fall behind again while this one waits in the queue.
         if !transfer.timeout_now_sent
             && cx.storing.hard_stored()
             && (ready || mutant!("transfer-without-catch-up"))
@@ -275,7 +275,7 @@ impl Core {
         }
         if self.is_taken(&member) {
             // Another incarnation of the joining node is still a member. Resume heartbeats to find
-            // out whether that one is alive. The joining node will ask again.
+            // out whether that incarnation is alive. The joining node will repeat its request.
             self.wake();
         } else if let Role::Leader(leader) = &mut self.role {
             let known = leader.joins.iter().any(|(other, _)| *other == member)
@@ -396,7 +396,8 @@ impl Core {
         }
     }
 
-    /// Returns `true` only if this node leads and its latest, committed membership omits `member`.
+    /// Returns whether `member` is certainly not in the group: this node is the leader, and its
+    /// latest membership is committed and does not list `member`.
     pub(crate) fn surely_no_member(&self, member: &Member) -> bool {
         match &self.role {
             Role::Leader(leader) => {

@@ -34,9 +34,11 @@ use {
     mosaik_primitives::prng::Prng,
 };
 
-/// Picks an incarnation number above `before`. The number is partly random, because a backup may be
-/// restored several times and each restore needs its own. It is the start time plus up to a second
-/// or, if the start time is not above `before`, `before` plus a large random step.
+/// Picks an incarnation number above `before`. The number is partly random, because the
+/// same backup may be restored several times and each restore needs a different number.
+///
+/// The result is normally the start time, `config.incarnation`, plus up to a second. If the
+/// start time is not above `before`, the result is `before` plus a large random step.
 fn next_incarnation(config: &Config, before: u64, rng: &mut Prng) -> u64 {
     if config.incarnation > before {
         config.incarnation.saturating_add(rng.next() >> 54)
@@ -78,8 +80,8 @@ impl Core {
         out.push(Output::Event(Event::Reborn { was, now }));
         let empty = self.log.last_index().is_zero() || self.has_only_genesis();
         if !self.lineage().is_none() && empty {
-            // Discard the log. At most it holds the founding entry, which lists our old
-            // incarnation.
+            // Leave the lineage. The log holds at most the genesis entry, which names this node's
+            // old incarnation rather than the new one, so nothing in the log is worth keeping.
             self.forget_lineage(out);
         }
     }
@@ -136,8 +138,9 @@ impl Core {
         }
         let is_member = self.log.membership().standing(&self.me()).is_some();
         if is_member && !surely && !mutant!("member-believes-those-behind") {
-            // The sender's membership may be outdated. A current member therefore believes only a
-            // leader whose committed membership excludes it, which is what `surely` means.
+            // The sender's membership may be outdated. A member that is still listed in its own log
+            // therefore ignores the report unless `surely` is set, which means that the sender is
+            // the leader and its committed membership excludes this member.
             return;
         }
         if !matches!(self.role, Role::Retired(_)) {

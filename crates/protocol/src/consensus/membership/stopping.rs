@@ -40,8 +40,9 @@ impl Core {
             .iter()
             .filter(|voter| **voter != me && self.fate(voter).is_none())
             .collect();
-        // If only one other voter is durable, give up our vote so that it can commit alone. With
-        // three or more durable voters, keep our vote, so that any majority can restart the group.
+        // If only one other voter has disk storage, give up our vote so that this voter can commit
+        // alone. If several others have, keep our vote, so that any majority of the voters can
+        // restart the group.
         let resigns = matches!(durable[..], [other] if self.links.contains(&other.peer))
             && self.is_voter()
             && self.following.leader.is_some()
@@ -61,8 +62,8 @@ impl Core {
         });
         self.ask_at = self.now;
         self.wake();
-        // Hand over leadership, unless this member keeps its vote in a group of at most two voters.
-        // The remaining voter would then have no majority.
+        // Hand over leadership, except when this member stays a voter in a group of at most two
+        // voters. In that case, the other voter could not form a majority alone.
         if intent != Intent::Pause || self.log.membership().voters().len() > 2 {
             self.on_transfer(None);
         }
@@ -99,8 +100,9 @@ impl Core {
         }
     }
 
-    /// Returns whether a stopping leader may exit: every connected member has the whole log and, if
-    /// the leader leaves for good, no member is about to join or to succeed it.
+    /// Returns whether a stopping leader may exit. Every connected member must have the whole
+    /// log. A leader that leaves for good also waits for connected peers that are about to join
+    /// the group or to be promoted to voters.
     fn has_handed_over(&self, intent: Intent) -> bool {
         let Role::Leader(leader) = &self.role else {
             return true;

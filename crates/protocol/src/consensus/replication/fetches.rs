@@ -40,7 +40,7 @@ pub(crate) struct Fetches {
     pub(crate) again_at: Option<Instant>,
 }
 
-/// Maximum number of pending reads: one per member, plus as many cancelled ones.
+/// Maximum number of pending reads. Allows one active and one cancelled read per member.
 const MAX_PENDING_FETCHES: usize = 2 * limits::MEMBERS;
 
 impl Fetches {

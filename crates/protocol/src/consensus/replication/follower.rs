@@ -49,7 +49,8 @@ impl Core {
         self.heard_leader();
         self.gathering = None;
         if self.storing.hard().history.restored_at != 0 {
-            // The group has a leader, so this member no longer needs to recover it from the backup.
+            // The group has a leader, so this member does not need to restart the group from the
+            // backup that it was restored from.
             self.storing.change().history.restored_at = 0;
         }
         true
@@ -118,7 +119,8 @@ impl Core {
                     return Position::new(term, index);
                 }
                 Some(_) => index = index.prev(),
-                // The entry has left memory, so it is committed. Committed entries always match.
+                // The entry is no longer in memory. Only committed entries are evicted, and those
+                // always match the leader's log.
                 None => return Position::new(prev.term, self.commit),
             }
         }
@@ -202,8 +204,8 @@ impl Core {
             && self.reads.is_empty()
             && !self.is_leaving()
             && !self.storing.is_busy();
-        // Let heartbeats stop only while connected to the leader: without them, a lost connection
-        // is the only sign that the leader has failed.
+        // Agree to pause heartbeats only while connected to the leader. During the pause, losing
+        // that connection is the only way to detect that the leader has failed.
         self.following.quiet =
             quiesce && idle && self.config.quiesce && self.links.contains(&from.peer);
         let quiesced = self.following.quiet;

@@ -40,8 +40,8 @@ pub(crate) struct Transfer {
 pub(crate) struct Leader {
     /// The replication progress of every other member.
     pub(crate) peers: BTreeMap<Member, Progress>,
-    /// The highest number of voters that this leader has had. It is advertised to diverged parts of
-    /// the group, which use it to decide how to merge, so it must never decrease.
+    /// The highest number of voters that the group has had under this leader. Other lineages
+    /// use this advertised value to pick the winner of a merge, so it must never decrease.
     pub(crate) most_voters: u32,
     /// The first entry of the leader's term.
     pub(crate) term_start: LogIndex,
@@ -60,12 +60,14 @@ pub(crate) struct Leader {
     /// The group's fault tolerance, as sent to the followers in the latest heartbeat.
     pub(crate) strength: Strength,
     strength_sent: u32,
-    /// The log index up to which membership changes were committed at the latest heartbeat.
+    /// The log index up to which membership changes had been committed when the latest
+    /// heartbeat was sent.
     sent_membership: LogIndex,
     pub(crate) hello_at: Instant,
-    /// When the leader began to announce the committed seal, the entry that ends a log for a merge.
+    /// When the leader began to tell its followers that the seal is committed. The seal is the
+    /// final entry of a lineage that has lost a merge.
     pub(crate) sealed_since: Option<Instant>,
-    /// The heartbeat round that told the followers that this log has ended for a merge.
+    /// The heartbeat round in which the leader told its followers that the seal is committed.
     pub(crate) seal_round: Option<u64>,
 }
 
@@ -277,8 +279,9 @@ impl Leader {
     /// Starts a heartbeat round. Responses from a majority confirm leadership.
     pub(crate) fn heartbeat(&mut self, quiesce: bool, cx: &mut Cx<'_>, out: &mut Outputs) {
         let mut strength = self.strength_now(cx);
-        // Each read can start a heartbeat round, so rounds may come faster than voters respond.
-        // Check liveness at most twice per interval, or such voters would wrongly count as missing.
+        // Each read can start a heartbeat round, so a round may begin before the voters could
+        // answer the previous one. Check liveness at most twice per heartbeat interval, so that
+        // those voters do not wrongly count as missing.
         let interval = cx.config.heartbeat_interval;
         if self.round == 0 || cx.now.since(self.liveness_checked_at) >= interval / 2 {
             self.liveness_checked_at = cx.now;
@@ -341,8 +344,8 @@ impl Leader {
         }
     }
 
-    /// Sends a heartbeat as soon as the set of voters is stable again after a failure or a
-    /// membership change. Members that wait for this need not wait for the next regular heartbeat.
+    /// Sends an extra heartbeat as soon as the set of voters is stable again after a failure or
+    /// a membership change, so that followers learn of it before the next regular heartbeat.
     fn heartbeat_when_whole(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
         let is_announced = self.strength.whole && self.sent_membership >= cx.log.membership_index();
         if !is_announced && !self.quiet && self.strength_now(cx).whole {
@@ -398,7 +401,8 @@ impl Core {
         let becomes_ready = !leader.is_ready(cx.commit) && leader.is_ready(committed);
         self.commit_to(committed, out);
         if becomes_ready && self.storing.hard().continued.is_some() {
-            // This leader continues an earlier history. Tell its members that they can now join.
+            // This leader started its lineage by continuing an earlier one. Send a hello to all
+            // peers, so that the members of the earlier lineage learn that they can now join.
             self.send_hello_to_all(out);
         }
     }

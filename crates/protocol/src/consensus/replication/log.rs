@@ -18,7 +18,8 @@ use {
     std::collections::VecDeque,
 };
 
-/// An entry's position, with the command count and time reached at that entry.
+/// An entry's position, with the number of commands and the latest command timestamp in the
+/// log up to that entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) at: Position,
@@ -76,8 +77,8 @@ impl Log {
         log
     }
 
-    /// Moves the log's start back to `base`, for a store that holds entries older than the
-    /// snapshot.
+    /// Moves the start of the log back to `base`. Used when the store still holds entries that
+    /// the snapshot also covers.
     pub(crate) fn reach_back(&mut self, base: Mark) {
         assert!(
             base.at.index <= self.base.at.index,
@@ -137,7 +138,8 @@ impl Log {
         })
     }
 
-    /// Returns the entry, the number of commands before it, and the number that it contains.
+    /// Returns the entry at `index`, the number of commands before that entry, and the number
+    /// of commands in it.
     pub(crate) fn numbered(&self, index: LogIndex) -> Option<(Entry, Index, u32)> {
         let slot = self.slot(index)?;
         let before = Index(slot.mark.commands.0 - u64::from(slot.count));

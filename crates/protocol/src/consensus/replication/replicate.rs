@@ -69,8 +69,8 @@ pub(crate) fn replicate_to(
     }
 }
 
-/// Serves a member that needs entries which are no longer in memory. Reads them from the store, or
-/// offers a snapshot if compaction has removed them.
+/// Handles a follower that needs entries which are no longer in memory. Reads the entries
+/// from the store, or offers a snapshot if compaction has removed them.
 fn reach_back(
     member: Member,
     progress: &mut Progress,
@@ -93,7 +93,8 @@ fn reach_back(
     }
 }
 
-/// Requests entries from the store. If it is busy, the next heartbeat response triggers a retry.
+/// Requests entries from the store for a follower. If too many reads are pending, the
+/// request is retried when the follower next responds to a heartbeat.
 fn read_for(
     member: Member,
     from: LogIndex,

@@ -44,14 +44,14 @@ impl Core {
             return;
         }
         if self.is_giving_way() {
-            // Do not compact: this side lost a merge and must resubmit its whole log. Still record
-            // the snapshot, which replaced the previous one on disk, in case the merge is
-            // abandoned.
+            // Do not compact, because this member lost a merge and must resubmit its whole log.
+            // Record the snapshot anyway: it has replaced the previous snapshot on disk, so this
+            // member needs it if the merge is abandoned.
             self.snapshot = Some(Box::new(meta));
             return;
         }
-        // The log must know how many commands precede its first entry. That count is only known for
-        // cached entries and snapshots, so cut the log at one of those.
+        // After compaction, the log must know how many commands precede its first entry. That
+        // count is known only at cached entries and at snapshots, so compact up to one of those.
         let mark = |meta: &SnapshotMeta| Mark {
             at: meta.last,
             commands: meta.commands,
@@ -85,8 +85,8 @@ impl Core {
         {
             violation(from.peer, "offered an invalid snapshot", out);
         } else if stale || self.log.term(last.index) == Some(last.term) {
-            // This member already has every entry in the snapshot, so commit them instead of
-            // fetching.
+            // This member's log already has every entry that the snapshot covers. Commit those
+            // entries instead of fetching the snapshot.
             self.commit_to(last.index, out);
             self.following.matched = self.following.matched.max(last.index);
             self.following.ack_due = true;

@@ -22,7 +22,7 @@ pub(crate) struct Storing {
     /// The latest hard state, which may not be persisted yet.
     hard: HardState,
     hard_dirty: bool,
-    /// The write that carries the latest hard state.
+    /// The token of the write that contains the latest hard state.
     hard_token: Token,
     issued: Token,
     confirmed: Token,
@@ -35,7 +35,8 @@ pub(crate) struct Storing {
     commit_stored: LogIndex,
 }
 
-/// The commit index is saved with the next write once its stored value is this many entries behind.
+/// How many entries the stored commit index may lag behind the current one. Once the lag is
+/// this large, the commit index is saved along with the next write.
 const COMMIT_HINT_EVERY: u64 = 1_024;
 
 impl Storing {

@@ -13,7 +13,8 @@ use crate::consensus::{
 pub enum Authority {
     /// Any member may send the message.
     Member,
-    /// Requires write permission. From a read-only member it is ignored, but is not misbehaviour.
+    /// Requires write permission. If a read-only member sends the message, it is ignored, but
+    /// the sender is not considered to be misbehaving.
     Writer,
     /// Requires write permission. A read-only member that sends the message is misbehaving.
     OnlyWriter,
@@ -44,14 +45,15 @@ impl Message {
             | Body::Vote { .. }
             | Body::TimeoutNow
             | Body::Removed => Authority::OnlyWriter,
-            // Asking to be a voter requires write permission, but asking without it is not treated
-            // as misbehaviour: this node may not yet know that the sender has gained it.
+            // Asking to be a voter requires write permission. A request without it is not treated
+            // as misbehaviour, because the sender may have gained the permission without this node
+            // knowing yet.
             Body::Hello(hello) if !reads_only(&hello.preference) => Authority::Writer,
             Body::Hello(hello) if hello.leader == Some(self.from) => Authority::OnlyWriter,
             Body::Join { preference, .. } if !reads_only(preference) => Authority::Writer,
             Body::Leave { member } if *member != self.from => Authority::Writer,
-            // After a merge, read-only members may send only an empty `Resubmit`, which asks for
-            // the progress. The members that can write resubmit the commands themselves.
+            // In a merge, only members with write permission resubmit commands. Read-only members
+            // may send only an empty `Resubmit`, which queries the progress of the merge.
             Body::Resubmit(resubmit) if !resubmit.commands.is_empty() => Authority::Writer,
             Body::Foreign { .. }
             | Body::Farewell { .. }

@@ -67,8 +67,8 @@ pub struct Commands {
     pub runs: Vec<OpRun>,
     /// The number of commands.
     pub count: u32,
-    /// Whether the proposer checked that each command decodes. Earlier versions accepted
-    /// undecodable commands.
+    /// Whether the proposer verified that each command can be decoded. Not set in entries from
+    /// earlier mosaik versions, which did not check this.
     pub is_read_back: bool,
     /// The length-prefixed commands.
     framed: Bytes,

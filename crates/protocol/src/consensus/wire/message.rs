@@ -16,8 +16,8 @@ use bytes::Bytes;
 /// A message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The sender's lineage; [`Lineage::NONE`] while it has none. A [`Body::Genesis`] names the
-    /// lineage it proposes.
+    /// The sender's lineage, or [`Lineage::NONE`] while it has none. A [`Body::Genesis`] names
+    /// the proposed lineage instead, and a `Join` names the lineage to join.
     pub lineage: Lineage,
     /// The sender.
     pub from: Member,
@@ -117,8 +117,8 @@ pub enum Body {
     AppendReject {
         /// The index of the `prev` position in the rejected `Append`.
         prev: LogIndex,
-        /// Where the logs may match: the follower's last entry at or before `prev` whose term does
-        /// not exceed that of `prev`.
+        /// The position from which the leader should retry: the follower's last entry at or before
+        /// `prev` whose term is not greater than the term that the leader gave for `prev`.
         hint: Position,
     },
     /// The leader is alive.
@@ -240,10 +240,11 @@ pub enum Body {
 pub struct Strength {
     /// How many more responsive voters can fail without losing the majority.
     pub spare: u32,
-    /// Whether the voters are stable: each one either responds or is already considered dead.
+    /// Whether the set of voters is stable: no membership change is pending, and each voter
+    /// either responds or is already considered dead.
     pub whole: bool,
-    /// Whether a caught-up learner would become a voter, by filling a vacancy or replacing a silent
-    /// voter.
+    /// Whether the group has room for another voter: if a learner caught up, it would be
+    /// promoted to fill a vacancy or to replace an unresponsive voter.
     pub open: bool,
 }
 
@@ -256,19 +257,20 @@ pub struct Hello {
     pub age_ms: u64,
     /// The role that the sender asks for.
     pub preference: Preference,
-    /// Whether the sender's lineage is known to have committed an entry. Fresh members do not ask
-    /// to join it before that.
+    /// Whether the sender's lineage is known to have committed an entry. New members ask to
+    /// join a lineage only once it has.
     pub formed: bool,
     /// The sender's leader. A leader names itself only once it has committed in its term.
     pub leader: Option<Member>,
     /// The number of commands known to be committed.
     pub committed: Index,
-    /// The number of voters. A leader reports the highest number that it has had in its term.
+    /// The number of voters in the sender's lineage. A leader reports the highest number that
+    /// the lineage has had during its term.
     pub voters: u32,
     /// The end of the sender's log.
     pub last: Position,
-    /// If the sender itself started its lineage by continuing the log of an earlier one, that
-    /// earlier lineage. Otherwise [`Lineage::NONE`].
+    /// The parent of the sender's lineage, if the sender itself created its lineage by
+    /// continuing the parent's log. Otherwise [`Lineage::NONE`].
     pub continues: Lineage,
     /// Whether the sender's lineage lost a merge and therefore accepts no more entries.
     pub sealed: bool,
@@ -286,8 +288,9 @@ pub struct Hello {
 /// Commands on their way to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forward {
-    /// The sequence number of the sender's pending command just before `first`, or 0 if none. To
-    /// preserve the order, the leader refuses this batch until that command is in its log.
+    /// The sequence number of the sender's pending command that precedes `first`, or 0 if there
+    /// is none. To keep the sender's commands in order, the leader refuses this batch until
+    /// that command is in its log.
     pub after: u64,
     /// Sequence number of the first command.
     pub first: u64,
@@ -318,7 +321,8 @@ pub enum Verdict {
     },
     /// Refused permanently, because the log already has later commands of the forwarding member.
     Skipped,
-    /// The commands are too old for the leader to remember whether they were appended.
+    /// The outcome is unknown, because the commands are older than the leader's record of which
+    /// operations it has appended.
     Forgotten,
     /// Refused for now, for example during a leadership transfer or overload. Retry later.
     Busy,

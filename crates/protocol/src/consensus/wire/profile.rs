@@ -24,8 +24,8 @@ pub struct Volatile {
     pub fate: Fate,
 }
 
-/// Whether the process of a [`Volatile`] voter has ended. If members disagree, the greatest value
-/// by `Ord` wins, so `Ended` overrides `Open`.
+/// Whether the process of a [`Volatile`] voter has ended. If members report different
+/// values for a voter, the greatest by `Ord` wins, so `Ended` overrides `Open`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
     /// The voter may still be running in the given process.

@@ -19,8 +19,8 @@ use {
 
 /// The network size above which these tests use partial views.
 const LIMIT: usize = 32;
-/// Maximum number of peers that a node in a large network knows without sharing a topic with them:
-/// those that all nodes keep, plus a random sample.
+/// Maximum number of peers that a node in a large network tracks besides those that share a
+/// topic with it: the peers that every node tracks (landmarks), plus a random sample.
 const OTHERS: usize = 8 + 4;
 const SERVICES: usize = 12;
 /// The time after which an unannounced entry expires.
@@ -56,7 +56,8 @@ fn empty(seed: u64) -> World {
     world
 }
 
-/// Adds a node to service `number`. Returns its index and the time until it met its topic peers.
+/// Adds a node with the topic `service(number)`. Returns the node's index, and how long the
+/// node and the other nodes with that topic took to discover each other.
 fn join(world: &mut World, number: usize) -> (usize, Duration) {
     let index = world.add(world.now);
     world.nodes[index].topics = vec![service(number)];

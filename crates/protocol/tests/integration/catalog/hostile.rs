@@ -251,7 +251,8 @@ fn message(message: &Message) -> Input {
     message_from(1, message)
 }
 
-/// Builds an unsigned claim that the entry of the node under test exists at `version`.
+/// Builds an unsigned offer item which claims that version `version` of the tested node's
+/// own entry exists.
 fn claim(version: Version, issued: u64) -> Item {
     Item {
         peer: key(0),

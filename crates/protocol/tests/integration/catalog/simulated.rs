@@ -289,7 +289,8 @@ fn node_is_discovered_soon_after_its_clock_is_corrected() {
         let wrong = world.add_with_clock(world.now, ahead);
         world.run_for(secs(40));
         assert!(!world.is_complete(), "{ahead} ms: must be refused");
-        // Peers report only the skewed node's clock as wrong, while that node reports theirs.
+        // Each other node must report only the skewed node's clock as wrong. The skewed node in
+        // turn sees the other nodes' clocks as wrong, by the opposite offset.
         for (index, node) in world.alive() {
             let about: Vec<_> = node.clocks.iter().map(|(peer, _)| *peer).collect();
             let unique = about.iter().collect::<std::collections::BTreeSet<_>>();

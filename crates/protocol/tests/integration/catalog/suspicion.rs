@@ -48,7 +48,8 @@ fn both_ways(from: NodeKey, gossip: &Gossip) -> [Input; 2] {
     ]
 }
 
-/// Makes two nodes repeatedly suspect a live node. `lies` picks the version and incarnation.
+/// Makes two nodes repeatedly report a live node as suspected dead. `lies` maps the live
+/// node's real version and the round number to the version and incarnation to report.
 fn lie_about(seed: u64, size: usize, lies: impl Fn(Version, u64) -> (Version, u64)) {
     let mut world = World::new(seed, |_| {});
     for _ in 0..size {
@@ -181,7 +182,8 @@ fn suspicion_of_an_unannounced_own_version_is_not_refuted() {
     }
     let counters = catalog.counters();
     assert_eq!((counters.refused_invalid, counters.refutations), (4, 0));
-    // A suspicion about this node's real version makes it raise its incarnation by exactly one.
+    // When this node is suspected at its actual version, it refutes the suspicion by raising
+    // its incarnation by exactly one.
     let truth = message_from(1, &suspected(version(1), 0, 0, 1));
     let outputs = handle(&mut catalog, Instant::from_millis(5), truth);
     let incarnations = outputs.iter().filter_map(|output| match output {

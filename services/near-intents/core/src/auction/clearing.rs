@@ -18,7 +18,8 @@ use {
 /// The maximum number of opposite intents to try when matching an intent. More than one may be
 /// needed, because a match fails if either account cannot pay.
 const MAX_OPPOSITE: usize = 16;
-/// The maximum number of intents tried for each counterparty of a circular trade among three users.
+/// The maximum number of candidates tried for the second and for the third intent of a
+/// ring, which is a circular trade among three users.
 const MAX_RINGS: usize = 16;
 
 /// Returns the bonus that the counterparty's message `other` pays to the signer of `pending`, in
@@ -177,8 +178,9 @@ impl Auction {
         ranked.into_iter().map(|(_, quote)| quote).collect()
     }
 
-    /// Returns whether a quote's deadline leaves time to settle and its nonce is unused. A solver
-    /// may sign several quotes with the same nonce.
+    /// Returns whether a quote's deadline leaves time to settle and its nonce is unused. A
+    /// solver may sign several quotes with one nonce, in which case matching one invalidates
+    /// the rest.
     fn is_live(&self, quote: &Quote) -> bool {
         let payload = quote.signed.payload();
         payload.deadline > self.soonest_deadline()
@@ -188,8 +190,8 @@ impl Auction {
                 .is_used(&payload.signer_id, &payload.nonce)
     }
 
-    /// Returns the `(amount_in, amount_out)` that the user would sign to take a quote with this
-    /// imbalance, or `None` if the quote does not match the request.
+    /// Returns the `(amount_in, amount_out)` that the user must sign to accept a quote whose
+    /// net balance changes are `imbalance`, or `None` if the quote does not match the request.
     pub(super) fn offer(&self, request: &Request, imbalance: &Deltas) -> Option<(u128, u128)> {
         let taken = u128::try_from(imbalance.get(&request.asset_in)).ok()?;
         let given = imbalance.get(&request.asset_out);
@@ -239,7 +241,7 @@ impl Auction {
         ranked.into_iter().map(|(_, offer)| offer).collect()
     }
 
-    /// Drops the quotes for `subject` that can no longer win, and the worst ones beyond the limit.
+    /// Keeps only the best `quotes_per_subject` usable quotes for a request or intent.
     pub(super) fn keep_best_quotes(&mut self, subject: Hash) {
         let max = self.config.limits.quotes_per_subject;
         let mut best: Vec<_> = if let Some(asked) = self.state.requests.get(&subject) {
@@ -317,7 +319,7 @@ impl Auction {
 
     pub(super) fn give_up(&mut self, hash: Hash, why: Refusal) {
         let pending = self.end(hash).expect("only pending intents are given up");
-        // Consume the nonce, so the intent cannot be published again after its status is evicted.
+        // Consume the nonce, so the intent cannot be republished once its status is forgotten.
         let payload = pending.signed.payload();
         self.state
             .ledger

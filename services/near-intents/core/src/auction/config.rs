@@ -17,9 +17,10 @@ pub struct Config {
     pub collector: AccountId,
     /// The contract's fee.
     pub fee: Fee,
-    /// The contract's salt.
+    /// The contract's current salt: a value embedded in nonces, which can be revoked in bulk.
     pub salt: Salt,
-    /// The maximum length of a quote window, and the interval between attempts to match an intent.
+    /// The maximum length of a quote window (the period in which solvers may submit quotes).
+    /// Also the interval between attempts to match an intent.
     pub window_ms: u64,
     /// The time reserved for submitting a settlement. Messages that expire sooner are not matched.
     pub margin_ms: u64,

@@ -15,7 +15,7 @@ use {
 /// Lookup tables derived from [`State`]. They are not saved, but rebuilt on restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
-    /// Open bidding periods, as `(closing time, sequence number, hash of the request or intent)`.
+    /// Quote windows, as `(closing time, sequence number, hash of the request or intent)`.
     windows: BTreeSet<(u64, u64, Hash)>,
     /// The messages that have a final status, as `(time at which to forget it, message hash)`.
     decisions: BTreeSet<(u64, Hash)>,
@@ -112,7 +112,7 @@ impl Index {
         self.windows.insert((window.closes_ms, sequence, subject));
     }
 
-    /// Rebuilds the index of auction closing times. Call this after changing those times in
+    /// Rebuilds the index of quote windows. Call this after changing their closing times in
     /// `state`.
     pub(super) fn set_windows(&mut self, state: &State) {
         let asked = state
@@ -129,7 +129,7 @@ impl Index {
             .collect();
     }
 
-    /// Removes the earliest bidding period if it has ended, and returns its request or intent hash.
+    /// Removes the earliest quote window if it has ended. Returns its request or intent hash.
     pub(super) fn pop_window(&mut self, now_ms: u64) -> Option<Hash> {
         let first = self
             .windows
@@ -140,7 +140,7 @@ impl Index {
         Some(subject)
     }
 
-    /// Yields the closing time and request or intent hash of each bidding period, earliest first.
+    /// Yields the closing time and request or intent hash of each quote window, earliest first.
     pub(super) fn windows(&self) -> impl Iterator<Item = (u64, Hash)> {
         self.windows
             .iter()
@@ -276,7 +276,8 @@ impl Index {
         self.settlements.remove(id);
     }
 
-    /// Marks a settlement as final. If that makes more than `max`, returns the oldest one to evict.
+    /// Marks a settlement as final. If more than `max` are then final, returns the index of the
+    /// oldest one, for the caller to evict.
     pub(super) fn finish(&mut self, settlement: u64, max: usize) -> Option<u64> {
         self.finished.insert(settlement);
         (self.finished.len() > max)

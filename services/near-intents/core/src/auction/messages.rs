@@ -17,7 +17,7 @@ use {
 pub enum Command {
     /// Only advances the clock; see [`Auction::next_tick_ms`](super::Auction::next_tick_ms).
     Tick,
-    /// Asks solvers for quotes, before anything is signed.
+    /// Requests quotes from solvers for a trade that the user has not signed yet.
     Ask(Request),
     /// Offers a trade for a request or a pending intent.
     Quote {
@@ -69,7 +69,7 @@ pub struct Request {
     pub asset_out: TokenId,
     /// The exact amount that the user sells or buys. Solvers quote the other amount.
     pub amount: Exact,
-    /// The minimum time for which a quote must remain valid, in milliseconds.
+    /// How long a quote must remain valid, in milliseconds from when the request was accepted.
     pub min_deadline_ms: u64,
     /// How long to wait for quotes, at most [`Config::window_ms`](super::Config::window_ms).
     pub wait_ms: u64,
@@ -88,9 +88,9 @@ impl Request {
         ))
     }
 
-    /// Converts the request's exact amount to the amount that the solver receives or pays once the
-    /// verifier's fee is accounted for. Returns `None` if no amount gives exactly the requested
-    /// one.
+    /// Converts the user's fixed amount to the amount that the solver receives or pays, which
+    /// differs by the verifier's fee. Returns `None` if no payment by the solver would leave
+    /// the user exactly the requested amount after the fee.
     pub fn solver_amount(&self, fee: Fee) -> Option<Exact> {
         match self.amount {
             Exact::In(amount) => Some(Exact::In(fee.net(&self.asset_in, amount))),
@@ -111,7 +111,7 @@ pub enum Exact {
 /// Conditions for matching an intent, in addition to its signed contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// Quotes that the user chose. The best one that fits is matched immediately.
+    /// The hashes of quotes that the user chose. The best usable one is matched immediately.
     pub quotes: Vec<Hash>,
     /// The minimum amounts that the account must receive, including the solver's bonus.
     pub min_out: Amounts,
@@ -206,7 +206,7 @@ impl Progress {
     }
 }
 
-/// Messages that were matched and are executed together.
+/// A set of matched intents and quotes that the verifier contract executes atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settlement {
     /// The hash of the sorted hashes of `members`.

@@ -53,7 +53,8 @@ pub struct Auction {
     events: Vec<Event>,
 }
 
-/// A gap between commands longer than this counts as a leader outage and extends the quote windows.
+/// If no command is applied for longer than this, the auction assumes that the group had no
+/// leader, and extends the open quote windows because solvers could not submit quotes.
 const MAX_SILENCE_MS: u64 = 1000;
 /// The maximum extension of a quote window after an outage.
 const MAX_GRACE_MS: u64 = 5000;
@@ -263,8 +264,8 @@ impl Auction {
         }
         let imbalance = match self.check_intent(&signed, &terms) {
             Ok(imbalance) => imbalance,
-            // The intent was sent before, and abandoning it used up its nonce. Keep the reason
-            // recorded then instead of overwriting it with `NonceUsed`.
+            // The intent was published before and then abandoned, which consumed its nonce. Keep
+            // the original reason for the refusal instead of overwriting it with `NonceUsed`.
             Err(Refusal::NonceUsed) if before.is_some() => return,
             Err(why) => return self.decide(hash, Status::Refused(why)),
         };
@@ -320,8 +321,8 @@ impl Auction {
         Ok(())
     }
 
-    /// Checks whether the auction would accept the intent now, and returns the imbalance that a
-    /// counterparty must offset.
+    /// Checks whether the auction would accept the intent now. Returns the intent's net balance
+    /// changes after fees, which a counterparty must offset.
     pub fn check_intent(&self, signed: &Verified, terms: &Terms) -> Result<crate::Deltas, Refusal> {
         let limits = &self.config.limits;
         let payload = signed.payload();
@@ -348,8 +349,8 @@ impl Auction {
         Ok(alone.unmatched)
     }
 
-    /// Checks whether the auction would accept the quote now, and returns the imbalance that a
-    /// counterparty must offset.
+    /// Checks whether the auction would accept the quote now. Returns the quote's net balance
+    /// changes after fees, which a counterparty must offset.
     pub fn check_quote(&self, subject: &Hash, signed: &Verified) -> Result<crate::Deltas, Refusal> {
         let limits = &self.config.limits;
         let payload = signed.payload();
@@ -404,7 +405,8 @@ impl Auction {
         }
     }
 
-    /// Returns now plus the time needed to settle. A message's deadline must be later than this.
+    /// Returns the auction's current time plus the time reserved for settling. Only messages
+    /// with a later deadline can be matched.
     fn soonest_deadline(&self) -> Deadline {
         Deadline::from_millis(self.state.now_ms.saturating_add(self.config.margin_ms))
     }
@@ -503,7 +505,8 @@ impl Auction {
         }
     }
 
-    /// Returns the time of the last command, in milliseconds since the Unix epoch.
+    /// Returns the auction's clock: the latest commit time among the applied commands, in
+    /// milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         self.state.now_ms
     }
@@ -523,8 +526,8 @@ impl Auction {
         self.index.next_window().map(|closes| closes.min(soon))
     }
 
-    /// Returns whether `hash` identifies a pending intent, a stored quote or a recently decided
-    /// message.
+    /// Returns whether `hash` identifies a pending intent, a stored quote, or a message that
+    /// was recently matched or refused.
     pub fn knows(&self, hash: &Hash) -> bool {
         self.state.quotes.contains_key(hash) || self.status(hash) != Status::Unknown
     }

@@ -33,8 +33,8 @@ impl Auction {
     /// Returns up to `max` requests and intents that await quotes, ordered by closing time.
     pub fn open(&self, max: usize) -> Vec<Open> {
         let mut open = Vec::new();
-        // Apply `max` before skipping closed requests, to bound the cost of this call. A closed
-        // request stays in the index while its user chooses a quote.
+        // Closed requests stay in the index while their users choose a quote. Count them towards
+        // `max`, although they are skipped, to bound the cost of this call.
         for (closes_ms, id) in self.index.windows().take(max) {
             let (subject, quotes) = if let Some(asked) = self.state.requests.get(&id) {
                 if asked.closed {

@@ -9,8 +9,8 @@ use {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Account {
     pub(super) balances: Amounts,
-    /// Whether each key may sign. `false` occurs only for an implicit account (one named after a
-    /// public key), to record that this key was revoked.
+    /// Whether each key may sign for the account. An implicit account (one named after a public
+    /// key) accepts that key by default, so `false` is stored only to revoke that key.
     pub(super) keys: BTreeMap<PublicKey, bool>,
     pub(super) nonces: Nonces,
 }

@@ -34,7 +34,7 @@ pub struct Ledger {
     collector: AccountId,
     fee: Fee,
     salt: Salt,
-    /// Previous salts that have not been revoked.
+    /// Earlier salts that nonces may still embed, because the contract has not revoked them.
     former_salts: BTreeSet<Salt>,
     accounts: BTreeMap<AccountId, Account>,
     /// The total of each token across all accounts, including funds held for settlements.
@@ -185,8 +185,8 @@ impl Ledger {
         }
         for ((account, key), allowed) in effects.keys {
             let keys = &mut self.accounts.entry(account.clone()).or_default().keys;
-            // By default, a key may sign only for the account derived from it. Store only
-            // exceptions.
+            // By default, a key may sign only for the account derived from it. Store an entry only
+            // if the permission differs from that default.
             if allowed == (key.implicit_account() == account) {
                 keys.remove(&key);
             } else {

@@ -17,9 +17,9 @@ pub struct Ask {
     asset_out: TokenId,
     amount: Exact,
     min_deadline_ms: u64,
-    /// After this delay, the call returns as soon as there is a quote.
+    /// How long the call waits for more quotes before it may return with those received.
     pub min_wait_ms: u64,
-    /// After this delay, the call returns even without a quote.
+    /// The longest that the call waits for quotes. It then returns even if there are none.
     pub max_wait_ms: u64,
 }
 
@@ -28,10 +28,11 @@ pub struct Ask {
 /// The two differ because the verifier deducts a fee from every amount sold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// The user's amounts, which the client copies from a quote into its intent.
+    /// Amounts are those that the user signs, so the client copies them from a quote unchanged.
     #[default]
     User,
-    /// The solver's amounts. The client adds the fee to the input and subtracts it from the output.
+    /// Amounts are those that the solver signs. To get the user's amounts, the client adds the
+    /// fee to the input and subtracts it from the output.
     Solver,
 }
 

@@ -48,8 +48,8 @@ pub struct Event {
 impl Event {
     /// Creates the event that announces a quote request.
     ///
-    /// The event carries the amount that the solver must sign, which differs from the user's amount
-    /// by the verifier's fee. Returns `None` if there is no such amount.
+    /// The event carries the amount that the solver must sign, which differs from the user's
+    /// amount by the verifier's fee. Returns `None` if that amount cannot be represented.
     pub fn request(request: &auction::Request, fee: Fee) -> Option<Self> {
         let mut data = json!({
             "quote_id": request.id(),

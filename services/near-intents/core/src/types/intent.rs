@@ -16,7 +16,8 @@ pub struct Payload {
     pub deadline: Deadline,
     /// The nonce that prevents replay.
     pub nonce: Nonce,
-    /// The intents. An empty list only consumes the nonce, to cancel messages with the same nonce.
+    /// The intents to execute. A payload with none just consumes its nonce, which cancels any
+    /// other message signed with that nonce.
     #[serde(default)]
     pub intents: Vec<Intent>,
 }
@@ -93,7 +94,7 @@ pub enum Intent {
         receiver_id: AccountId,
         /// The token's id within its contract.
         token_id: String,
-        /// See [`Intent::FtWithdraw`].
+        /// The wrapped NEAR to pay for the recipient's storage, as in [`Intent::FtWithdraw`].
         #[serde(skip_serializing_if = "Option::is_none")]
         storage_deposit: Option<Amount>,
     },
@@ -107,7 +108,7 @@ pub enum Intent {
         token_ids: Vec<String>,
         /// The amount of each token, in the order of `token_ids`.
         amounts: Vec<Amount>,
-        /// See [`Intent::FtWithdraw`].
+        /// The wrapped NEAR to pay for the recipient's storage, as in [`Intent::FtWithdraw`].
         #[serde(skip_serializing_if = "Option::is_none")]
         storage_deposit: Option<Amount>,
     },

@@ -27,7 +27,8 @@ pub use {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Malformed {
-    /// Not an account: 2 to 64 lower-case letters and digits, with single `-`, `_` or `.` between.
+    /// Not a valid account id, which has 2 to 64 characters: lower-case letters and digits,
+    /// optionally separated by a single `-`, `_` or `.`.
     #[error("invalid account id")]
     AccountId,
     /// Not a token of a known standard.

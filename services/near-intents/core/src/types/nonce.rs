@@ -7,10 +7,10 @@ use {
     data_encoding::{BASE64, HEXLOWER_PERMISSIVE},
 };
 
-/// 32 bytes that an account uses once.
+/// A 32-byte value that an account may use in only one executed message, to prevent replay.
 ///
-/// A nonce is either fully random or [`Versioned`]. The ledger discards versioned nonces after
-/// their deadline.
+/// A nonce is either fully random or [`Versioned`], which embeds a salt and a deadline. The
+/// ledger discards versioned nonces after their deadline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Nonce(pub [u8; 32]);
 

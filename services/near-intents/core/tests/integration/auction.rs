@@ -614,7 +614,7 @@ fn limits_are_enforced_and_reported() {
     let refused = market.run(Command::Ask(second.clone()));
     let (subject, why) = (second.id(), Refusal::TooMany);
     assert_eq!(refused, [Event::Refused { subject, why }]);
-    // Only the best two of these four quotes are kept, so the auction has room for two more.
+    // Only the best two of these four quotes are kept, so the solver may submit two more.
     for (number, extra) in [(1, 4), (2, 1), (3, 3), (4, 2)] {
         market
             .quote(buys[0].hash(), &sell(2, number, extra))

@@ -38,7 +38,7 @@ enum Act {
         gift: u128,
         valid_ms: u64,
     },
-    /// A solver offers a trade that misses the exact opposite of a pending intent by `off`.
+    /// A solver offers the opposite trade for a pending intent, with an amount wrong by `off`.
     WrongQuote {
         person: u8,
         nonce: u64,

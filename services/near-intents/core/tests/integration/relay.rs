@@ -255,7 +255,7 @@ fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     assert_shape("quote_status event", &serde_json::from_str(event).unwrap());
 }
 
-/// If the client accounts for the fee itself, solvers are asked for exactly the amount it requests.
+/// If the client accounts for the fee itself, its amount is passed to solvers unchanged.
 #[test]
 fn a_wallet_may_count_the_fee_itself() {
     let fee = Fee::from_pips(10_000).unwrap();

@@ -2,7 +2,7 @@
 
 use near_intents_core::{Nonce, PublicKey, Refusal, Signed, Verified};
 
-/// NEP-413 gives only the example message, so an independent program computed the expected hashes.
+/// NEP-413 has an example message but no hashes, so these come from an independent program.
 #[test]
 fn near_messages_hash_with_and_without_a_callback() {
     let nonce = Nonce(core::array::from_fn(|at| at as u8));
@@ -41,7 +41,8 @@ fn stellar_messages_are_verified() {
         public_key: PublicKey::Ed25519(key[1..33].try_into().unwrap()),
         signature: near_intents_core::Signature::Ed25519(signature.as_slice().try_into().unwrap()),
     };
-    // The message is not an intent, so `Malformed` shows that its signature was accepted.
+    // The text is not an intent, so parsing fails with `Malformed`. Parsing happens only after
+    // the signature is verified, so that error proves that the signature was accepted.
     let refused = |payload| Verified::new(signed(payload)).unwrap_err();
     assert!(matches!(refused("Hello, World!"), Refusal::Malformed(_)));
     assert_eq!(refused("Hello, world!"), Refusal::InvalidSignature);

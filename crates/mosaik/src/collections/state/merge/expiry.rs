@@ -18,7 +18,7 @@ pub(super) struct Ttl {
     /// The entry's remaining time to live, in milliseconds, on the side that lost the merge. `None`
     /// if a later replayed write uses the entry, which therefore must not expire yet.
     left: Option<u64>,
-    /// Whether the entry already had a TTL, which the write did not shorten.
+    /// Whether the entry already had a TTL before the write, and the write did not shorten it.
     is_renewal: bool,
 }
 
@@ -77,7 +77,8 @@ impl<'a, S: State> Timeline<'a, S> {
         }
     }
 
-    /// Returns the remaining TTLs of the entries that `operation` uses, for the merge's winner.
+    /// Returns the TTL that remains on the losing side for each entry that `operation`, at log
+    /// index `index`, uses. The TTLs are sent to the winning side along with the operation.
     pub(super) fn ttls(&self, index: u64, operation: &S::Operation<'_>) -> Vec<Ttl> {
         let renewed = self.journal.read(index);
         let ttls = S::Merge::keys(operation).into_iter().filter_map(|key| {
@@ -122,9 +123,9 @@ impl<S: State> Content<S> {
         .collect()
     }
 
-    /// After a merge, shortens each TTL to the time that remained on the losing side. If the
-    /// winning side held the same value, it may have renewed it, so the entry lives at least as
-    /// long as it would have there.
+    /// After a write is replayed in a merge, shortens each entry's TTL to the time that
+    /// remained on the losing side. If the winning side already held the same value, it may
+    /// have renewed the entry, so the TTL is not shortened below the winning side's own.
     pub(crate) fn shorten_ttls(&mut self, entries: Vec<Before>) {
         for Before { ttl, item, timer } in entries {
             let Some(now) = S::Merge::item(&self.state, &ttl.key) else {

@@ -19,13 +19,14 @@ pub(crate) struct Findings {
     pub(crate) found: Vec<Item>,
     /// Items that expired just before the command was applied.
     pub(crate) expired: Vec<Item>,
-    /// Items with a time to live that the command renewed, or depended on without a change.
+    /// Items with a time to live that the command renewed, or relied on without changing them.
     pub(crate) read: Vec<Item>,
     is_incomplete: bool,
 }
 
 impl Findings {
-    /// Records `len` removed items, or marks the findings incomplete if there are too many.
+    /// Records `items`, of which there are `len`, as removed. If they are too many for the
+    /// journal, marks this record as incomplete instead.
     pub(crate) fn extend<'a>(&mut self, len: usize, items: impl Iterator<Item = &'a Item>) {
         if len > BYTES / OVERHEAD {
             self.is_incomplete = true;

@@ -56,7 +56,8 @@ fn edits<'a>(operation: &KeyedOperation<'a>) -> Vec<Edit<'a>> {
     }
 }
 
-/// Converts a write to a transaction that applies only if its keys have the old values in `found`.
+/// Converts a write to a transaction that applies only if its keys still have the values
+/// that the write originally replaced. `found` lists those replaced items.
 fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOperation<'a> {
     let (mut expected, changes) = (conditions(operation), edits(operation));
     let mut before = BTreeMap::<&[u8], Vec<Raw<'a>>>::new();
@@ -82,8 +83,8 @@ fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOp
     KeyedOperation::Transact { expected, changes }
 }
 
-/// If the operation's keys had expired when it first ran, attaches the expired entries. The other
-/// side of the merge may still hold those entries, and must treat them as absent.
+/// If `operation` found a key absent because its entry had expired, attaches the expired
+/// entry. The winning side may still hold that entry, and must treat it as absent too.
 fn after_expiry<'a>(operation: KeyedOperation<'a>, past: Past<'_>) -> Carried<KeyedOperation<'a>> {
     let absent: Vec<_> = match &operation {
         KeyedOperation::Insert(entry) => vec![entry.key],

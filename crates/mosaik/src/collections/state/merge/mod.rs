@@ -34,11 +34,13 @@ pub(crate) use {
 /// Merge metadata appended to a command from the losing side. Older mosaik versions ignore it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Trailer {
-    /// Whether the write was unconditional. If so, an equal value on the winner is not a conflict.
+    /// Whether the write was unconditional. Such a write is not reported as a conflict if the
+    /// winning side already has the value that it wrote.
     is_blind: bool,
     /// The items that the command replaced or removed on the losing side. Used to find conflicts.
     found: Vec<Item>,
-    /// The time that the entries have left to live. Encoded after the other fields, unless empty.
+    /// The remaining TTLs, on the losing side, of the entries that the command uses. Serde
+    /// skips this list: it is encoded separately after the other fields, and omitted if empty.
     #[serde(skip)]
     ttls: Vec<expiry::Ttl>,
 }
@@ -48,7 +50,8 @@ pub(crate) struct Trailer {
 enum Form {
     /// Apply the operation normally. Any condition that it needs is already part of it.
     Plain,
-    /// Apply it with [`Rules::apply_guarded`], which checks for the values that it replaced.
+    /// Apply the operation with [`Rules::apply_guarded`], which first compares the winning
+    /// side's items with those that the operation found on the losing side.
     Guarded,
     /// Report it as a conflict without applying it.
     Displaced,
@@ -89,16 +92,17 @@ impl<O> Carried<O> {
 pub(crate) struct Past<'a> {
     /// The items that the command replaced or removed, in order. `None` if no longer known.
     found: Option<&'a [Item]>,
-    /// Looks up the item that had last expired under a key when the command ran. Returns `None` if
-    /// the command acted on a newer entry for that key.
+    /// Given a key, returns its item that most recently expired before the command ran. Returns
+    /// `None` if there is no such item, or if the command acted on a newer entry for that key.
     expired: &'a dyn Fn(&[u8]) -> Option<Item>,
     /// Whether all members run a version of mosaik that supports [`Form::Guarded`].
     can_guard: bool,
 }
 
 impl Past<'_> {
-    /// Makes `operation` apply only if the winning side has the items that it replaced here. If
-    /// they are unknown or a member is too old to check them, marks it as a conflict instead.
+    /// Makes `operation` apply only if the winning side holds the items that it replaced on the
+    /// losing side. Marks it as a conflict instead if those items are no longer known, or if a
+    /// member runs a mosaik version that cannot check them.
     fn guard<O>(&self, operation: O) -> Carried<O> {
         let form = match self.found {
             Some(_) if self.can_guard => Form::Guarded,
@@ -129,8 +133,8 @@ pub(crate) trait Rules<S: State> {
     /// there is no conflict. Returns `None` if the operation need not be sent.
     fn carry<'a>(operation: S::Operation<'a>, past: Past<'a>) -> Option<Carried<S::Operation<'a>>>;
 
-    /// On the winning side: applies a guarded operation atomically, and returns whether it was
-    /// applied. Collections that never use [`Form::Guarded`] keep the default.
+    /// On the winning side, atomically applies an operation unless it conflicts, and returns
+    /// whether it did. Collections that never use [`Form::Guarded`] need not override this.
     fn apply_guarded(
         _state: &mut S,
         _operation: S::Operation<'_>,

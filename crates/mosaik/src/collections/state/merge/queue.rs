@@ -61,7 +61,8 @@ impl<P: OrderedKey> Rules<Self> for Queue<P> {
             (QueueOperation::SetPriority { .. }, _) | (_, None) => {
                 past.guard(operation).blind(true)
             }
-            // The remaining operations all removed jobs, so remove the same jobs in the merge.
+            // All other operations removed jobs on the losing side, so remove those jobs on the
+            // winning side too.
             (_, Some([item])) => exchange(item, None)?,
             (_, Some(items)) => {
                 let keys = items.iter().map(|item| Raw(item.key())).collect();

@@ -82,7 +82,8 @@ impl<S: State> Rewriter<S> {
     ) -> Vec<u8> {
         let (schema, operation, trailer) = match postcard::take_from_bytes(command) {
             // Drop the fencing token, which the losing side has already checked. The winning side
-            // issued its own tokens, and a higher one from here could lock out their holders.
+            // issued its own tokens, and would reject their holders' writes after seeing a higher
+            // one.
             Ok((
                 Command::Operate(schema, operation)
                 | Command::Fenced(_, schema, operation)

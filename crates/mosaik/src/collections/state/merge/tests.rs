@@ -179,8 +179,8 @@ impl Write {
         }
     }
 
-    /// Applies this write, which turned `before` into `after` on the losing side, to `winner`. If
-    /// it conflicts, returns the entries that it wrote instead.
+    /// The reference model of a merge. Applies this write, which turned `before` into `after`
+    /// on the losing side, to `winner`. On a conflict, returns the discarded entries instead.
     fn merge(&self, before: &Model, after: &Model, winner: &mut Model) -> Option<Model> {
         let keys = |pairs: &Pairs| pairs.iter().map(|(key, _)| *key).collect::<Vec<_>>();
         let (read, written) = match self {

@@ -9,8 +9,8 @@ use {
 /// The domain separation string for key derivation.
 const CONTEXT: &str = "mosaik discovery dht v1";
 
-/// The number of a two-hour period. The DHT keys change with each period, so that an attacker
-/// cannot permanently occupy the locations where nodes publish their records.
+/// The index of a two-hour period of wall-clock time. The DHT keys change with each period,
+/// so that an attacker cannot permanently occupy the locations where nodes publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Epoch(u64);
 

@@ -25,12 +25,14 @@ use {
 /// Bounds of the lookup interval.
 const LOOKUP_MIN: Duration = Duration::from_secs(1);
 const LOOKUP_MAX: Duration = Duration::from_mins(5);
-/// Number of initial lookups that run even if peers are known, in order to find other partitions.
+/// Number of lookups after startup that keep the faster pace even if many peers are known,
+/// so that separate partitions of the network find each other.
 const INITIAL_LOOKUPS: u32 = 5;
-/// The peer count from which a node slows its lookups, so that the whole network makes about this
-/// many per [`LOOKUP_MAX`].
+/// Once a node knows this many peers, it looks up less often the more peers it knows. The
+/// whole network then makes about this many lookups per [`LOOKUP_MAX`].
 const LOOKUP_NODES: usize = 8;
-/// Slots read per lookup: `READS` with fewer than `LOOKUP_NODES` known peers, else `READS_LATER`.
+/// Maximum number of DHT records read per lookup. `READS` applies while fewer than
+/// `LOOKUP_NODES` peers are known, and `READS_LATER` otherwise.
 const READS: usize = 6;
 const READS_LATER: usize = 3;
 /// Mean interval between publications. BitTorrent nodes keep announcements for at least 30 minutes.
@@ -138,7 +140,8 @@ struct Lookup {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// Number of reads. The least-read slots go first, so that bogus slots cannot starve real ones.
+    /// How often this slot has been read. Lookups prefer the slots with the fewest reads, so
+    /// that bogus slots cannot keep real ones from being read.
     reads: u32,
     record: Option<Record>,
     /// Number of attempts to contact the record's peer.
@@ -316,7 +319,8 @@ impl Machine {
         self.retry.reset();
         self.published = Some(now);
         let usual = self.prng.jittered(PUBLISH_INTERVAL, PUBLISH_JITTER);
-        // Look up after publishing, so that if two nodes publish, the second finds the first.
+        // Look up after publishing. If two nodes publish at about the same time, the later one is
+        // then sure to find the earlier one.
         self.lookup_at = self.lookup_at.min(now);
         self.owes_lookup = self.lookup.is_some();
         // With no known peers, republish sooner, in case our record was overwritten or lost.
@@ -365,7 +369,8 @@ impl Machine {
         let mut requests = 0;
         for slot in self.choose(announced) {
             if !self.seen.contains_key(&slot) && self.seen.len() >= MAX_SEEN_SLOTS {
-                // Only a flood of fake slots fills `seen`. Later lookups find real peers again.
+                // Only a flood of fake slots can fill `seen`. Clearing it is safe, because later
+                // lookups find the real peers again.
                 self.seen.clear();
             }
             self.seen.entry(slot).or_default().reads += 1;
@@ -406,8 +411,8 @@ impl Machine {
         } else {
             READS_LATER
         };
-        // Read one slot less for each peer that was found but not yet contacted. Otherwise, a
-        // steady supply of fake records could keep those peers from ever being contacted.
+        // Reduce the number of reads by the number of peers that were found but not yet contacted.
+        // Otherwise, a steady supply of fake records could keep those peers waiting forever.
         let is_waiting = |seen: &&Seen| seen.record.is_some() && seen.contact_attempts == 0;
         let waiting = self.seen.values().filter(is_waiting).count();
         let limit = limit.saturating_sub(waiting);

@@ -57,8 +57,9 @@ pub(super) enum RecordError {
 impl Record {
     /// Maximum record size: the DHT's limit of 1,000 bytes (BEP 44), minus a 4-byte length prefix.
     pub(super) const MAX_BYTES: usize = 996;
-    /// Maximum age of a record, well above the republish interval. Also the tolerance for future
-    /// timestamps, so that nodes with skewed clocks still connect and report the skew.
+    /// Maximum age of a record, well above the republish interval. A record may also be dated
+    /// this far in the future, so that nodes with skewed clocks can connect and report the
+    /// skew.
     const LIFETIME: Duration = Duration::from_hours(2);
 
     /// Signs and encrypts the record for a slot.

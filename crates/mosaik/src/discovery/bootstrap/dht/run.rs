@@ -19,9 +19,11 @@ use {
     tokio::{sync::watch, time},
 };
 
-/// A client is stopped if it would idle longer than this, to avoid its background traffic.
+/// The DHT client is stopped if it will not be needed within this time, because even an
+/// idle client generates network traffic.
 const MAX_IDLE: Duration = Duration::from_secs(40);
-/// The DHT client is replaced at this age, before it may start acting as a DHT server for others.
+/// The DHT client is replaced when it reaches this age, because a long-running client may
+/// start acting as a DHT server for others.
 const MAX_CLIENT_AGE: Duration = Duration::from_mins(10);
 /// Maximum number of peers from the DHT to contact at once. Their catalogs list the other peers.
 const MAX_CONTACTS: usize = 3;
@@ -182,7 +184,8 @@ async fn execute(table: Arc<impl Table>, request: Request) -> Input {
             info_hash,
             number,
         } => {
-            // Write first: the announcement reveals the slot, which an attacker could then fill.
+            // Write the record before announcing it. The announcement reveals the slot's number, so
+            // an attacker could otherwise fill the slot first.
             let published =
                 table.put(&slot, &value).await && table.announce(info_hash, number).await;
             Input::Published(published)

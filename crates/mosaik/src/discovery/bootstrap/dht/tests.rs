@@ -348,8 +348,8 @@ async fn partitions_merge_through_the_dht_with_few_requests() {
     time::sleep(Duration::from_hours(10)).await;
     let requests = world.state.lock().requests / 10;
     println!("joined after {joined:?}; {requests} questions an hour");
-    // The bound is reads plus writes per hour, with a margin: about 8 nodes read up to 12 records
-    // 12 times an hour, and about 32 nodes publish up to 3 times an hour.
+    // Allow twice the expected requests per hour. About 8 nodes each read up to 12 records
+    // 12 times an hour, and about 32 nodes each publish up to 3 times an hour.
     assert!(requests < 12 * 8 * 14 * 2 + 3 * 32 * 2 * 2, "{requests}");
 }
 

@@ -55,7 +55,8 @@ impl Location {
             value.map(PathBuf::from)
         };
         let user = rustix::process::geteuid().as_raw();
-        // Root may inherit another user's runtime directory, and must not write there.
+        // A process running as root may inherit another user's `XDG_RUNTIME_DIR`, and must not
+        // write there.
         let is_own = |path: &Path| {
             let metadata = std::fs::metadata(path);
             metadata.is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)

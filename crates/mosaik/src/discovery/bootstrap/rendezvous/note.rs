@@ -125,7 +125,8 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     let Ok(note) = codec::decode_bounded::<Note>(bytes, Note::MAX_BYTES) else {
         return signed.is_ok();
     };
-    // Must not panic. It only checks whether the process exists, so any fuzzed PID is safe.
+    // `is_stale` must not panic. It only checks whether a process exists, so it is safe to
+    // call with an arbitrary PID.
     note.is_stale();
     let encoded = codec::try_serialize(&note).expect("a note in memory always encodes");
     let again = codec::decode_bounded::<Note>(&encoded, usize::MAX);
@@ -133,7 +134,8 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     true
 }
 
-/// Signing requires a version, but notes have none, because each overwrites the previous one.
+/// A placeholder for the entry version that signing requires. Notes need no version,
+/// because each note overwrites the previous one.
 const VERSION: PeerEntryVersion = PeerEntryVersion::NONE;
 
 /// Identifies the PID namespace, since containers may share the directory but not their PIDs.

@@ -48,7 +48,8 @@ fn directories() -> impl Iterator<Item = Directory> {
 }
 
 impl Presence {
-    /// Marks a node as running. If no directory is usable, peers cannot prove that it has stopped.
+    /// Marks a node as running by creating and locking its files. If no directory is usable,
+    /// there are no lock files, so peers will be unable to prove that the node has stopped.
     pub(crate) fn announce(process: ProcessId) -> Self {
         let name = file_name(process);
         let lock = |directory: &Directory| -> io::Result<File> {
@@ -131,7 +132,8 @@ mod tests {
         let presence = Presence::announce(process);
         Presence::sweep();
         assert_eq!(Presence::is_running(process), Some(true));
-        // Closing may not unlock the files, since another test's child process can inherit them.
+        // Unlock explicitly. Closing the files is not enough, because a child process spawned by
+        // another test may have inherited their descriptors.
         let Presence { _locks: locks } = presence;
         for lock in locks {
             lock.unlock().unwrap();

@@ -36,9 +36,11 @@ const POLL_MAX: Duration = Duration::from_secs(5);
 const FAST_POLL_PERIOD: Duration = Duration::from_secs(3);
 /// Interval at which this node rewrites its note.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
-/// Peers contacted per poll if more than [`FEW_PEERS`] are unknown. Catalog sync finds the rest.
+/// How many peers to contact per poll if the directory lists more than [`FEW_PEERS`] that
+/// are not in the catalog. The others are then learned from the contacted peers' catalogs.
 const CONTACTS_PER_POLL: usize = 4;
-/// If at most this many peers are unknown, all are contacted, since they may not know each other.
+/// If the directory lists at most this many peers that are not in the catalog, all of them
+/// are contacted, because they may not know each other yet.
 const FEW_PEERS: usize = 16;
 
 /// A handle for removing this node's note on shutdown.
@@ -226,8 +228,9 @@ impl NoteFiles {
         Ok(unknown.into_values().collect())
     }
 
-    /// Writes `new` as this node's note, or rewrites the previous note `ours` if it is gone. After
-    /// the first write, leaves the file alone if an older process with the same key wrote it.
+    /// Writes `new` as this node's note, or restores its previous note, `ours`, if the file was
+    /// removed or replaced. If an older process with the same key wrote the file, overwrites it
+    /// only on this node's first write.
     fn keep_note(
         &self,
         directory: &Directory,
@@ -249,8 +252,8 @@ impl NoteFiles {
             let was_first = other.life < self.life;
             let address = other.address;
             self.state.key_is_shared(SharedKey { address, was_first });
-            // Another process uses this node's key. If it started first, overwrite its note only on
-            // our first write, which is enough for it to notice the conflict too.
+            // Another process uses this node's key. If that process is older, overwrite its note
+            // only once, on our first write, so that it notices the conflict too.
             if was_first && ours.is_some() {
                 return Ok(());
             }

@@ -21,7 +21,8 @@ use {
     },
 };
 
-/// Room for a snapshot that is being downloaded, plus a newer one for members that ask later.
+/// Maximum number of cached snapshots: one that is being downloaded, and a newer one for
+/// members that ask later.
 const MAX_SNAPSHOTS: usize = 2;
 /// A snapshot may be evicted after being idle this long.
 const MIN_IDLE_TIME: Duration = Duration::from_secs(5);
@@ -268,7 +269,8 @@ pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
     }
 
     let mut touched = Touched(false);
-    // `save` may unwrap the write error, so catch panics. A machine that tried to write can save.
+    // Catch panics, because `save` may unwrap the write error. If the machine tried to write
+    // anything, it supports saving.
     let saved = catch_unwind(AssertUnwindSafe(|| machine.save(&mut touched)));
     match saved {
         _ if touched.0 => Some(true),

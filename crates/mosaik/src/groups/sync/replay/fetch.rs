@@ -78,7 +78,8 @@ struct Parts {
     /// Parts not yet requested.
     missing: VecDeque<UniqueId>,
     sources: BTreeMap<PeerId, Source>,
-    /// Additional members asked for the same snapshot.
+    /// The additional members that were asked to serve this snapshot. `None` until they are
+    /// asked.
     invited: Option<BTreeSet<PeerId>>,
     /// Whether requests are rate-limited because the group is still committing.
     is_paced: bool,
@@ -90,7 +91,8 @@ struct Parts {
 #[derive(Debug)]
 struct Source {
     in_flight: HashSet<UniqueId>,
-    /// When the member's timeout started: at its last reply, or when it was asked while idle.
+    /// The start of the member's reply timeout: the time of its last reply, or of the first
+    /// request that was sent to it while it had none outstanding.
     since: Instant,
 }
 
@@ -144,8 +146,9 @@ impl Parts {
             let mut next: Vec<_> = self.missing.drain(..capacity.min(allowed)).collect();
             self.asked += next.len();
             if self.missing.is_empty() && next.is_empty() && was_idle {
-                // All parts have been requested and this member is idle. Ask it too for the parts
-                // that have not arrived, in case the other members are slow.
+                // Every part has been requested, and this member has no requests outstanding. Also
+                // request the parts that have not arrived yet from this member, in case the others
+                // are slow.
                 next = open;
             }
             if was_idle {
@@ -178,7 +181,8 @@ pub(super) struct Fetch {
     tried_at: Option<Instant>,
     /// Members whose snapshots failed to restore.
     unreadable: BTreeSet<PeerId>,
-    /// Whether members save snapshots in the background, so that asking several is cheap.
+    /// Whether the download may use several members at once. That is cheap only if members save
+    /// snapshots in the background.
     is_shared: bool,
     left: Arc<LeftoverParts>,
 }
@@ -389,7 +393,8 @@ impl Fetch {
         self.received.clear();
     }
 
-    /// Records that a member's snapshot failed to restore. Returns whether all `peers` have failed.
+    /// Records that the snapshot from `from` could not be restored. Returns whether that has
+    /// now happened with the snapshots of all `peers`.
     pub(super) fn refuse(&mut self, from: PeerId, peers: &[PeerId]) -> bool {
         self.done();
         self.unreadable.insert(from);

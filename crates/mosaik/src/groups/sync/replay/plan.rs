@@ -65,7 +65,7 @@ impl Plan {
         }
     }
 
-    /// Records the range that a peer holds.
+    /// Records the range of commands that a peer holds.
     pub(super) fn available(&mut self, peer: PeerId, held: IndexRange) {
         if self.distrusted.contains(&peer) {
             return;
@@ -181,7 +181,8 @@ impl Plan {
         true
     }
 
-    /// Returns whether no request to `peer` for the range starting at `first` is outstanding.
+    /// Returns whether a response from `peer` for the range starting at `first` matches no
+    /// outstanding request, for example because the request has timed out.
     pub(super) fn is_late(&self, peer: PeerId, first: Index) -> bool {
         self.fetches
             .get(&first)
@@ -198,7 +199,8 @@ impl Plan {
         self.fetches.is_empty() && (!self.again.is_empty() || self.unasked <= self.last)
     }
 
-    /// Clears the list of distrusted peers if it contains all of `peers`, leaving nobody to ask.
+    /// Trusts all peers again if every one of `peers` is distrusted, since there would
+    /// otherwise be nobody left to ask.
     pub(super) fn forgive(&mut self, peers: &BTreeSet<PeerId>) {
         if self.distrusted.is_superset(peers) {
             self.distrusted.clear();

@@ -46,7 +46,7 @@ pub struct LogReplaySession<M: StateMachine> {
     plan: Plan,
     /// The position to catch up to, fixed when the session starts.
     target: Cursor,
-    /// The commit index. Later commands are stored but not applied.
+    /// The index of the last committed command. Later commands are stored but not applied.
     commit: Index,
     /// New commands from the leader that come after `target`, buffered until catch-up is complete.
     tail: Vec<(M::Command, Term)>,
@@ -266,7 +266,7 @@ impl<M: StateMachine> LogReplaySession<M> {
             .log()
             .time_at(self.target.index())
             .unwrap_or_default();
-        // Skip buffered commands that the snapshot covers, since it may extend past the target.
+        // A restored snapshot may end after `target`. Skip the buffered commands that it includes.
         let known = position(driver).index() - self.target.index();
         let tail = core::mem::take(&mut self.tail).into_iter();
         let tail = tail

@@ -27,7 +27,8 @@ async fn fetches_are_spread_over_members_and_applied_in_order() {
         world.check(Index::from(10_000));
         let served: Vec<_> = world.others.iter().map(|other| other.served).collect();
         assert_eq!(served.iter().sum::<usize>(), 10_000);
-        // Every member should serve a share, unless reordering delays its replies past the end.
+        // Every member should serve some of the commands. With reordering, however, a member's
+        // replies may arrive too late for it to be asked for its share.
         let shared = served.iter().all(|served| *served >= 1_000);
         assert!(shared || reordered, "{served:?}");
     }

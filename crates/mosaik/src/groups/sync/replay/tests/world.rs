@@ -467,7 +467,8 @@ impl World {
         }
         for other in &mut self.others {
             if let Some(mut provider) = other.provider.take() {
-                // Ignore the result: the provider is polled again either way.
+                // Ignore the result. `Ready` only means that the provider has no work at the
+                // moment.
                 let _: Poll<()> = provider.poll(cx, other);
                 other.provider = Some(provider);
             }
