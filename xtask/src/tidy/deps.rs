@@ -120,6 +120,8 @@ fn check_direction(package: &Value) -> Vec<Violation> {
             let internal = to == "mosaik" || to.starts_with("mosaik-");
             let wrong = match layer {
                 _ if RUNTIME.contains(&to) => !may_run,
+                _ if to == "testkit" => !["mosaik-bench", "xtask"].contains(&name),
+                _ if to.starts_with("near-intents") => name != "near-intents",
                 Some((_, may)) => internal && !may.contains(&to),
                 None if name == "mosaik-cli" => {
                     internal && !["mosaik", "mosaik-relay"].contains(&to)
@@ -179,6 +181,8 @@ mod tests {
             ("mosaik-primitives", "mosaik"),
             ("mosaik-sim", "mosaik"),
             ("mosaik-bench", "mosaik-protocol"),
+            ("mosaik", "testkit"),
+            ("mosaik-cli", "near-intents-core"),
         ] {
             let expected = format!("{from}: must not depend on {to}");
             assert_eq!(found(&json!([ours(from, None, to)])), [expected]);

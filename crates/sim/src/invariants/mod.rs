@@ -92,7 +92,7 @@ pub enum Fact<'f> {
     Leads,
     /// The node answered a strong read.
     Reads {
-        /// The lineage and index of the latest write that was acknowledged before the read began.
+        /// The lineage and the highest index that any member had applied when the read began.
         floor: (Lineage, LogIndex),
         /// The index at which the read was served.
         index: LogIndex,

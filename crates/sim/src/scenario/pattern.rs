@@ -1,7 +1,7 @@
 //! Matches scenario sentences against patterns.
 //!
-//! A pattern is a sentence with holes: `{nodes}`, `{node}`, `{number}`, `{time}`, `{key}`, and
-//! words with alternatives (`crash|crashes`). Matching is by whole words; commas are ignored.
+//! A pattern is a sentence with holes: `{nodes}`, `{node}`, `{number}`, `{time}`, `{key}`,
+//! `{word}` and alternatives (`crash|crashes`). Matching is by whole words; commas are ignored.
 
 use crate::queue::{MILLI, Nanos, SECOND};
 
