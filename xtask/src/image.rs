@@ -31,7 +31,6 @@ const TOOLS: &[(&str, &str)] = &[
 /// The environment variable that overrides the host's apt sources.
 const SOURCES: &str = "TDX_IMAGE_APT_SOURCES";
 
-/// Builds the image and boots it `runs` times.
 pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     let root = &root.canonicalize()?;
     let missing: Vec<_> = TOOLS

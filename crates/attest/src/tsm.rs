@@ -18,7 +18,6 @@ use {
     },
 };
 
-/// Default path of the kernel's interface.
 const SYSTEM: &str = "/sys/kernel/config/tsm/report";
 
 /// An error while requesting evidence.

@@ -30,7 +30,6 @@ impl Write for Log {
 }
 
 impl Log {
-    /// Returns the log output since the last call.
     fn take(&self) -> String {
         String::from_utf8(std::mem::take(&mut *self.0.lock().unwrap())).unwrap()
     }

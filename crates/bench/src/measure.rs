@@ -56,7 +56,6 @@ impl Counter {
     }
 }
 
-/// A measured throughput.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rate {
     /// Events per second of wall-clock time.
@@ -100,7 +99,6 @@ pub(crate) fn median_of(figures: &mut [f64]) -> f64 {
     figures[figures.len() / 2]
 }
 
-/// Aborts the tasks in turn, and waits for each to end.
 pub(crate) async fn abort(tasks: impl IntoIterator<Item = JoinHandle<()>>) {
     for task in tasks {
         task.abort();

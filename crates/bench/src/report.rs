@@ -6,16 +6,11 @@ use {
     serde::Serialize,
 };
 
-/// The performance target of a benchmark.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {
-    /// The minimum ratio of the measured value to the baseline.
     RatioAtLeast(f64),
-    /// The maximum ratio of the measured value to the baseline.
     RatioAtMost(f64),
-    /// A lower bound on the measured value.
     AtLeast(f64),
-    /// An upper bound on the measured value.
     AtMost(f64),
 }
 
@@ -64,7 +59,6 @@ impl Figure {
     }
 }
 
-/// The result of one round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outcome {
     value: f64,

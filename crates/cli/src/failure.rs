@@ -46,7 +46,6 @@ impl Failure {
         }
     }
 
-    /// Creates a failure for an expired `--timeout`.
     pub(crate) fn timeout(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -54,7 +53,6 @@ impl Failure {
         }
     }
 
-    /// Creates a failure for a command that a signal interrupted.
     pub(crate) fn interrupted() -> Self {
         Self {
             message: "interrupted".to_owned(),

@@ -10,7 +10,6 @@ use {
     std::{borrow::Cow, collections::HashMap, fmt},
 };
 
-/// The ticket class for announced names.
 const CLASS: &str = "mosaik.cli.names";
 /// The maximum number of names read from one ticket.
 const MAX_NAMES: usize = 1_024;

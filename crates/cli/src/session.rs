@@ -171,7 +171,6 @@ impl NetworkArgs {
     }
 }
 
-/// Starts a network, unless a signal arrives first.
 pub(crate) async fn start(builder: NetworkBuilder) -> Result<Network, Failure> {
     tokio::select! {
         network = Box::pin(builder.build()) => Ok(network?),

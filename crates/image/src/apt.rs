@@ -23,7 +23,6 @@ const INDEX_MAX_AGE: Duration = Duration::from_hours(24);
 
 #[derive(Debug)]
 pub(crate) struct Apt {
-    /// The cache directory for downloaded packages.
     directory: PathBuf,
     options: Vec<String>,
 }
@@ -77,7 +76,6 @@ impl Apt {
         output(command.current_dir(place).env("LC_ALL", "C"))
     }
 
-    /// Returns the first of `names` that is an available package.
     pub(crate) fn first_of<'n>(&self, names: &[&'n str]) -> Result<&'n str, Error> {
         for name in names {
             let found = self.run("apt-cache", &["pkgnames", name])?;

@@ -22,7 +22,6 @@ use {
     },
 };
 
-/// Path of the firmware inside the OVMF packages.
 const FIRMWARE: &str = "usr/share/ovmf/OVMF.fd";
 
 /// Returns a builder for a minimal image: the program, its libraries and the distribution's

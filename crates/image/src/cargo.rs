@@ -37,7 +37,6 @@ fn emit(instruction: &str, value: impl Display) {
     }
 }
 
-/// Sets a compile-time environment variable.
 pub(crate) fn set(name: &str, value: &str) {
     emit("rustc-env", format_args!("{name}={value}"));
 }
@@ -69,7 +68,6 @@ impl Script {
         &self.package
     }
 
-    /// Returns the default output directory for images.
     pub(crate) fn artifacts(&self) -> PathBuf {
         self.output.join("tdx-artifacts")
     }

@@ -24,7 +24,6 @@ pub(crate) enum Node {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// The permissions.
     pub(crate) mode: u32,
     pub(crate) node: Node,
 }

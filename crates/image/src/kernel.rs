@@ -18,12 +18,10 @@ pub(crate) struct Kernel {
     pub(crate) image: Vec<u8>,
     /// Maps module names to their paths and possibly compressed contents.
     modules: BTreeMap<String, (String, Vec<u8>)>,
-    /// Names of the modules built into the kernel.
     built_in: BTreeSet<String>,
 }
 
 impl Kernel {
-    /// Reads a custom kernel image, without modules.
     pub(crate) fn custom(image: &Path) -> Result<Self, Error> {
         Ok(Self {
             image: fs::read(image).map_err(Error::file(image))?,

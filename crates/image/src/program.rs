@@ -5,7 +5,6 @@ use {
     std::{collections::BTreeSet, path::Path, process::Command},
 };
 
-/// Path of the program in the guest.
 pub(crate) const PATH: &str = "app/program";
 
 /// Adds the program to the image, and its shared libraries at the same paths as on the host.

@@ -19,7 +19,6 @@ impl<R: sealed::Root> Root for R {}
 
 pub(crate) mod sealed {
     pub trait Root {
-        /// The name of the output subdirectory.
         const NAME: &'static str;
         /// Returns the distribution's root file system archive, if one is used.
         fn archive(&self) -> Option<super::Archive>;
@@ -33,7 +32,6 @@ pub(crate) mod sealed {
 pub struct Archive {
     /// The distribution's name.
     pub(crate) distribution: &'static str,
-    /// The file name under which the archive is published.
     pub(crate) name: String,
     /// The path of a custom archive, if set.
     pub(crate) path: Option<PathBuf>,

@@ -19,7 +19,6 @@ pub(crate) fn text(name: &'static str, setting: &mut String) {
     }
 }
 
-/// Overrides an optional setting if the variable is set.
 pub(crate) fn option<T: From<String>>(name: &'static str, setting: &mut Option<T>) {
     if let Some(value) = variable(name) {
         *setting = Some(value.into());

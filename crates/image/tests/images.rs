@@ -17,7 +17,6 @@ use {
     testkit::{guest, or_skip, test_command},
 };
 
-/// A temporary directory for one test.
 struct Workshop(tempfile::TempDir);
 
 impl Workshop {
@@ -203,7 +202,6 @@ fn downloads_must_match_their_published_digest() {
     );
 }
 
-/// Builds a Debian package that contains one file.
 fn package(path: &str, content: &[u8]) -> Vec<u8> {
     let mut data = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();

@@ -50,7 +50,6 @@ pub(crate) enum Rule {
     },
 }
 
-/// A call on the builder of one side, or of both.
 pub(crate) struct Call {
     side: Option<Side>,
     method: Ident,

@@ -24,7 +24,6 @@ use {
 /// Number of services. A static, because `World::topics_of` cannot capture variables.
 static SERVICES: AtomicUsize = AtomicUsize::new(1);
 
-/// How long the traffic is measured.
 const MEASURED: Duration = Duration::from_secs(30);
 /// Number of nodes that join after the network has converged.
 const NEWCOMERS: usize = 20;

@@ -89,7 +89,6 @@ fn no_content(headers: &HeaderMap) -> Builder {
     }
 }
 
-/// The validated parameters of a WebSocket upgrade request.
 struct UpgradeRequest {
     accept: String,
     version: Version,

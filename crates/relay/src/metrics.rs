@@ -69,7 +69,6 @@ counters! {
     renewed_tickets_total,
 }
 
-/// An atomic counter or gauge.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
 

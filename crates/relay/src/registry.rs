@@ -37,7 +37,6 @@ struct Mailbox {
 
 #[derive(Debug)]
 pub(crate) enum Outgoing {
-    /// An encoded message, ready to be written.
     Message(Bytes),
     /// Reports whether this connection is now the one that receives the client's messages.
     Active(bool),

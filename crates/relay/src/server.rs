@@ -37,10 +37,8 @@ use {
 
 /// Maximum size of a request's headers, which must be large enough for a ticket.
 const HEADER_BYTES: usize = 32 << 10;
-/// Delay before retrying after `accept` fails.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// State shared by all tasks of a relay.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) access: Access,

@@ -27,7 +27,6 @@ pub(crate) type Socket = WebSocketStream<TokioIo<Upgraded>>;
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
 /// Maximum number of messages written in one batch, so that reads are not starved.
 const BATCH: usize = 64;
-/// Time allowed for a write to a client.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between checks of a client's admission and liveness.
 const TICK: Duration = Duration::from_secs(1);
@@ -49,7 +48,6 @@ mod kind {
     pub(super) const STATUS: u8 = 13;
 }
 
-/// The connection status reported to a client.
 #[derive(Clone, Copy)]
 enum Status {
     Healthy = 0,

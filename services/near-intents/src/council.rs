@@ -10,10 +10,8 @@ use {
     std::time::{Duration, Instant},
 };
 
-/// The delay before a failed command is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Queries the auction with the given consistency.
 pub(crate) async fn ask(
     group: &Group<Machine>,
     question: Question,

@@ -20,7 +20,6 @@ use {
     tokio::sync::broadcast,
 };
 
-/// A member's role in the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Seat {
     /// A voter, which orders and stores commands.
@@ -46,15 +45,11 @@ pub(crate) enum Notice {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
-    /// The status of an intent.
     Status(Hash),
-    /// Whether the auction knows the message with this hash.
     Knows(Hash),
-    /// When the next clock tick is due.
     NextTick,
     /// A page of settlements, given the first index and the maximum count.
     Settlements(u64, usize),
-    /// The balances of an account.
     Balances(AccountId),
     /// Whether all balances add up to what was deposited.
     AddsUp,
@@ -66,7 +61,6 @@ pub(crate) enum Question {
     Open(usize),
     /// The latest settlements, up to the given count.
     Latest(usize),
-    /// The settlement with this id.
     Settlement(Hash),
     /// The quotes for a request.
     Offers(Hash),

@@ -46,7 +46,6 @@ pub(crate) const ASSETS: &[Asset; 4] = &[
 
 /// The names of the demo's user and its two solvers.
 pub(crate) const ACCOUNTS: [&str; 3] = ["user", "north", "south"];
-/// The number of voters in the auction's group.
 pub(crate) const AUCTIONEERS: u32 = 3;
 
 impl Asset {

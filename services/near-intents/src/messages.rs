@@ -8,7 +8,6 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// A user's request to execute an intent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order {
     /// The signed intent as JSON, not yet verified.

@@ -43,7 +43,6 @@ impl Node {
         Ok(Box::pin(builder.build()).await?)
     }
 
-    /// Joins the group that runs the auction.
     pub(crate) fn group(
         &self,
         network: &Network,

@@ -10,7 +10,6 @@ use {
     },
 };
 
-/// The child processes of one network.
 pub(crate) struct Nodes {
     network: String,
     processes: Vec<(String, Child)>,

@@ -23,7 +23,6 @@ use {
     std::time::Duration,
 };
 
-/// How often to poll for new settlements.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a standby relayer tries to acquire the lease.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
@@ -139,7 +138,6 @@ fn submit(chain: &mut Ledger, settlement: &Settlement, now_ms: u64) -> Progress 
     }
 }
 
-/// Formats a one-line summary of a settlement.
 fn describe(node: &Node, settlement: &Settlement, progress: &Progress) -> String {
     let [user, other] = &settlement.members[..] else {
         return format!("{}: {progress:?}", settlement.id);

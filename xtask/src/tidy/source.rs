@@ -19,7 +19,6 @@ pub(crate) fn check(name: &str, text: &str) -> Vec<Violation> {
     found
 }
 
-/// Finds markers of unfinished work.
 fn unfinished(name: &str, views: &Views) -> Vec<Violation> {
     let macros = ["todo", "unimplemented"]
         .into_iter()

@@ -41,7 +41,6 @@ impl<'a> Signed<'a> {
         })
     }
 
-    /// Verifies the signature with `key` and returns the payload.
     pub(super) fn verify(&self, key: &[u8]) -> Result<Value<'a>, Refusal> {
         let algorithm: &'static dyn VerificationAlgorithm =
             match read(self.protected)?.get(1).and_then(Value::integer) {
@@ -65,7 +64,6 @@ impl<'a> Signed<'a> {
         read(self.payload)
     }
 
-    /// Returns the payload without verifying the signature.
     pub(super) fn unverified(&self) -> Result<Value<'a>, Refusal> {
         read(self.payload)
     }

@@ -99,7 +99,6 @@ fn read(list: &[u8]) -> Result<RevocationList, Refusal> {
 }
 
 impl List {
-    /// Checks that the list is signed by `root` and valid at `now`.
     fn check(
         content: RevocationList,
         root: &Certificate,

@@ -87,7 +87,6 @@ fn product_of(certificate: &Certificate) -> Result<Product, Refusal> {
     found.ok_or(Refusal::QuoteIssuer)
 }
 
-/// Reads the firmware versions from the certificate's extensions.
 fn firmware_of(certificate: &Certificate) -> Option<Firmware> {
     let version = |part: u8| {
         let value = certificate.extension(&format!("{FIRMWARE}.{part}"))?;

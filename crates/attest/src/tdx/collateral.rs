@@ -159,7 +159,6 @@ impl Collateral {
         &self.identity
     }
 
-    /// Checks that the collateral is valid at `now`.
     pub(super) fn check_time(&self, now: DateTime<Utc>) -> Result<(), Refusal> {
         if now < self.starts {
             return Err(Refusal::CollateralFromTheFuture(self.starts));

@@ -11,7 +11,6 @@ const IDENTIFIER: u8 = 6;
 const ENUMERATED: u8 = 10;
 const SEQUENCE: u8 = 0x30;
 
-/// The processor properties that the extension records.
 pub(super) struct Processor {
     pub(super) id: [u8; 16],
     pub(super) family: [u8; 6],

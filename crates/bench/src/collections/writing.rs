@@ -16,13 +16,10 @@ use {
     tokio::task::JoinHandle,
 };
 
-/// Number of concurrent `insert` calls.
 const CONCURRENCY: usize = 64;
-/// Number of concurrent `extend` calls.
 const BATCHES: usize = 4;
 const WATCHERS: usize = 4;
 
-/// Tasks that write until they are stopped.
 pub(super) struct Writing {
     /// Entries written.
     pub(super) counter: Counter,

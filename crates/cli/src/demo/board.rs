@@ -2,7 +2,6 @@
 
 use {crate::io::units, core::time::Duration, std::collections::VecDeque};
 
-/// The window over which rates are averaged.
 const WINDOW: Duration = Duration::from_secs(1);
 /// The number of points kept for the throughput chart.
 const HISTORY: usize = 240;

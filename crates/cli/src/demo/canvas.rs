@@ -17,7 +17,6 @@ pub(super) enum Style {
 }
 
 impl Style {
-    /// Returns the style's SGR parameters (ECMA-48).
     const fn parameters(self) -> &'static str {
         match self {
             Self::Plain => "0",

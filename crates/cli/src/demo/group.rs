@@ -28,7 +28,6 @@ use {
 
 /// The node indices of the members: the first three consumers. Smaller demos have no group.
 pub(crate) const MEMBERS: Range<usize> = 1..4;
-/// How often a member submits its count.
 const COUNT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The command that reports a member's total number of readings.

@@ -83,7 +83,6 @@ impl Sharing {
         readers.filter_map(move |(node, reader)| (Some(*node) != killed).then_some(reader))
     }
 
-    /// Returns the map's current state for the demo's display.
     pub(crate) fn sample(&self, killed: Option<usize>) -> MapSample {
         let version = self.writer.version();
         let behind = |reader: &MapReader<u64, u64>| version.distance(&reader.version());

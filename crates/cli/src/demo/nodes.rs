@@ -142,7 +142,6 @@ impl Nodes {
             .collect()
     }
 
-    /// Returns the current state of all nodes.
     pub(crate) fn sample(&self) -> Sample {
         let ids: Vec<PeerId> = self
             .networks

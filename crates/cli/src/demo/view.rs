@@ -14,7 +14,6 @@ const MATRIX_NAME: usize = 9;
 const MATRIX_CELL: usize = 3;
 /// The minimum terminal width and height for drawing frames.
 const FRAMED: (usize, usize) = (60, 15);
-/// The minimum height of the throughput chart.
 const CURVE_MIN: usize = 2;
 
 /// A column of the table of nodes.
@@ -62,7 +61,6 @@ impl Column {
         }
     }
 
-    /// Returns the columns that fit into `width`.
     fn fitting(width: usize) -> Vec<Self> {
         let mut columns = Self::ALL.to_vec();
         for spare in Self::DROP_ORDER {

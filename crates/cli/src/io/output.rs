@@ -62,7 +62,6 @@ impl Output {
         self.batches.send(batch).await.is_ok()
     }
 
-    /// Resolves when the writer has failed.
     pub(crate) async fn failed(&self) {
         self.batches.closed().await;
     }

@@ -32,7 +32,6 @@ fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 
-/// Returns the claims of a valid token.
 fn claims() -> Value {
     json!({
         "iss": "joe", "aud": "us", "sub": hex(&PEER), "role": "solver",
@@ -46,7 +45,6 @@ fn signed_by(key: &dyn SigningAlgorithm, header: &str, claims: &str) -> String {
     format!("{message}.{}", BASE64.encode(&key.sign(message.as_bytes())))
 }
 
-/// Signs a token with the trusted key.
 fn signed(header: &str, claims: &str) -> String {
     signed_by(&issuer(), header, claims)
 }
@@ -223,7 +221,6 @@ refused! {
 
 struct EdDsaBytes([u8; 32]);
 
-/// Returns the issuer's public key.
 fn public() -> EdDsaBytes {
     EdDsaBytes(
         ed25519_dalek::SigningKey::from_bytes(&[1; 32])

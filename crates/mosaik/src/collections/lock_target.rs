@@ -16,7 +16,6 @@ use {
 pub(super) enum Target {
     /// A standalone lock, replicated by its own consensus group.
     Single(Replicated<Lease>, Option<Disposal>),
-    /// One named lock of a `Locks` collection.
     Named(Replicated<Leases>, Digest),
 }
 

@@ -42,7 +42,6 @@ fn describe() {
     }
 }
 
-/// The metrics of one collection on one node.
 pub(super) struct Metrics {
     pub(super) size: Gauge,
     pub(super) syncs: Counter,
@@ -58,7 +57,6 @@ impl core::fmt::Debug for Metrics {
 }
 
 impl Metrics {
-    /// `size` is the name of the collection's size metric.
     pub(super) fn new(size: &'static str, network: &Digest, group: &Digest) -> Self {
         let (network, group) = (network.short().to_string(), group.short().to_string());
         util::late::describe_with("collections", describe);

@@ -64,7 +64,6 @@ impl<S: State> Replicated<S> {
         mismatch.map(|(theirs, why)| Mismatch::new(schema, theirs, why))
     }
 
-    /// Returns the fingerprint of this handle's value type.
     pub(super) fn schema(&self) -> Fingerprint {
         self.reader.schema.fingerprint
     }

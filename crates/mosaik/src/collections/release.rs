@@ -7,7 +7,6 @@ use {
     tokio::time::Instant,
 };
 
-/// Retry delay after a rejected command.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long to retry before leaving the lease to expire. Long enough to outlast an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);

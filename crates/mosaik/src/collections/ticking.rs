@@ -52,7 +52,6 @@ pub(crate) struct Time {
 }
 
 impl Time {
-    /// Updates the tick deadline from `timers`.
     pub(crate) fn see(&self, timers: Option<&Timers>) {
         let next = timers.and_then(|timers| {
             let at = Instant::now() + timers.until_tick()?;

@@ -57,7 +57,6 @@ macro_rules! integers {
 
 integers!(i8, i16, i32, i64, u8, u16, u32, u64);
 
-/// Several encoded items in one buffer.
 #[derive(Debug)]
 pub(super) struct Encoded {
     bytes: BytesMut,

@@ -99,7 +99,6 @@ pub struct Changes<T> {
     when: groups::When,
     /// Yields an item when a stall begins, changes or ends. Set by `with_stalls`.
     stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
-    /// The version of the latest update.
     version: Version,
 }
 
@@ -247,7 +246,6 @@ impl<S: State> Watcher<S> {
         }
     }
 
-    /// Returns the next update, if one is ready.
     fn now(&mut self) -> Option<RawUpdate<S>> {
         if self.steps.as_slice().is_empty() {
             match self.shared.store.after(self.seen) {

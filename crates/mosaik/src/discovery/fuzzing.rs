@@ -22,12 +22,10 @@ pub(crate) fn datagram(bytes: &[u8]) -> bool {
     true
 }
 
-/// Decodes a DHT record.
 pub(crate) fn record(bytes: &[u8]) -> bool {
     super::bootstrap::dht::fuzz_record(bytes)
 }
 
-/// Decodes a rendezvous note.
 #[cfg(unix)]
 pub(crate) fn note(bytes: &[u8]) -> bool {
     super::bootstrap::rendezvous::fuzz_note(bytes)

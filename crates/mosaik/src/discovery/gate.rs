@@ -73,7 +73,6 @@ impl Gate {
         Self(None)
     }
 
-    /// Returns whether no ticket is required.
     pub(super) const fn is_open(&self) -> bool {
         self.0.is_none()
     }

@@ -7,7 +7,6 @@ use {
     mosaik_protocol::catalog::{EntryFault, Refusal},
 };
 
-/// Handles to the metrics of one network's discovery.
 pub(super) struct Metrics {
     refused: ByReason,
     pub(super) catalog_size: Gauge,

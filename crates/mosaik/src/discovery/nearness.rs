@@ -11,7 +11,6 @@ use {
     tokio::time::Instant,
 };
 
-/// Maximum concurrent measurements per consumer.
 const MAX_CONCURRENT: usize = 4;
 /// Lower bound on the configured measurement interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -31,7 +30,6 @@ pub(crate) fn decides<T: PartialEq>(peer: &PeerInfo, wanted: impl Fn(&PeerInfo) 
 pub(crate) struct Measuring {
     discovery: Discovery,
     interval: Duration,
-    /// When each peer's next measurement is due.
     due: HashMap<PeerId, Instant>,
     in_flight: FuturesUnordered<BoxFuture<'static, ()>>,
 }

@@ -72,7 +72,6 @@ pub(super) enum Action {
     Return(Duration),
     /// Contact the process at this address to find out whether it uses this node's key.
     Call(EndpointAddr),
-    /// A peer entered the catalog.
     Discovered,
     /// Ask this peer to become a direct neighbour in the gossip overlay.
     Join(PeerId),
@@ -126,7 +125,6 @@ struct Core {
     reported_rtts: HashMap<PeerId, Duration>,
     rtts_changed: bool,
     actions: VecDeque<Action>,
-    /// Callers waiting for a catalog sync with each peer.
     syncs: HashMap<PeerId, Vec<oneshot::Sender<bool>>>,
 }
 
@@ -500,7 +498,6 @@ impl State {
         self.finish(core);
     }
 
-    /// Increments a stream's consumer count in the local entry.
     pub(super) fn consumer_opened(&self, stream: StreamId) {
         let mut core = self.core.lock();
         if core.consumers.open(stream) {

@@ -310,7 +310,6 @@ fn found(others: usize) -> String {
     }
 }
 
-/// Returns a published name of the stream, or else its id.
 fn name(catalog: &Catalog, stream: &StreamId) -> String {
     let named = catalog.iter().find_map(|entry| entry.stream_name(stream));
     named.map_or_else(|| stream.short().to_string(), |name| format!("`{name}`"))

@@ -11,7 +11,6 @@ use {
 
 /// Longest sleep between checks of the wall clock, since timers stop while the system is suspended.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
-/// Backoff bounds for failed renewals.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_mins(1);
 

@@ -65,7 +65,6 @@ pub fn revocations_from_file(
     Ok(list)
 }
 
-/// The file's content, or the read error.
 type Content = Result<Vec<u8>, String>;
 
 struct File {

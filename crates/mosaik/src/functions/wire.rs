@@ -31,7 +31,6 @@ const MAX_INLINE_BYTES: usize = 8 << 10;
 const ASK_BYTES: usize = 128;
 const HEAD_BYTES: usize = 5;
 
-/// The request header.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ask {
     /// The remaining timeout, if any. It is relative, so clocks need not agree.
@@ -41,7 +40,6 @@ pub(super) struct Ask {
     pub(super) types: u64,
     /// An encoded description of the caller's types. Sent only if the handler has asked for it.
     pub(super) described: Option<Bytes>,
-    /// The idempotency key.
     pub(super) key: Option<Digest>,
     pub(super) trace: Option<TraceContext>,
     /// Whether the caller expects a stream of responses.
@@ -100,10 +98,8 @@ impl Ask {
     }
 }
 
-/// The response header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
-    /// Number of calls in flight at the handler.
     pub(super) load: u32,
     /// The encoded schemas of the handler's types. Empty if the caller has the same types.
     pub(super) described: Bytes,
@@ -126,7 +122,6 @@ impl Reply {
     }
 }
 
-/// One frame of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame {
     Answer(Bytes),
@@ -145,7 +140,6 @@ pub(super) enum FrameError {
     Ended(#[from] ReadExactError),
 }
 
-/// A frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     kind: u8,

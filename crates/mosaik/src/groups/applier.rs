@@ -40,7 +40,6 @@ use {
     tokio::sync::{Notify, oneshot},
 };
 
-/// Maximum number of queued weak queries.
 const MAX_QUERIES: usize = 65_536;
 /// Maximum total size of queued state sync messages.
 const MAX_SYNC_BYTES: usize = 64 << 20;
@@ -87,7 +86,6 @@ struct Queue<M: StateMachine> {
     closed: bool,
 }
 
-/// The state machine's progress.
 #[derive(Clone, Copy, Debug, Default)]
 struct Applied {
     upto: LogIndex,
@@ -98,7 +96,6 @@ struct Applied {
     notified: bool,
 }
 
-/// The queue of a group's state machine.
 pub(super) struct Applier<M: StateMachine> {
     slot: Slot,
     inbox: Arc<Inbox>,
@@ -154,7 +151,6 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Queues a weak query.
     pub(super) fn query(&self, asked: PendingQuery<M>) {
         let mut queue = self.queue.lock();
         if queue.closed {

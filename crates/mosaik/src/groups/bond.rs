@@ -21,7 +21,6 @@ use {
     tokio::sync::watch,
 };
 
-/// Bond operations that the driver implements.
 pub(crate) trait BondControl: Send + Sync {
     /// Asks the driver to close the bond and send the reason to the peer.
     fn close(&self, reason: ApplicationClose);
@@ -299,7 +298,6 @@ impl<M: StateMachine> Bonds<M> {
         writers.map(|(peer, _)| *peer).collect()
     }
 
-    /// Returns whether the peer is bonded and may write.
     pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {
         self.now().get(peer).is_some_and(|bond| bond.may_write())
     }

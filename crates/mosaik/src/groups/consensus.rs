@@ -108,7 +108,6 @@ const fn max_voters() -> u32 {
     5
 }
 
-/// Upper bound for every duration setting.
 const MAX_DURATION: Duration = Duration::from_hours(24);
 
 impl Default for ConsensusConfig {

@@ -74,7 +74,6 @@ impl Applying {
         }
     }
 
-    /// Sets the log position and term that the machine sees.
     pub(crate) const fn set_member(&mut self, log_position: Cursor, current_term: Term) {
         self.log_position = log_position;
         self.current_term = current_term;

@@ -299,7 +299,6 @@ impl<M: StateMachine> Group<M> {
         });
     }
 
-    /// Encodes the commands and submits them to the driver.
     fn propose(
         &self,
         commands: Vec<M::Command>,
@@ -350,14 +349,12 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-/// What the caller of a proposal waits for.
 #[derive(Clone, Copy)]
 enum WaitFor {
     Applied,
     Accepted,
 }
 
-/// Why commands were not submitted.
 enum NotSent {
     Nothing,
     TooMany,

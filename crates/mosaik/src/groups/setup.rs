@@ -41,10 +41,8 @@ pub(crate) trait Machine: Send + Sync {
     /// Resets the state, because the following entries belong to another lineage.
     fn start_over(&self);
 
-    /// Delivers a proposal's outcome.
     fn resolve(&self, reply: Reply, outcome: Outcome);
 
-    /// Answers a query with strong consistency from the current state.
     fn answer(&self, question: ErasedQuery);
 
     /// Fails a query with strong consistency, giving `outcome` as the reason.
@@ -53,7 +51,6 @@ pub(crate) trait Machine: Send + Sync {
     /// Returns the last index applied in `epoch`. Each reset of the machine starts a new epoch.
     fn applied(&self, epoch: u64) -> LogIndex;
 
-    /// Delivers a peer's state sync message.
     fn receive(&self, peer: PeerId, message: Bytes);
 
     /// Fetches state from other members until the machine reaches the position in `meta`.
@@ -74,7 +71,6 @@ pub(crate) trait Machine: Send + Sync {
     /// Writes a snapshot of the state to the store, for the driver to install afterwards.
     fn save(&self, request: SaveRequest);
 
-    /// Restores a stored state at startup.
     fn restore(&self, state: StoredState);
 
     /// Returns the hook that rewrites a collection's commands when two forks of it merge.
@@ -86,9 +82,7 @@ pub(crate) trait Machine: Send + Sync {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SaveError {
-    /// The machine does not save its state.
     Cannot,
-    /// The store or the machine failed.
     Failed(String),
     /// Cancelled because the group is ending or the state is being replaced.
     Ended,
@@ -144,7 +138,6 @@ impl Drop for SaveRequest {
     }
 }
 
-/// A snapshot in the node's store.
 pub(crate) struct StoredState {
     pub(crate) store: DiskStore,
     pub(crate) group: Digest,
@@ -188,7 +181,6 @@ impl Shared {
         }
     }
 
-    /// Marks the group as ended on this node.
     pub(crate) fn end(&self, why: Option<Halted>) {
         self.leadership.send_modify(|shown| {
             shown.online = false;
@@ -263,7 +255,6 @@ impl Drop for SharedGuard {
     }
 }
 
-/// A request to start a group.
 pub(crate) struct Join {
     pub(crate) slot: Slot,
     pub(crate) config: Arc<GroupConfig>,

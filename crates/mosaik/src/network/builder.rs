@@ -184,7 +184,6 @@ impl NetworkBuilder {
         self
     }
 
-    /// Validates and returns the configuration.
     pub(super) fn config(self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
         Ok(NetworkConfig {

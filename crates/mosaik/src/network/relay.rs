@@ -80,7 +80,6 @@ pub(super) fn token(text: &str) -> Result<String, Error> {
     Ok(token.to_owned())
 }
 
-/// Parses the certificates in a PEM file.
 pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let pem = mosaik_primitives::text::strip_bom_bytes(pem);
     let wrong = |why: String| Error::RelayConfig(format!("relay certificates: {why}"));

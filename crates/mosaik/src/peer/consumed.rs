@@ -27,7 +27,6 @@ type Prefix = [u8; 4];
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Consumed {
     Listed(BTreeSet<(Prefix, u32)>),
-    /// Too many streams to list.
     Many,
 }
 

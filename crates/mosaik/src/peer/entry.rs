@@ -279,7 +279,6 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Sets the streams that the peer consumes.
     #[must_use]
     pub(crate) fn consuming(mut self, consumed: Consumed) -> Self {
         let changed = self.consumed != consumed;
@@ -298,12 +297,10 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Whether the peer is only an observer in the group.
     pub(crate) fn observes(&self, group: &GroupId) -> bool {
         self.observed.contains(group)
     }
 
-    /// Sets whether the peer is only an observer in a group.
     #[must_use]
     pub(crate) fn observing(mut self, group: &GroupId, observes: bool) -> Self {
         let changed = self.observed.set(group, observes);

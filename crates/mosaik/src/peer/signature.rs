@@ -9,7 +9,6 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// The kind of data that a signature is made for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Statement {
     /// The digest of one version of the signer's catalog entry.

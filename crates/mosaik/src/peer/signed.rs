@@ -48,7 +48,6 @@ impl SignedPeerEntry {
         self.0
     }
 
-    /// Returns the wire encoding of the entry and its signature.
     pub(crate) fn encode(&self) -> bytes::Bytes {
         codec::try_serialize(self).expect("an entry in memory always encodes")
     }

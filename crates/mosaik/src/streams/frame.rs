@@ -38,7 +38,6 @@ pub(super) fn finish_item(buffer: &mut BytesMut) -> usize {
     start
 }
 
-/// Returns the size of an item frame's length prefix.
 pub(super) fn prefix_len(framed: &[u8]) -> usize {
     let continued = framed.iter().take_while(|byte| **byte & 0x80 != 0);
     1 + continued.count()

@@ -7,10 +7,8 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// The consumer's subscription request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subscribe {
-    /// The consumer's criteria, encoded by `Criteria::to_wire`.
     pub(super) criteria: Bytes,
     /// The earlier subscription to resume, if any.
     pub(super) resume: Option<Resume>,
@@ -69,7 +67,6 @@ impl Resume {
     }
 }
 
-/// Identifies an accepted subscription and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subscribed {
     /// Identifies this incarnation of the producer.

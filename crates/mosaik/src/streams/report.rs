@@ -104,7 +104,6 @@ impl SmallWrites {
     }
 }
 
-/// Sends a consumer's reports.
 pub(super) struct Reporter {
     send: SendStream,
     reported: u64,

@@ -24,7 +24,6 @@ pub(crate) fn ask<T>(what: &'static str, callback: impl FnOnce() -> T) -> Option
         .ok()
 }
 
-/// Extracts the message from a panic payload.
 fn text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))

@@ -73,7 +73,6 @@ struct Inner {
     state: Mutex<State>,
     verdict_ready: Condvar,
     updates: watch::Sender<()>,
-    /// Forwards validator changes to watchers.
     _listener: Arc<Listener>,
     refused: ByReason,
     /// The runtime to enter during validation, because validators may use Tokio.
@@ -86,9 +85,7 @@ struct State {
     /// Pending validations and their waiters.
     requests: HashMap<PeerId, Request>,
     order: VecDeque<PeerId>,
-    /// Whether a thread is processing the queue.
     has_worker: bool,
-    /// When the running validation started.
     busy_since: Option<Instant>,
 }
 

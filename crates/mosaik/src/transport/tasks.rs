@@ -77,7 +77,6 @@ impl Tasks {
         self.cancel.is_cancelled()
     }
 
-    /// Tells every task to end.
     pub(crate) fn cancel(&self) {
         self.cancel.cancel();
         self.tracker.close();

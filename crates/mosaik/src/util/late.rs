@@ -29,7 +29,6 @@ pub(crate) fn metrics<T>(look_up: impl FnOnce() -> T) -> T {
     metrics::with_recorder(|under| metrics::with_local_recorder(&Late { under }, look_up))
 }
 
-/// A counter with one series per reason.
 pub(crate) struct ByReason {
     name: &'static str,
     network: String,

@@ -15,7 +15,6 @@ use {
     tokio::sync::broadcast::error::RecvError,
 };
 
-/// A user-defined close reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Maintenance;
 
@@ -46,7 +45,6 @@ impl PartialEq<ApplicationClose> for Maintenance {
 
 impl CloseReason for Maintenance {}
 
-/// Waits for the only bond of a two-member group.
 async fn bond(group: &Group<Counter>) -> Bond<Counter> {
     let bonds = group.bonds();
     loop {

@@ -195,7 +195,6 @@ struct Member {
     store: SharedStore<u64>,
 }
 
-/// Joins a group that needs `voters` members to bootstrap.
 fn join(node: &Network, voters: usize) -> Member {
     let millis = Duration::from_millis;
     let consensus = ConsensusConfig::builder()

@@ -19,7 +19,6 @@ use {
 pub(crate) struct Process {
     child: ChildGuard,
     reports: Receiver<Report>,
-    /// The last reported path to the other node.
     path: Arc<Mutex<String>>,
     directory: TempDir,
 }

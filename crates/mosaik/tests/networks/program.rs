@@ -16,7 +16,6 @@ use {
 
 /// The environment variable that holds the child's [`Order`] as JSON.
 pub(crate) const ORDER: &str = "MOSAIK_TEST_NETWORKS_ORDER";
-/// The prefix of output lines that carry a report.
 pub(crate) const REPORT_PREFIX: &str = "said: ";
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/relay");
@@ -34,7 +33,6 @@ pub(crate) enum Order {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) network: String,
-    /// The seed of the node's secret key.
     pub(crate) seed: u8,
     pub(crate) sends: bool,
     /// The seeds of the bootstrap peers' keys. The node gets only their ids, not their addresses.
@@ -60,7 +58,6 @@ pub(crate) enum Report {
     },
     /// The stream ended after this many numbers.
     End(u64),
-    /// A check in the child failed.
     Wrong(String),
 }
 

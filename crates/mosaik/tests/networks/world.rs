@@ -2,7 +2,6 @@
 
 use testkit::Namespace;
 
-/// How a site connects to the internet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Site {
     /// A public address without a firewall.

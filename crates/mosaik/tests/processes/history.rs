@@ -28,7 +28,6 @@ impl Call {
     }
 }
 
-/// An event in a client's history.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Note {
     Invoked {

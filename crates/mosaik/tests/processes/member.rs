@@ -38,7 +38,6 @@ pub(crate) const ROLE: &str = "MOSAIK_TEST_MEMBER";
 /// The environment variable that names a directory for the members' log files. File names
 /// do not include the test's name, so tests overwrite each other's logs.
 const LOG: &str = "MOSAIK_TEST_LOG";
-/// The prefix of output lines that carry a report.
 pub(crate) const REPORT_PREFIX: &str = "@ ";
 
 const CLIENTS: u64 = 4;
@@ -80,7 +79,6 @@ pub(crate) enum Report {
     Noted(Note),
     /// A client's operation failed or has an unknown outcome.
     Failed,
-    /// All clients have stopped.
     Stopped,
     /// A page of applied command ids, in order. An empty page ends the list.
     Held(Vec<Id>),
@@ -89,7 +87,6 @@ pub(crate) enum Report {
 /// A message from the test to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// Stop the clients.
     Stop,
     /// Report all applied commands.
     Show,

@@ -109,7 +109,6 @@ impl Copy {
     }
 }
 
-/// A group of processes with a temporary directory.
 pub(crate) struct Cluster {
     /// Declared first, so that the processes are killed before their directory is removed.
     processes: Vec<Option<Process>>,
@@ -372,7 +371,6 @@ impl Cluster {
         );
     }
 
-    /// Suspends or resumes a member's process.
     pub(crate) fn pause(&self, member: usize, paused: bool) {
         use rustix::process::{Pid, Signal, kill_process};
         let process = self.processes[member]

@@ -31,7 +31,6 @@ struct Bare {
 }
 
 impl Bare {
-    /// Subscribes to `stream` with the default criteria.
     async fn subscribe(network: &Network, stream: Digest) -> Self {
         let key = SecretKey::from_bytes(Digest::random().as_bytes());
         let id = *network.network_id();

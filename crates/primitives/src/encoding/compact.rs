@@ -66,7 +66,6 @@ pub(super) fn read<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T> {
 }
 
 impl Compact<'_> {
-    /// Flushes the inline buffer to `out`.
     fn append(&mut self) {
         self.out.extend_from_slice(&self.buffer[..self.len]);
         self.len = 0;
@@ -81,7 +80,6 @@ impl Compact<'_> {
         self.len += 1;
     }
 
-    /// Writes an unsigned LEB128 varint.
     #[inline]
     fn varint(&mut self, value: u64) {
         if self.len > BUFFER_BYTES - MAX_VARINT_BYTES {

@@ -89,7 +89,6 @@ pub(super) const FIRST_NAME: u64 = 2;
 /// Maximum number of indexed names per value. Further names are always written in full.
 pub(super) const NUMBERED_NAMES: usize = 256;
 
-/// A serializer that includes field and variant names.
 pub(super) struct Named<'b> {
     out: &'b mut BytesMut,
     names: Vec<&'static str>,

@@ -22,7 +22,6 @@ use {
     },
 };
 
-/// Maximum nesting depth of a value.
 pub(super) const MAX_DEPTH: u16 = 256;
 /// The decoder visits at most this many values, plus [`STEPS_PER_BYTE`] per input byte.
 const STEPS: usize = 4_096;
@@ -199,7 +198,6 @@ fn text(bytes: &[u8]) -> Result<&str> {
     core::str::from_utf8(bytes).map_err(|_| Unreadable::new("a text is not UTF-8"))
 }
 
-/// How a value is encoded.
 #[derive(Clone, Copy)]
 pub(super) enum Form<'de> {
     /// The self-describing encoding.

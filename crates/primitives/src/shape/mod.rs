@@ -70,7 +70,6 @@ pub(crate) enum Number {
     F64,
 }
 
-/// The fields of a struct, in the order in which they are written.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) fields: Vec<Field>,
@@ -211,7 +210,6 @@ impl fmt::Display for Number {
     }
 }
 
-/// Maximum nesting depth displayed.
 const SHOWN_DEPTH: usize = 3;
 /// Maximum number of fields, elements or variants displayed per type.
 const SHOWN_PARTS: usize = 12;

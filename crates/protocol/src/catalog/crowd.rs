@@ -177,7 +177,6 @@ impl PartialView {
         }
     }
 
-    /// Schedules a broadcast of this node's topics.
     pub(super) fn call_at(&mut self, when: Instant) {
         self.must_call = true;
         self.next_call = self.next_call.min(when);

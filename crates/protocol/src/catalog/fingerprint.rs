@@ -8,7 +8,6 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// The hash of one item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ItemHash([u64; 4]);
 

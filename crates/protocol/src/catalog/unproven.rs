@@ -120,7 +120,6 @@ impl Unproven {
         expired
     }
 
-    /// Returns when the next report expires.
     pub(super) fn next_deadline(&self) -> Instant {
         let deadlines = self.0.values().map(|waiting| waiting.until);
         deadlines.min().unwrap_or(Instant::FAR_FUTURE)

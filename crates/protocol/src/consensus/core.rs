@@ -83,13 +83,11 @@ pub struct Core {
     pub(super) clock: Clock,
     pub(super) storing: Storing,
     pub(super) log: Log,
-    /// The last entry known to be committed.
     pub(super) commit: LogIndex,
     /// The last committed entry that was handed to the driver to be applied.
     pub(super) emitted: LogIndex,
     /// The number of commands emitted to the driver.
     pub(super) emitted_commands: Index,
-    /// The last entry that the driver has reported as applied.
     pub(super) applied: LogIndex,
     /// Entries handed to the driver but not yet applied. Each tuple holds the entry's index, the
     /// number of commands in the log up to that entry, and the entry's size in bytes.

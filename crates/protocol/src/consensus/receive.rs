@@ -49,7 +49,6 @@ impl Core {
         }
     }
 
-    /// Returns the lineage this member belongs to; [`Lineage::NONE`] for none.
     pub(super) fn lineage(&self) -> Lineage {
         self.storing.hard().lineage
     }

@@ -10,7 +10,6 @@ use {
     core::fmt::{self, Display, Formatter, Write},
 };
 
-/// How strongly an operator binds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Binding {
     Or,
@@ -118,7 +117,6 @@ fn is_plain(segment: &str, index: usize) -> bool {
     (is_name && (index > 0 || !KEYWORDS.contains(&segment))) || is_index
 }
 
-/// Whether an unquoted name can start with `c`.
 pub(super) fn is_name_start(c: char) -> bool {
     c.is_alphabetic() || c == '_'
 }

@@ -19,7 +19,6 @@ const WORDS: usize = 4;
 /// The results of up to this many tests are stored without an allocation.
 const INLINE_TESTS: usize = WORDS * 64;
 
-/// The results of the tests, one bit each.
 pub(super) struct Outcomes {
     inline: [u64; WORDS],
     spilled: Vec<u64>,

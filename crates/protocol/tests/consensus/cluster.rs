@@ -207,7 +207,6 @@ impl Cluster {
         node.config.incarnation += 1_000;
     }
 
-    /// Restores a stopped member's disk from an earlier copy.
     pub(crate) fn put_back(&mut self, id: Id, copy: Disk) {
         let node = self.nodes.get_mut(&id).unwrap();
         assert!(node.core.is_none(), "nobody uses the disk");

@@ -27,7 +27,6 @@ use {
 /// The timeout, in virtual time, of an assertion that starts with `Soon`.
 const SOON: Nanos = 30 * SECOND;
 
-/// The state of a running scenario.
 pub(super) struct Stage {
     pub(super) world: World,
     /// The operation that a script refers to as "the write" or "the read".
@@ -458,7 +457,6 @@ impl Stage {
         }
     }
 
-    /// The highest term that any running node is in.
     pub(super) fn term(&self) -> u64 {
         let up = self.world.nodes.iter().filter(|node| node.is_up());
         up.map(|node| node.view.term.0).max().unwrap_or_default()

@@ -198,7 +198,6 @@ impl World {
         }
     }
 
-    /// Schedules `input` for the node's core after a delay.
     pub(crate) fn schedule_input(&mut self, node: usize, after: Nanos, input: Input) {
         let life = self.nodes[node].life;
         let at = self.now() + after;

@@ -20,7 +20,6 @@ use {
     },
 };
 
-/// The number of batches in flight per group.
 const IN_FLIGHT: usize = 8;
 
 struct Unpark(Thread);

@@ -101,7 +101,6 @@ impl ModelGroup {
     }
 }
 
-/// The expected contents of a store.
 #[derive(Debug, Default)]
 pub(super) struct Model {
     pub(super) groups: BTreeMap<GroupId, ModelGroup>,

@@ -28,7 +28,6 @@ pub(super) const RECORDS: TableDefinition<'_, RecordKey, &[u8]> = TableDefinitio
 pub(super) type MetaTable<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 pub(super) type RecordTable<'t> = redb::Table<'t, RecordKey, &'static [u8]>;
 
-/// An open redb file.
 #[derive(Debug)]
 pub(super) struct Database {
     /// `None` only while the database is being dropped.

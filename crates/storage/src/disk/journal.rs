@@ -88,7 +88,6 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Creates a journal in two empty files.
     pub(super) fn initialize(
         media: &[(Arc<dyn Medium>, String); 2],
         capacity: u64,

@@ -129,7 +129,6 @@ impl Media {
     }
 }
 
-/// The name of the redb database file.
 pub(super) const TABLES: &str = "groups.redb";
 pub(super) const JOURNALS: [&str; 2] = ["journal-0", "journal-1"];
 

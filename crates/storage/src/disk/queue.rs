@@ -169,7 +169,6 @@ struct QueueState {
 
 pub(super) enum Taken {
     Batches(Vec<Pending>),
-    /// The queue is empty and closed.
     Closed,
 }
 

@@ -9,7 +9,6 @@ use {
     mosaik_protocol::store::{Entry, GroupId, GroupState, Incarnation, Position, SnapshotMeta},
 };
 
-/// Format version of the file and of every record in it.
 pub(super) const FORMAT: u16 = 1;
 const CHECKSUM_LEN: usize = 8;
 
@@ -20,7 +19,6 @@ pub(super) struct Space(pub(super) u64);
 /// Key of a record: its space, then the log index or chunk number.
 pub(super) type RecordKey = (u64, u64);
 
-/// The stored metadata of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GroupRecord {
     pub(super) state: GroupState,
@@ -29,7 +27,6 @@ pub(super) struct GroupRecord {
     pub(super) staging: Space,
 }
 
-/// The stored metadata of the whole store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(super) struct NodeRecord {
     /// The next unused [`Space`] id.

@@ -16,7 +16,6 @@ use {
 
 pub(crate) const GROUP: GroupId = GroupId::from_u8(1);
 
-/// Creates stores in temporary directories.
 pub(crate) struct OnDisk {
     name: &'static str,
     directories: Vec<TempDir>,

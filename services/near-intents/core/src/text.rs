@@ -5,7 +5,6 @@ use {
     serde::de::{self, Visitor},
 };
 
-/// A visitor that parses a string with `FromStr`.
 pub(crate) struct FromText<T>(pub(crate) PhantomData<T>);
 
 impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for FromText<T> {

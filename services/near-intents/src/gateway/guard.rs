@@ -25,9 +25,7 @@ pub(super) type Client = [u8; 32];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
-    /// The API key is missing or unknown.
     Key,
-    /// The client exceeded its rate limit.
     Rate,
 }
 

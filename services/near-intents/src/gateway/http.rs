@@ -42,7 +42,6 @@ use {
     },
 };
 
-/// How many clients may be connected.
 const MAX_CONNECTIONS: usize = 1000;
 /// How many connections beyond `MAX_CONNECTIONS` get a 503 response. Any more are just closed.
 const MAX_REFUSALS: usize = 100;
@@ -75,7 +74,6 @@ impl Server {
         Self(Arc::new(Inner { desk, guard, page }))
     }
 
-    /// Accepts and serves connections forever.
     pub(super) async fn serve(self, listener: TcpListener) {
         let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
@@ -366,7 +364,6 @@ fn parameter<'r>(request: &'r Request<Body>, name: &str) -> Option<&'r str> {
     pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
-/// Builds the response to a CORS preflight request.
 fn preflight(expected: &Method) -> Answer {
     Response::builder()
         .status(StatusCode::NO_CONTENT)

@@ -28,9 +28,7 @@ const CACHE_TTL: Duration = Duration::from_millis(250);
 const MAX_OPEN: usize = 50;
 /// How many quotes are shown per request or intent.
 const MAX_QUOTES: usize = 5;
-/// How many settlements are shown.
 const MAX_SETTLEMENTS: usize = 50;
-/// How many nodes are shown.
 const MAX_NODES: usize = 100;
 /// The maximum displayed length of untrusted text, in bytes.
 const MAX_TEXT: usize = 200;
@@ -41,7 +39,6 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
-/// Returns the response for the static file at `path`, if there is one.
 pub(super) fn file(path: &str) -> Option<Response<Full<Bytes>>> {
     let (kind, text) = match path {
         "/" => ("text/html", include_str!("page/index.html")),

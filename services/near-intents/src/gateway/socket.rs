@@ -33,7 +33,6 @@ const MAX_UNREAD: u64 = 1024 * 1024;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of quotes in flight per connection. Reading pauses at this limit.
 const MAX_QUOTES: usize = 100;
-/// How often the gateway pings a solver.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// A solver is disconnected if it sends nothing, or blocks a write, for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -63,11 +62,9 @@ pub(super) fn accept(headers: &HeaderMap) -> Option<String> {
     })
 }
 
-/// Why a solver is disconnected.
 enum End {
     /// The solver left, or the connection broke.
     Gone,
-    /// The gateway closes the connection with this code and reason.
     Close(CloseCode, &'static str),
 }
 

@@ -23,7 +23,6 @@ use {
 
 pub(crate) use traders::trade;
 
-/// The options of a load test.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Plan {
     /// How many intents to publish.

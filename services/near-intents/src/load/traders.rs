@@ -23,7 +23,6 @@ use {
 
 /// The line printed just before the first intent is published.
 pub(super) const BEGIN: &str = "begin";
-/// How many accounts trade.
 const USERS: usize = 50;
 /// The maximum number of intents that are published but not yet matched.
 const MAX_OPEN: usize = 1000;

@@ -13,7 +13,6 @@ use {
     testkit::{ChildGuard, TempDir, seconds},
 };
 
-/// The API keys of two clients.
 pub(crate) const KEYS: [&str; 2] = ["the key of the first client", "the key of the other client"];
 
 /// Polls `ask` until it returns `Some`. Panics on timeout.
@@ -36,7 +35,6 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Starts three auctioneers and a gateway.
     pub(crate) fn start() -> Self {
         let network = format!("near-intents-gateway-{}", std::process::id());
         let directory = TempDir::new("gateway");

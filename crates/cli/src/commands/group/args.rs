@@ -146,7 +146,6 @@ pub(crate) struct RemoveArgs {
     pub(crate) nodes: NodeArgs,
 }
 
-/// Parses an id prefix and converts it to lower case.
 pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
     let text = text.trim().to_ascii_lowercase();
     let is_hex = text.chars().all(|letter| letter.is_ascii_hexdigit());

@@ -37,7 +37,6 @@ impl ItemChange {
 /// The collection's version after a command, and the changes that the command made.
 pub(crate) type Step = (u64, Arc<[ItemChange]>);
 
-/// Records the effects of a command.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     /// The changes to report to watchers, or `None` if there are no watchers.
@@ -100,7 +99,6 @@ const STEPS_PER_FETCH: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap;
 
-/// Recent changes, grouped by command.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     changes: VecDeque<Step>,

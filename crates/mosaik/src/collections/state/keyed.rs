@@ -57,7 +57,6 @@ pub(crate) enum KeyedOperation<'a> {
     },
 }
 
-/// One change in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Edit<'a> {
     Insert(#[serde(borrow)] Entry<'a>),

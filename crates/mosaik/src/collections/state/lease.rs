@@ -20,7 +20,6 @@ pub(crate) enum LeaseOperation<'a> {
     Acquire {
         #[serde(borrow)]
         attempt: Raw<'a>,
-        /// The acquiring node's id.
         #[serde(borrow)]
         holder: Raw<'a>,
         /// The lease duration in milliseconds.

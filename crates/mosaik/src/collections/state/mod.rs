@@ -47,9 +47,7 @@ pub(crate) use {
 /// The context of a command being applied. It is identical on every member.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cx {
-    /// The schema of the command's values.
     pub(crate) schema: Fingerprint,
-    /// The command's log index.
     pub(crate) index: u64,
     /// The term of the leader that accepted the command.
     pub(crate) term: u64,
@@ -60,9 +58,7 @@ pub(crate) struct Cx {
 
 /// The state of one kind of collection. Clones are cheap because they share structure.
 pub(crate) trait State: Clone + Send + Sync + 'static {
-    /// The name of this collection kind.
     const KIND: &'static str;
-    /// The name of the size metric.
     const SIZE: &'static str;
     /// Whether the order of `items` is significant, and therefore part of the digest.
     const IS_ORDERED: bool;

@@ -133,7 +133,6 @@ pub(crate) struct Queue<P> {
     free: Option<OrdMap<Rank<P>, Item>>,
     /// Claimed keys, by the index of the claiming command.
     claims: OrdMap<u64, Arc<[u8]>>,
-    /// The claims' expiry timers.
     timers: Timers,
     capacity: u64,
 }
@@ -254,7 +253,6 @@ impl<P: OrderedKey> Queue<P> {
         self.order.get_min().map(|(_, item)| item)
     }
 
-    /// Returns the oldest entry with the highest priority.
     pub(crate) fn first_of_highest(&self) -> Option<&Item> {
         let ((highest, _), _) = self.order.get_max()?;
         let first: Rank<P> = (highest.clone(), (0, 0));

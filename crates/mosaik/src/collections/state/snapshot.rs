@@ -16,7 +16,6 @@ use {
     std::io::{self, Read, Write},
 };
 
-/// The format version that starts each snapshot.
 const FORMAT: u8 = 1;
 /// Maximum size of a snapshot's header or of one item. No command can write a larger item.
 const MAX_PART: u32 = 32 << 20;
@@ -36,7 +35,6 @@ pub(crate) struct Content<S> {
     pub(crate) reports: Reports,
 }
 
-/// A collection's log command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command<'a, O> {
     /// Registers a value type.

@@ -30,7 +30,6 @@ pub(crate) struct KeyHasher {
 }
 
 impl KeyHasher {
-    /// Creates a hasher for `K`, seeded from `secret`.
     pub(crate) fn of<K: Datum + Hash>(secret: &Digest) -> Self {
         fn key_hash<K: Datum + Hash>(seed: u64, key: &[u8]) -> u64 {
             // If decoding the key fails or panics in user code, fall back to hashing its raw bytes.
@@ -240,7 +239,6 @@ impl Table {
         black_box(slots.fold(0, |all, slot| all ^ slot.key_hash));
     }
 
-    /// Inserts an item and returns the previous item with the same key.
     pub(crate) fn insert(&mut self, item: Item) -> Option<Item> {
         let key_hash = self.key_hash(item.key());
         let bucket = self.buckets.get_mut(self.bucket_of(key_hash));
@@ -295,7 +293,6 @@ fn search(bucket: &[Slot], key_hash: u64, key: &[u8]) -> Result<usize, usize> {
     found.map(|at| first + at).map_err(|at| first + at)
 }
 
-/// An iterator over a snapshot of a table.
 pub(crate) struct Items {
     table: Table,
     bucket: usize,

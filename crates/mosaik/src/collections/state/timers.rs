@@ -66,7 +66,6 @@ impl Timer {
     }
 }
 
-/// A timer's entry in a snapshot.
 #[derive(Serialize, Deserialize)]
 struct Saved<'a> {
     timer: Timer,
@@ -81,7 +80,6 @@ pub(crate) struct Clock {
     now: u64,
     /// The leader's timestamp on the latest command, in milliseconds since the Unix epoch.
     seen: u64,
-    /// The term of the latest command.
     term: u64,
     /// The time in milliseconds from which fencing tokens are computed. Initially the first
     /// command's commit time; it is increased when new tokens must exceed earlier ones.

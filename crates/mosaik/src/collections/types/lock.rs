@@ -26,7 +26,6 @@ pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(1
 /// The minimum lease duration. It is long enough for several renewal attempts.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
 const RENEWALS_PER_LEASE: u32 = 4;
-/// Retry delay after a rejected command.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A distributed lock, for mutual exclusion or leader election.
@@ -235,7 +234,6 @@ impl Attempt {
         asked + timers::guaranteed(self.lease)
     }
 
-    /// Takes the lock if it is free.
     async fn acquire(&mut self) -> Result<Option<Held>, Error<()>> {
         if let Target::Single(shared, Some(disposal)) = &self.target {
             disposal.lift(shared).await?;

@@ -19,7 +19,6 @@ use {
 
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Retries for a peer passed to `Discovery::dial`.
 const DIAL_RETRIES: usize = 8;
 /// Retries for an automatically discovered peer. One is enough, since it will be discovered again.
 const FOUND_RETRIES: usize = 1;

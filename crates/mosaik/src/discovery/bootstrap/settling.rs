@@ -22,7 +22,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug)]
 pub(in crate::discovery) struct Settling {
     steps: Arc<watch::Sender<usize>>,
-    /// Whether any catalog sync has succeeded.
     synced: Arc<AtomicBool>,
     until: Instant,
 }

@@ -39,7 +39,6 @@ pub struct SharedKey {
 pub(crate) enum StartOrder {
     /// The duplicate identity check has not finished.
     Unknown,
-    /// This node started first, or has no duplicate.
     First,
     /// The given process started first and is still running.
     After(SharedKey),

@@ -29,10 +29,8 @@ use {
 
 /// Upper bound on iroh-gossip's framing overhead per message.
 const FRAMING_BYTES: usize = 1_024;
-/// Capacity of the command and neighbour event queues.
 const QUEUE_CAPACITY: usize = 256;
 
-/// A change in this node's gossip neighbours.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::discovery) enum Neighbor {
     Up(PeerId),
@@ -46,16 +44,13 @@ enum Command {
     Acknowledge(oneshot::Sender<()>),
     /// Restarts the gossip layer to disconnect a peer that is no longer admitted.
     Evict,
-    /// Simulates a lagged subscription.
     #[cfg(test)]
     Lag,
 }
 
-/// Why a subscription ended.
 enum End {
     /// The subscription missed messages, possibly including neighbour changes.
     Lagged,
-    /// iroh-gossip closed the subscription.
     Subscription,
     /// A peer must be evicted, which requires closing all gossip connections.
     Eviction,
@@ -73,7 +68,6 @@ pub(in crate::discovery) struct Gossip {
     active_view: ActiveView,
 }
 
-/// The background task behind [`Gossip`].
 pub(in crate::discovery) struct Task {
     layer: Layer,
     shared_layer: Arc<Mutex<Layer>>,

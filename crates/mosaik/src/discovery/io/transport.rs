@@ -137,7 +137,6 @@ impl Transport {
         self.queue(input, None);
     }
 
-    /// Queues an input from `peer`, charging `bytes` to its quota.
     pub(super) fn received(&self, peer: PeerId, bytes: usize, input: Input) {
         match self.0.incoming.take(peer, bytes) {
             Some(reservation) => self.queue(input, Some(reservation)),

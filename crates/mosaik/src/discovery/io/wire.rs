@@ -82,7 +82,6 @@ impl Greeting {
     }
 }
 
-/// A probe or its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::discovery) enum Datagram {
     Probe(u64),

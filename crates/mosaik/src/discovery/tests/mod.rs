@@ -24,7 +24,6 @@ fn long_timeout() -> Duration {
     seconds(90.0)
 }
 
-/// A network id that no other test uses.
 fn fresh() -> NetworkId {
     NetworkId::random()
 }

@@ -41,7 +41,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long after this node's catalog entry changes a `NotAllowed` refusal is still
 /// retried, because the handler may not have received this node's new ticket yet.
 const TICKET_PROPAGATION: Duration = Duration::from_secs(2);
-/// Maximum concurrent attempts per call.
 const MAX_ATTEMPTS: usize = 3;
 /// A handler that refused a call is retried only if the time left is at least `MARGIN`
 /// times the duration of the refused attempt. Otherwise the retry might time out, which
@@ -85,7 +84,6 @@ pub(super) enum Failure {
     Unknown(LinkError),
 }
 
-/// The state of a call across its attempts.
 struct Progress {
     begun: Instant,
     tried: Tried,

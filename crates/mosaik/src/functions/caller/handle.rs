@@ -198,7 +198,6 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         }
     }
 
-    /// Encodes the request and resolves the call's options.
     fn encode(self, many: bool) -> Result<EncodedCall, CallError<E>> {
         let request = self.request.encode();
         let request = request.map_err(|error| CallError::Encode(error.into()))?;

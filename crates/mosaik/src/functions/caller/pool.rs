@@ -29,7 +29,6 @@ pub(super) struct Settings {
     /// The id used to discover handlers.
     pub(super) id: FunctionId,
     pub(super) functions: Functions,
-    /// The admission policy for handlers.
     pub(super) policy: Policy,
     pub(super) types: Types,
     pub(super) config: Config,
@@ -69,7 +68,6 @@ impl Tried {
         self.0.push((peer, retry_at));
     }
 
-    /// Allows all handlers to be retried immediately.
     pub(super) fn allow_retries(&mut self) {
         let now = Instant::now();
         self.0
@@ -82,7 +80,6 @@ pub(super) enum Choice {
     Handler(CandidateInfo, Slot),
     /// No handler is expected to be available before this time.
     Later(Instant),
-    /// All handlers were tried.
     Exhausted,
     NoHandlers,
 }

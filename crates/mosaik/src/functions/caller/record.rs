@@ -128,7 +128,6 @@ impl Record {
         }
     }
 
-    /// Records a refusal for lack of capacity.
     pub(super) fn full(&self) {
         let mut state = self.0.lock();
         state.window = Some(state.open.saturating_sub(1));
@@ -139,7 +138,6 @@ impl Record {
         state.pause.double();
     }
 
-    /// Records a response and the load it reported.
     pub(super) fn answered(&self, load: usize) {
         let mut state = self.0.lock();
         state.failures = 0;
@@ -161,7 +159,6 @@ impl Record {
         }
     }
 
-    /// Records the failure of a call started at `begun`.
     pub(super) fn failed(&self, begun: Instant) {
         let mut state = self.0.lock();
         if begun < state.failed_at {

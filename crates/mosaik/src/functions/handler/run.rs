@@ -14,11 +14,9 @@ use {
     std::sync::Arc,
 };
 
-/// The result of executing a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     Answer(Bytes),
-    /// The function's own error.
     Error(Bytes),
     /// The call failed without a result from the function, for example because it panicked.
     Failure(Reason),

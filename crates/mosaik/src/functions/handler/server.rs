@@ -305,7 +305,6 @@ async fn begin<'s>(
     Ok((permit, claims))
 }
 
-/// Waits for the rest of a request.
 async fn read_request(begun: &mut Begun, call: &mut Call) -> Result<Bytes, Reason> {
     let front = std::mem::take(&mut call.front);
     let missing = call.ask.request_bytes as usize - front.len();
@@ -463,7 +462,6 @@ impl Drop for RunningCall<'_> {
     }
 }
 
-/// Writes the response to a call.
 struct Responder<'f> {
     functions: &'f Functions,
     serving: Arc<Serving>,

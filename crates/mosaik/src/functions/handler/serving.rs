@@ -75,7 +75,6 @@ pub(in crate::functions) struct Serving {
     pub(super) idle: Notify,
 }
 
-/// A concurrency permit for one call.
 pub(super) struct CallPermit(pub(super) Arc<Serving>);
 
 impl Serving {

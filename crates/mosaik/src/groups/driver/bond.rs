@@ -118,7 +118,6 @@ fn application_close(code: u32) -> ApplicationClose {
 }
 
 impl Member {
-    /// Starts maintaining a bond with the peer.
     pub(super) fn want(&mut self, peer: PeerId, io: &mut Io) {
         if self.leaving.is_some() {
             return;
@@ -253,7 +252,6 @@ impl Member {
         rights.is_some_and(|rights| rights.may_write())
     }
 
-    /// Decides whether to admit the sender of a hello.
     fn admit(&self, peer: PeerId, hello: &Hello, io: &Io) -> HelloDecision {
         if self.leaving.is_some() {
             return HelloDecision::Refused(reasons::GroupNotFound.into());
@@ -461,7 +459,6 @@ impl Member {
         }
     }
 
-    /// Handles the peer closing the bond.
     pub(super) fn on_bye(&mut self, peer: PeerId, code: u32, io: &mut Io) {
         let key = peer_key(&peer);
         self.note_reason(key, code, io);

@@ -22,12 +22,10 @@ pub(super) struct Handshake {
     heard: bool,
 }
 
-/// The actions to take after receiving a hello.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct HelloActions {
     /// The peer has restarted the handshake of an established bond.
     pub(super) renewed: bool,
-    /// A hello must be sent in reply.
     pub(super) reply: bool,
 }
 

@@ -30,7 +30,6 @@ pub(crate) type Slot = u32;
 /// Identifies a lane (a one-way stream of group messages). Never reused in a process.
 pub(crate) type LaneId = u64;
 
-/// Maximum number of queued application requests.
 const MAX_REQUESTS: usize = 65_536;
 /// Maximum total size of the commands in queued requests.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
@@ -131,7 +130,6 @@ pub(crate) enum LaneEvent {
     OutEnded,
 }
 
-/// A message to the driver.
 #[derive(Debug)]
 pub(crate) enum Command {
     Join(Box<Join>),
@@ -173,7 +171,6 @@ pub(crate) enum Command {
         slot: Slot,
         why: Halted,
     },
-    /// Send a state sync message to a peer.
     Sync {
         slot: Slot,
         peer: PeerId,
@@ -191,7 +188,6 @@ pub(crate) enum Command {
         epoch: u64,
         safe: Option<CommandIndex>,
     },
-    /// The result of staging a snapshot in the store.
     Saved {
         slot: Slot,
         group: Digest,
@@ -203,7 +199,6 @@ pub(crate) enum Command {
         peer: PeerId,
         slot: Slot,
     },
-    /// A peer's tickets have been validated.
     Validated {
         peer: PeerId,
         slot: Slot,
@@ -218,7 +213,6 @@ pub(crate) enum Command {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     Overloaded,
-    /// The driver has ended.
     Closed,
 }
 

@@ -93,7 +93,6 @@ impl Io {
         move || Instant::ZERO + origin.elapsed()
     }
 
-    /// Returns the next timer's deadline as a Tokio instant.
     pub(super) fn wake_at(&self) -> Option<tokio::time::Instant> {
         Some(self.origin + self.timers.wake_at(self.now)?.since(Instant::ZERO))
     }
@@ -102,13 +101,11 @@ impl Io {
         self.departure_window
     }
 
-    /// Advertises this node as a member or observer of the group.
     pub(super) fn list(&self, group: Digest, observes: bool) {
         self.discovery
             .update_local(|entry| entry.add_groups(group).observing(&group, observes));
     }
 
-    /// Stops advertising the group.
     pub(super) fn unlist(&self, group: Digest) {
         self.discovery
             .update_local(|entry| entry.remove_groups(group).observing(&group, false));

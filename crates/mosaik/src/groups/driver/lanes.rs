@@ -59,7 +59,6 @@ impl Quotas {
     }
 }
 
-/// Serves the lanes that peers open.
 pub(super) fn serve(
     links: &Links,
     inbox: &Arc<Inbox>,

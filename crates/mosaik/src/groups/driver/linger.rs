@@ -33,7 +33,6 @@ pub(super) struct Linger {
     store_time: Duration,
     /// The estimated number of concurrent callers: a decaying peak of the concurrent calls.
     callers: usize,
-    /// When a call was last answered.
     answered: Option<Instant>,
 }
 

@@ -102,7 +102,6 @@ impl Marks {
         is_due && bytes >= snapshot_bytes
     }
 
-    /// Records a compaction attempt.
     pub(super) const fn asked(&mut self) {
         self.asked = self.last;
         self.soon = false;

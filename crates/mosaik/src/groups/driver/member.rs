@@ -212,7 +212,6 @@ impl Member {
         Ok(member)
     }
 
-    /// Feeds an input to the core and executes its outputs.
     pub(super) fn handle(&mut self, input: Input, io: &mut Io) {
         self.touched = true;
         let Some(input) = self.compaction.defer(input) else {
@@ -224,7 +223,6 @@ impl Member {
         io.outputs = outputs;
     }
 
-    /// Adds a proposal to this round's batch.
     pub(super) fn propose(&mut self, propose: Propose, now: Instant) {
         if self.stateless {
             // Reject the proposal, because reporting its outcome needs a running state machine.
@@ -241,7 +239,6 @@ impl Member {
         });
     }
 
-    /// Starts a strong read.
     pub(super) fn read(&mut self, question: ErasedQuery, io: &mut Io) {
         let id = self.reads.insert(question);
         self.handle(Input::Read(id as u64), io);
@@ -457,7 +454,6 @@ impl Member {
         }
     }
 
-    /// Publishes the member's state to the handles.
     fn publish(&mut self) {
         let status = self.core.status();
         let leader = self.leader_of(&status);
@@ -652,7 +648,6 @@ impl Member {
         self.shared.status.lock().halted = Some(why);
     }
 
-    /// Stops the group on this node.
     pub(super) fn halt(&mut self, why: Halted) {
         tracing::error!(group = ?self.config.group_id(), %why, "group has stopped on this node");
         self.over = Some(EndReason::Halted(why));

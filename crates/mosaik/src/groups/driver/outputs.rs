@@ -384,7 +384,6 @@ impl Member {
         self.receive(next, io);
     }
 
-    /// Forwards a peer's state sync message to the applier.
     pub(super) fn on_sync(&self, peer: PeerId, message: Bytes) {
         let bond = self.bonds.get(&peer_key(&peer));
         if bond.is_some_and(|bond| bond.up.is_some()) {
@@ -392,7 +391,6 @@ impl Member {
         }
     }
 
-    /// Sends a state sync message to a bonded peer.
     pub(super) fn send_sync(&self, peer: PeerId, message: Bytes, io: &mut Io) {
         let bond = self.bonds.get(&peer_key(&peer));
         let Some(up) = bond.and_then(|bond| bond.up.as_ref()) else {

@@ -41,11 +41,9 @@ const MAX_STASHED: usize = 16;
 /// The state of an outgoing lane: a QUIC stream on which this node sends group messages to a peer.
 #[derive(Debug, Default)]
 pub(super) enum Out {
-    /// No lane is needed.
     #[default]
     None,
     Opening(LaneId),
-    /// Waiting to retry after a failure.
     Waiting,
     Open {
         lane: LaneId,
@@ -64,7 +62,6 @@ pub(super) struct In {
     _alive: oneshot::Sender<()>,
 }
 
-/// The lanes to and from one peer.
 #[derive(Debug)]
 pub(super) struct Peer {
     /// Groups that have or want a bond with the peer.
@@ -130,7 +127,6 @@ impl Peer {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Change {
     None,
-    /// The outgoing main lane has opened.
     Opened,
     /// A main lane (the stream for regular group traffic) was lost, which invalidates the
     /// handshakes made on it.

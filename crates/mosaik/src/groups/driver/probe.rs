@@ -22,7 +22,6 @@ use {
 
 /// Delay before the first round of probes. Doubles each round.
 const INITIAL_DELAY: Duration = Duration::from_secs(2);
-/// Maximum delay between rounds.
 const MAX_DELAY: Duration = Duration::from_mins(1);
 const PEERS_PER_ROUND: usize = 16;
 

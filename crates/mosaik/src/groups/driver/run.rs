@@ -36,7 +36,6 @@ const YIELD_THRESHOLD: usize = 8;
 /// Maximum number of commands and reads queued for a group that is starting. More are refused.
 const MAX_STASHED: usize = 4_096;
 
-/// A group that has not started yet.
 struct Opening {
     machine: Arc<dyn Machine>,
     /// Requests received while the group starts.

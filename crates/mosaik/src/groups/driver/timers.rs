@@ -52,7 +52,6 @@ impl Timers {
         Some(at.min(now + core::time::Duration::from_hours(24)))
     }
 
-    /// Takes the first timer that is due.
     pub(super) fn pop(&mut self, now: Instant) -> Option<Timer> {
         let (at, timer) = *self.0.first()?;
         if at > now {

@@ -71,7 +71,6 @@ pub(crate) struct Probe {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
-    /// A message of the consensus core.
     Core {
         slot: u32,
         message: Bytes,
@@ -88,7 +87,6 @@ pub(crate) enum Frame {
         slot: u32,
         code: u32,
     },
-    /// A state sync message.
     Sync {
         slot: u32,
         message: Bytes,

@@ -43,7 +43,6 @@ pub(crate) enum Read {
     Frames,
     /// The next frame is too large to accept until the peer proves that it holds a group key.
     NeedsProof,
-    /// The peer has finished the lane.
     Finished,
 }
 

@@ -66,12 +66,10 @@ impl Queue {
     }
 }
 
-/// The stream and the chunks being written to it.
 #[derive(Debug, Default)]
 struct Pipe {
     stream: Option<SendStream>,
     chunks: Vec<Bytes>,
-    /// The number of chunks already written.
     written: usize,
     bytes: usize,
 }

@@ -42,7 +42,6 @@ pub(super) use {catching_up::CaughtUp, parts::Outlet, saving::MachineFactory};
 /// Consecutive decoded commands, and the reason why decoding stopped.
 type Decoded<C> = (Vec<Committed<C>>, End);
 
-/// Why decoding stopped.
 enum End {
     /// All commands were decoded.
     Reached,
@@ -72,11 +71,9 @@ pub(super) struct Replica<M: StateMachine> {
     is_partial: bool,
     policy: PanicPolicy,
     durability: Durability,
-    /// Whether commands are appended to the command store.
     keeps_commands: bool,
     /// State hashes that members compare to detect divergence. `None` if comparing is disabled.
     digests: Option<Digests>,
-    /// The state before the first command.
     initial: Initial<M>,
     /// Whether the warning about skipping undecodable commands has been logged.
     skip_reported: bool,
@@ -121,7 +118,6 @@ impl<M: StateMachine> Replica<M> {
         self
     }
 
-    /// Returns the position of the last applied command.
     pub(super) fn committed(&self) -> Cursor {
         self.parts.applying.committed()
     }
@@ -327,7 +323,6 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// Resets the machine to its initial state, if possible.
     pub(super) fn start_over(&mut self) -> Result<(), Halted> {
         let was_torn = self.is_torn() || self.is_partial && self.parts.touched;
         self.catching_up = None;

@@ -51,7 +51,6 @@ pub(super) struct Parts<M: StateMachine> {
 pub(super) enum Kind {
     /// A state sync message.
     Program = 0,
-    /// A digest of the sender's state.
     Digest = 1,
 }
 

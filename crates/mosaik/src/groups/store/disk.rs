@@ -35,7 +35,6 @@ pub(crate) struct Done {
     pub(crate) took: Duration,
 }
 
-/// A write batch in flight.
 #[derive(Debug)]
 struct Waiting {
     group: Digest,
@@ -43,7 +42,6 @@ struct Waiting {
     since: Instant,
 }
 
-/// The driver's handle on the node's store.
 #[derive(Debug)]
 pub(crate) struct Disk {
     store: DiskStore,
@@ -128,7 +126,6 @@ impl Disk {
         }
     }
 
-    /// Deletes a group's data.
     pub(crate) fn remove(&mut self, group: Digest, now: Instant) {
         let batch = WriteBatch::new(group).remove();
         let waiting = Waiting {
@@ -217,7 +214,6 @@ impl Disk {
     }
 }
 
-/// One group's log in the node's disk store.
 #[derive(Debug)]
 pub(crate) struct DiskLog {
     group: Digest,

@@ -15,7 +15,6 @@ use {
     mosaik_protocol::consensus::{Entry, LogIndex, Write},
 };
 
-/// Where a member keeps its log.
 #[derive(Debug)]
 pub(crate) enum Store {
     Memory(MemoryLog),

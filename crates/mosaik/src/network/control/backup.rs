@@ -37,7 +37,6 @@ pub(super) fn write(
     )
 }
 
-/// Backs up a stopped node.
 pub(super) fn write_stopped(
     directory: &Path,
     to: &Path,

@@ -26,7 +26,6 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// Response timeout when listing all local nodes. It is short, so that a suspended node,
 /// which never answers, does not hold up the listing for long.
 const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
-/// Maximum number of nodes queried concurrently.
 const CONCURRENT: usize = 64;
 
 /// Where a running node is reached.

@@ -75,7 +75,6 @@ pub(super) struct Arrived {
 }
 
 impl Arrived {
-    /// Reads a message of at most `max` bytes.
     pub(super) async fn read(from: &mut (impl AsyncRead + Unpin), max: u32) -> io::Result<Self> {
         let kind = match from.read_u8().await? {
             0 => Kind::Working,

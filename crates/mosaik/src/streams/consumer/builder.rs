@@ -269,7 +269,6 @@ impl Taken {
 /// State shared by a consumer's handle, coordinator and workers.
 pub(super) struct Shared<D> {
     pub(super) config: ConsumerConfig,
-    /// The admission policy for producers.
     pub(super) policy: Policy,
     /// Restricts subscriptions to the best-ranked producers.
     pub(super) preferred: Option<Preferred>,

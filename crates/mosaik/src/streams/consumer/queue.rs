@@ -58,7 +58,6 @@ struct Lane<D> {
     producer: PeerId,
     items: VecDeque<D>,
     bytes: usize,
-    /// Workers that are waiting for capacity.
     waiting: Vec<Waker>,
     /// The number of tasks that feed this lane: two while a new task takes over from an old one.
     /// The lane is removed once it has no tasks and no items.

@@ -16,7 +16,6 @@ const MAX_CHUNKS: usize = 64;
 /// Maximum capacity that the buffer for partly received items keeps from one item to the next.
 const KEPT_BYTES: usize = 64 << 10;
 
-/// Why reading ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReaderError {
     #[error(transparent)]
@@ -31,13 +30,11 @@ pub(super) enum ReaderError {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Read {
-    /// There may be more to parse.
     More,
     /// A control frame was read. In the stream, it comes after the items decoded so far.
     Control(Control),
     /// All fetched chunks have been parsed.
     Parsed,
-    /// The QUIC stream has finished.
     Finished,
 }
 

@@ -71,7 +71,6 @@ impl Tracked {
     }
 }
 
-/// The producers of one consumer.
 pub(super) struct Sources {
     known: Mutex<HashMap<PeerId, Tracked>>,
     updates: watch::Sender<()>,
@@ -85,7 +84,6 @@ impl Sources {
         }
     }
 
-    /// Records that a producer offers the stream.
     pub(super) fn expect(&self, producer: PeerId) {
         self.change(producer, |_| {});
     }

@@ -50,7 +50,6 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// How long to keep trying to reconnect after a connection breaks, even if discovery no
 /// longer lists the producer. A lossless producer keeps the subscription for equally long.
 const RECONNECT_WINDOW: Duration = Duration::from_secs(10);
-/// Maximum retry delay while reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Bytes reserved for the handshake fields other than the criteria and the item's schema.
 const HANDSHAKE_OVERHEAD: usize = 1 << 10;

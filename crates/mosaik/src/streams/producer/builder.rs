@@ -271,7 +271,6 @@ fn existing<D: Datum>(of_stream: &[(TypeId, Registered)]) -> Option<Producer<D>>
         .map(Producer::new)
 }
 
-/// Returns whether an encoded item matches `selector`.
 fn matches<D: Datum>(selector: &mut Selector, framed: &[u8]) -> bool {
     match frame::parse(framed, usize::MAX) {
         Ok(Parsed::Frame(Frame::Item(bytes), _)) => {

@@ -26,7 +26,6 @@ use {
     tokio::{sync::broadcast::error::RecvError, time::MissedTickBehavior},
 };
 
-/// Interval between checks while the queue is full.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Consecutive checks (5 s in total) after which a consumer that blocks the producer and makes no
 /// progress is disconnected. This leaves time to process one slow item.

@@ -39,7 +39,6 @@ use {
 
 /// How long a closing producer waits for a stalled consumer, unless the producer is lossless.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between checks of a consumer's progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Evaluates a filter on an encoded item.
@@ -84,7 +83,6 @@ pub(in crate::streams) struct Shared {
     confirmed: Notify,
     /// Notified when a sender finds the queue full.
     pub(super) refused: Notify,
-    /// Notified when a subscription ends.
     ended: Notify,
     closing: Notify,
     pub(super) matches: Matches,
@@ -204,7 +202,6 @@ impl Drop for Subscription {
 /// The next action for the task that sends a subscription's items to its consumer.
 pub(super) enum Next {
     Batch(Batch),
-    /// Disconnect the consumer for this reason.
     Disconnect(Reason),
     /// The producer has closed and every item is written.
     Drained,
@@ -575,7 +572,6 @@ impl Shared {
         }
     }
 
-    /// Records that a consumer has received `items` items in total.
     pub(super) fn confirm(&self, id: SubscriptionId, items: u64) {
         let mut wake = Vec::new();
         let all = self.state.lock().fanout.confirm(id, items, &mut wake);
@@ -653,7 +649,6 @@ impl Shared {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// Tells a subscription's writer to disconnect the consumer with `reason`.
     pub(super) fn disconnect(&self, id: SubscriptionId, reason: Reason) {
         let mut wake = Vec::new();
         self.state.lock().fanout.disconnect(id, reason, &mut wake);

@@ -81,7 +81,6 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Records that a consumer unsubscribed.
     pub(super) const fn left(&mut self) {
         self.delivered.left += 1;
     }

@@ -29,16 +29,12 @@ const WRITE_BYTES: usize = 256 << 10;
 /// How long to wait for a consumer's last progress report after it has stopped reading.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How a subscription ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
     /// The producer closed, and the consumer has everything.
     Drained,
-    /// The producer disconnected the consumer.
     Disconnect(Reason),
-    /// The consumer unsubscribed.
     Left,
-    /// The connection was lost.
     Lost,
     /// The consumer resumed on a new subscription.
     Replaced,

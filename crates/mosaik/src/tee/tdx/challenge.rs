@@ -352,7 +352,6 @@ impl Inner {
         });
     }
 
-    /// Sends a challenge and returns the peer's quote.
     async fn request_quote(&self, link: LinkUse) -> Option<Bytes> {
         let peer = link.peer();
         let answer = self

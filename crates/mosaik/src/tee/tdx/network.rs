@@ -20,7 +20,6 @@ use {
     std::{io, path::PathBuf, sync::Arc},
 };
 
-/// Default ticket lifetime.
 const LIFETIME: TimeDelta = TimeDelta::hours(24);
 
 mod sealed {
@@ -53,7 +52,6 @@ pub struct NetworkTdxOps<'n> {
     issuer: Issuer,
 }
 
-/// Settings for issuing this node's tickets.
 #[derive(Clone)]
 struct Issuer {
     source: Arc<dyn Source>,

@@ -23,7 +23,6 @@ const RETIRED: usize = 1 << (usize::BITS - 1);
 pub(crate) struct Conn {
     pub(super) connection: Connection,
     peer: PeerId,
-    /// Whether this node opened the connection.
     dialled: bool,
     /// The peer's quotas, shared with its other connections.
     share: Arc<Share>,
@@ -119,7 +118,6 @@ impl Conn {
         )
     }
 
-    /// Returns the current path and its round-trip time.
     pub(super) fn path(&self) -> (PeerPath, Duration) {
         let paths = self.connection.paths();
         let selected = paths.iter().find(iroh::endpoint::Path::is_selected);

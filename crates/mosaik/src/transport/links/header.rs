@@ -20,7 +20,6 @@ pub(crate) const VERSION: u8 = 1;
 const MAGIC: [u8; 2] = *b"mk";
 const FIXED_LEN: usize = 2 + 1 + 1 + 32 + 32;
 
-/// The protocol that a sub-stream carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(crate) enum Protocol {

@@ -24,7 +24,6 @@ use {
     tokio::time::{Instant, MissedTickBehavior},
 };
 
-/// Interval between liveness checks.
 const TICK: Duration = Duration::from_millis(250);
 /// A peer is pinged after this long without a packet from it.
 const PING_AFTER: Duration = Duration::from_millis(450);

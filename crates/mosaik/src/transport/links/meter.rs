@@ -35,7 +35,6 @@ impl Meter {
         }
     }
 
-    /// Counts an incoming connection that was refused.
     pub(super) fn refused(&self, reason: &'static str) {
         self.refused.count(reason);
     }

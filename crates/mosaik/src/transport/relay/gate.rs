@@ -61,7 +61,6 @@ pub(crate) struct Gate {
     password: String,
 }
 
-/// The side of a tunnel that closed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Transport,

@@ -25,7 +25,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Initial and maximum interval between probes of a dead relay.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
-/// Delay before retrying a relay that refused this node.
 const REFUSED_RETRY_DELAY: Duration = Duration::from_mins(10);
 
 /// The relay health checker. Cheap to clone.

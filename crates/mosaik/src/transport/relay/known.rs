@@ -80,7 +80,6 @@ impl Relays {
         all.any(|relay| relay.url == *url && relay.is_dead())
     }
 
-    /// Returns the configured relay that `url` points to.
     pub(super) fn at(&self, url: &RelayUrl) -> Option<&Relay> {
         let place = |url: &RelayUrl| (url.host_str().map(str::to_owned), port(url));
         self.all

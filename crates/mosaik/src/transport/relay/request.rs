@@ -10,7 +10,6 @@ use {
 /// Maximum size of a request's headers.
 const HEAD_BYTES: usize = 8 << 10;
 const MAX_HEADERS: usize = 64;
-/// The user name for proxy authentication.
 pub(super) const USER: &str = "mosaik";
 
 /// A request to a proxy (RFC 9110, section 9.3.6, and RFC 9112, section 3.2.2).

@@ -169,7 +169,6 @@ impl Core {
         self.proposals.resend_at = self.proposals.oldest_sent().map(|at| at + retry);
     }
 
-    /// As leader: handles proposals forwarded by another member.
     pub(crate) fn on_forward(&mut self, from: Member, forward: &Forward, out: &mut Outputs) {
         let count = forward.commands.len() as u32;
         let answer = |first, count, verdict| {

@@ -145,7 +145,6 @@ impl Proposals {
         }
     }
 
-    /// Fails all proposals because the member stops.
     pub(crate) fn fail(&mut self, out: &mut Outputs) {
         while let Some(pending) = self.remove_front() {
             let outcome = match lost(&pending) {

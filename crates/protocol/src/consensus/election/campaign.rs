@@ -28,7 +28,6 @@ use {
 #[derive(Debug, Default)]
 pub(crate) struct Following {
     pub(crate) leader: Option<Member>,
-    /// When the leader was last heard.
     pub(crate) heard: Instant,
     /// When to campaign, unless the leader is heard first.
     pub(crate) election_at: Instant,
@@ -179,7 +178,6 @@ impl Core {
         self.following.suspect_at = Some(self.now + jitter + reluctant);
     }
 
-    /// Returns whether this member believes that its leader is alive.
     pub(crate) fn leader_is_alive(&self) -> bool {
         if mutant!("vote-while-leader-lives") {
             return false;
@@ -209,7 +207,6 @@ impl Core {
         }
     }
 
-    /// Becomes a follower in `term`, of `leader` if one is known.
     pub(crate) fn become_follower(
         &mut self,
         term: Term,

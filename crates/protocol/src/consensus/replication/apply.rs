@@ -13,7 +13,6 @@ use crate::consensus::{
 const APPLY_ENTRIES: usize = 1_024;
 
 impl Core {
-    /// Returns the number of commands known to be committed.
     pub(crate) fn committed_commands(&self) -> Index {
         self.log
             .mark(self.commit)

@@ -18,7 +18,6 @@ use {
 /// Why entries are being read from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// To apply the entries to the state machine.
     Apply,
     /// To send the entries to a member that has fallen behind.
     Peer(Member),

@@ -45,7 +45,6 @@ pub(crate) struct Leader {
     pub(crate) most_voters: u32,
     /// The first entry of the leader's term.
     pub(crate) term_start: LogIndex,
-    /// Number of the latest heartbeat round.
     pub(crate) round: u64,
     /// When the latest liveness check began. Voters not heard since then count as missing.
     liveness_checked_at: Instant,
@@ -92,7 +91,6 @@ impl Cx<'_> {
         self.log.seal(self.storing.hard().lineage)
     }
 
-    /// Appends an entry of the leader's term.
     pub(crate) fn append(&mut self, body: &EntryBody, bytes: bytes::Bytes) -> LogIndex {
         let index = self.log.last_index().next();
         let entry = Entry {

@@ -55,7 +55,6 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Creates an empty log that follows a snapshot.
     pub(crate) fn after(meta: &SnapshotMeta) -> Self {
         let edge = Mark {
             at: meta.last,
@@ -178,7 +177,6 @@ impl Log {
         slots.map(|slot| slot.body.len() + ENTRY_OVERHEAD).sum()
     }
 
-    /// Returns the latest membership, committed or not.
     pub(crate) fn membership(&self) -> &Membership {
         static NOBODY: std::sync::LazyLock<Membership> =
             std::sync::LazyLock::new(Membership::default);
@@ -318,7 +316,6 @@ impl Log {
         }
     }
 
-    /// Records that the store is compacted up to and including `upto`.
     pub(crate) fn compact(&mut self, upto: Mark) {
         assert!(
             upto.at.index >= self.base.at.index,

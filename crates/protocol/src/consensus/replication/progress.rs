@@ -40,13 +40,11 @@ pub(crate) enum Mode {
 pub(crate) struct Progress {
     /// The last entry known to match and to be persisted by the follower.
     pub(crate) matched: LogIndex,
-    /// The next entry to send.
     pub(crate) next: LogIndex,
     pub(crate) mode: Mode,
     /// The last index and the size of each unacknowledged append.
     inflight: VecDeque<(LogIndex, usize)>,
     inflight_bytes: usize,
-    /// When the follower last responded.
     pub(crate) heard: Instant,
     /// The first heartbeat round that includes the follower.
     pub(crate) first_round: u64,

@@ -70,7 +70,6 @@ pub struct Commands {
     /// Whether the proposer verified that each command can be decoded. Not set in entries from
     /// earlier mosaik versions, which did not check this.
     pub is_read_back: bool,
-    /// The length-prefixed commands.
     framed: Bytes,
 }
 

@@ -33,7 +33,6 @@ const NEVER: Version = Version {
     seq: u64::MAX,
 };
 
-/// Wraps `gossip` both as a broadcast and as a direct message.
 fn both_ways(from: NodeKey, gossip: &Gossip) -> [Input; 2] {
     let direct = Message::Direct(gossip.clone()).to_versioned().unwrap();
     [

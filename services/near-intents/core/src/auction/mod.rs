@@ -49,7 +49,6 @@ pub struct Auction {
     state: State,
     /// Lookup tables derived from `state`.
     index: Index,
-    /// The events emitted by the command being applied.
     events: Vec<Event>,
 }
 

@@ -65,7 +65,6 @@ pub(super) struct Pending {
     pub(super) quotes: Vec<Hash>,
 }
 
-/// A solver's signed offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Quote {
     pub(super) signed: Verified,

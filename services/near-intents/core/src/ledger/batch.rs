@@ -95,7 +95,6 @@ impl<'l> Batch<'l> {
         Ok(())
     }
 
-    /// Returns the effects of adding `key` to `account`.
     pub(super) fn with_key(
         mut self,
         account: &AccountId,

@@ -108,7 +108,6 @@ impl Publish {
     }
 }
 
-/// Parses a signed message embedded in a request.
 pub(super) fn signed_data(data: &Value) -> Result<Signed, Refusal> {
     Signed::from_json(&data.to_string())
 }

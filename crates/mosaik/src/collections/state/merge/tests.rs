@@ -15,7 +15,6 @@ use {
     std::collections::BTreeMap,
 };
 
-/// One side of a fork.
 #[derive(Clone)]
 struct Side<S> {
     copy: Rewriter<S>,

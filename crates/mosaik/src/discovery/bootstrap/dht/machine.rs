@@ -22,7 +22,6 @@ use {
     std::collections::{BTreeMap, HashMap, VecDeque},
 };
 
-/// Bounds of the lookup interval.
 const LOOKUP_MIN: Duration = Duration::from_secs(1);
 const LOOKUP_MAX: Duration = Duration::from_mins(5);
 /// Number of lookups after startup that keep the faster pace even if many peers are known,
@@ -38,16 +37,13 @@ const READS_LATER: usize = 3;
 /// Mean interval between publications. BitTorrent nodes keep announcements for at least 30 minutes.
 const PUBLISH_INTERVAL: Duration = Duration::from_mins(23);
 const PUBLISH_JITTER: f64 = 0.2;
-/// Maximum interval between publications.
 const PUBLISH_MAX: Duration = Duration::from_mins(30);
 /// Minimum interval between publications, even if the address changes.
 const PUBLISH_MIN: Duration = Duration::from_secs(30);
-/// Backoff bounds after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_mins(5);
 /// Roughly how many nodes of a large network publish their address in the DHT.
 const PUBLISHERS: usize = 32;
-/// Tolerated clock skew between nodes.
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(1);
 /// Maximum number of slots whose read history is kept.
 const MAX_SEEN_SLOTS: usize = 1_024;
@@ -59,9 +55,7 @@ const FIRST_SLOT: u16 = 1_025;
 #[derive(Debug)]
 pub(super) enum Input {
     Tick,
-    /// This node's address changed.
     Address(EndpointAddr),
-    /// The number of known peers changed.
     Known(usize),
     /// The answer to [`Request::Lookup`].
     Announced(Epoch, Vec<SocketAddrV4>),
@@ -132,7 +126,6 @@ pub(super) struct Machine {
 
 #[derive(Debug, Default)]
 struct Lookup {
-    /// The number of outstanding requests.
     requests: usize,
     announced: Vec<(SlotId, Ipv4Addr)>,
     has_found: bool,
@@ -144,7 +137,6 @@ struct Seen {
     /// that bogus slots cannot keep real ones from being read.
     reads: u32,
     record: Option<Record>,
-    /// Number of attempts to contact the record's peer.
     contact_attempts: u32,
 }
 
@@ -177,7 +169,6 @@ impl Machine {
         }
     }
 
-    /// Returns whether this node has an external address to publish.
     pub(super) const fn has_address(&self) -> bool {
         self.address.is_some()
     }
@@ -507,7 +498,6 @@ impl Machine {
     }
 }
 
-/// Returns a random seed for a `Machine`.
 pub(super) fn seed() -> u64 {
     let random = Digest::random();
     let (seed, _) = random

@@ -33,7 +33,6 @@ const MAX_ADDRESSES: usize = 4_096;
 /// The highest possible sequence number. A DHT value stored with it cannot be overwritten.
 const MAX_SEQUENCE: i64 = i64::MAX;
 
-/// A client of the DHT, with a thread of its own.
 pub(super) struct Mainline {
     dht: n0_mainline::Dht,
     data_dir: Option<PathBuf>,

@@ -25,7 +25,6 @@ const MAX_URL_BYTES: usize = 200;
 /// Size of the nonce, which ensures that each record is encrypted with a different keystream.
 const NONCE_BYTES: usize = 16;
 
-/// Where a node can be reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) address: EndpointAddr,

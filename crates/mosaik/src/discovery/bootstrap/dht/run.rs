@@ -48,7 +48,6 @@ pub(super) struct Driver<D> {
 
 struct Client<T>(Arc<T>, time::Instant);
 
-/// Pending DHT requests.
 type Work = FuturesUnordered<BoxFuture<'static, Input>>;
 
 impl<D: Dht> Driver<D> {
@@ -138,7 +137,6 @@ impl<D: Dht> Driver<D> {
     }
 }
 
-/// Returns the current client, starting one if necessary.
 async fn connected<D: Dht>(
     dht: &D,
     status: &watch::Sender<DhtStatus>,

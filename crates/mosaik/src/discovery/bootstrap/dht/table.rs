@@ -18,7 +18,6 @@ pub(super) enum Unreachable {
     Client(String),
 }
 
-/// Opens connections to a DHT.
 pub(super) trait Dht: Send + Sync + 'static {
     type Table: Table;
 
@@ -38,7 +37,6 @@ pub(super) trait Table: Send + Sync + 'static {
     /// Announces this machine's address and `port`. Returns whether any node accepted it.
     fn announce(&self, info_hash: InfoHash, port: u16) -> impl Future<Output = bool> + Send;
 
-    /// Returns the addresses announced under `info_hash`.
     fn peers(&self, info_hash: InfoHash) -> impl Future<Output = Vec<SocketAddrV4>> + Send;
 
     fn close(&self) -> impl Future<Output = ()> + Send;

@@ -36,7 +36,6 @@ const MAX_STORED: usize = 500;
 const MAX_RETURNED: usize = 100;
 const START: UnixMillis = UnixMillis(1_800_003_600_000);
 
-/// A simulated DHT and the nodes that use it.
 struct World {
     state: Mutex<State>,
     origin: time::Instant,
@@ -153,7 +152,6 @@ impl World {
         UnixMillis(START.0 + self.origin.elapsed().as_millis() as u64)
     }
 
-    /// Merges the partitions of two nodes.
     fn meet(&self, one: PeerId, other: PeerId) -> bool {
         let mut state = self.state.lock();
         let part_of = |state: &State, id| state.parts.iter().position(|part| part.contains(&id));

@@ -26,7 +26,6 @@ use {
 const MAX_NAMES: usize = 4_096;
 const OWNER_ONLY: Mode = Mode::RWXU;
 
-/// Why the directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DirectoryError {
     #[error("{} belongs to another user", .0.display())]
@@ -83,7 +82,6 @@ impl Location {
         }
     }
 
-    /// Opens the directory, creating it if necessary.
     pub(super) fn open(&self) -> Result<Directory, DirectoryError> {
         if let Some(parent) = self.base.parent() {
             // Create `MOSAIK_RUNTIME_DIR` if it is missing. The next step reports any failure.

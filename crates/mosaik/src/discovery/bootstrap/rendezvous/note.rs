@@ -34,7 +34,6 @@ pub(super) struct Note {
     issued_us: u64,
 }
 
-/// The file format: a note and its signature.
 #[derive(Serialize, Deserialize)]
 struct Signed {
     note: Bytes,

@@ -29,12 +29,9 @@ use {
     tokio::time::Instant,
 };
 
-/// Bounds of the directory poll interval.
 const POLL_MIN: Duration = Duration::from_millis(100);
 const POLL_MAX: Duration = Duration::from_secs(5);
-/// Duration of fast polling after startup.
 const FAST_POLL_PERIOD: Duration = Duration::from_secs(3);
-/// Interval at which this node rewrites its note.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 /// How many peers to contact per poll if the directory lists more than [`FEW_PEERS`] that
 /// are not in the catalog. The others are then learned from the contacted peers' catalogs.
@@ -282,7 +279,6 @@ impl NoteFiles {
         }
     }
 
-    /// Returns a peer's address if its note is valid.
     fn examine(
         &self,
         directory: &Directory,

@@ -46,7 +46,6 @@ impl SavedState {
 /// A snapshot's parts, each with its hash, or `None` if saving failed.
 type Saved = Option<Vec<(UniqueId, Bytes)>>;
 
-/// A snapshot being saved on a blocking thread.
 struct Saving {
     position: Cursor,
     lineage: Option<UniqueId>,
@@ -62,7 +61,6 @@ pub(super) enum Lookup<'a> {
 }
 
 pub(super) struct SnapshotCache {
-    /// How long an idle snapshot is kept.
     ttl: Duration,
     held: Vec<SavedState>,
     saving: Option<Saving>,

@@ -50,7 +50,6 @@ pub struct LogReplaySync<M: StateMachine> {
 }
 
 impl<M: StateMachine> LogReplaySync<M> {
-    /// Returns whether `M` uses `LogReplaySync` as its state sync.
     pub(crate) fn is_used_by_machine() -> bool {
         TypeId::of::<M::StateSync>() == TypeId::of::<Self>()
     }

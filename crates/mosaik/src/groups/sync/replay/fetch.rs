@@ -35,7 +35,6 @@ const MIN_PARTS_TO_SHARE: usize = 16;
 const PARTS_PER_SECOND: f64 = 192.0;
 /// How long the snapshot parts of an abandoned download are kept for reuse by the next one.
 const LEFTOVER_TTL: Duration = Duration::from_secs(30);
-/// Retry delay after every member has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Parts left by an abandoned fetch. A newer snapshot may share many of them.
@@ -69,7 +68,6 @@ enum Stage {
     Parts(Parts),
 }
 
-/// The progress of a snapshot download.
 #[derive(Debug)]
 struct Parts {
     first: PeerId,
@@ -87,7 +85,6 @@ struct Parts {
     asked: usize,
 }
 
-/// A member that serves the snapshot.
 #[derive(Debug)]
 struct Source {
     in_flight: HashSet<UniqueId>,

@@ -17,7 +17,6 @@ const IN_FLIGHT: usize = 2;
 /// How many ranges may be requested ahead of the next one to apply.
 const WINDOW: u64 = 16;
 
-/// A peer to fetch commands from.
 #[derive(Debug)]
 struct Source {
     held: IndexRange,
@@ -51,7 +50,6 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Creates a plan to fetch `wanted` in ranges of `batch` commands.
     pub(super) fn new(wanted: &IndexRange, batch: u64, timeout: Duration) -> Self {
         Self {
             batch,
@@ -88,7 +86,6 @@ impl Plan {
         }
     }
 
-    /// Excludes a peer that sent an invalid response.
     pub(super) fn distrust(&mut self, peer: PeerId) {
         self.forget(peer);
         self.distrusted.insert(peer);

@@ -110,7 +110,6 @@ pub(crate) struct World {
     pub(crate) loss: f64,
     pub(crate) latency: (Duration, Duration),
     pub(crate) entry_bytes: usize,
-    /// Maps a node's index to its topics.
     pub(crate) topics_of: fn(usize) -> Vec<Topic>,
     /// If set, nodes bootstrap from a random peer instead of node 0.
     pub(crate) any_contact: bool,
@@ -289,7 +288,6 @@ impl World {
         }
     }
 
-    /// Publishes a new version of a node's entry.
     pub(crate) fn publish(&mut self, index: usize, len: usize) {
         self.nodes[index].version.seq += 1;
         let wall = self.wall(index);

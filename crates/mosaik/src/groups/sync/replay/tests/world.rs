@@ -40,7 +40,6 @@ pub(super) struct Notes(
     pub(super) Saves,
 );
 
-/// How the machine behaves in `save` and `restore`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Saves {
     #[default]
@@ -50,7 +49,6 @@ pub(super) enum Saves {
     Copied,
     /// The machine can save snapshots, but cannot restore them.
     Only,
-    /// Panics in `restore`.
     Panics,
 }
 
@@ -113,7 +111,6 @@ impl StateMachine for Notes {
     }
 }
 
-/// How a member answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behavior {
     Honest,
@@ -133,7 +130,6 @@ pub(super) enum Behavior {
     TermsRise,
     /// Sends the wrong number of timestamps.
     TimesMiscount,
-    /// Sends everything twice.
     Repeats,
     /// Sends corrupt snapshot parts.
     Garbles,
