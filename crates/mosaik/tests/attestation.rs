@@ -2,7 +2,8 @@
 
 use {
     crate::support::{
-        groups::quick, isolated, network_id, node, node_knowing, succeeds, until, within,
+        groups::quick, isolated, named_consumer, network_id, node, node_knowing, succeeds, until,
+        within,
     },
     chrono::{TimeDelta, Utc},
     futures::{SinkExt, StreamExt},
@@ -91,12 +92,13 @@ impl Vault {
     }
 }
 
+fn install_ticket(network: &Network, source: impl Source) {
+    let tdx = network.tdx().with_source(source);
+    tdx.install_own_ticket().unwrap();
+}
+
 fn consume(network: &Network) -> Consumer<u32> {
-    network
-        .streams()
-        .consumer::<u32>()
-        .with_stream_id(STREAM)
-        .build()
+    named_consumer::<u32>(network, STREAM)
 }
 
 async fn refused(consumer: &Consumer<u32>) {
@@ -124,22 +126,14 @@ async fn only_the_genuine_peer_is_admitted() {
     let device = vault.device();
     assert!(honest.tdx().with_source(device).available());
     let device = vault.device();
-    honest
-        .tdx()
-        .with_source(device)
-        .install_own_ticket()
-        .unwrap();
+    install_ticket(&honest, device);
     let mut reader = consume(&honest);
     vault.gives(&mut reader, 1).await;
 
     // The measurements match, but the processor is from an untrusted vendor.
     let forger = vault.guest().await;
     let forged = Vendor::new().device().with_rtmr(2, PROGRAM);
-    forger
-        .tdx()
-        .with_source(forged)
-        .install_own_ticket()
-        .unwrap();
+    install_ticket(&forger, forged);
     refused(&consume(&forger)).await;
 
     // A thief copies the honest peer's ticket, which is public.
@@ -156,11 +150,7 @@ async fn only_the_genuine_peer_is_admitted() {
     // A genuine machine that runs another program.
     let other = vault.guest().await;
     let device = vault.device().with_rtmr(2, [0x33; 48]);
-    other
-        .tdx()
-        .with_source(device)
-        .install_own_ticket()
-        .unwrap();
+    install_ticket(&other, device);
     refused(&consume(&other)).await;
 
     vault.gives(&mut reader, 2).await;
@@ -213,11 +203,7 @@ async fn revoking_a_processor_disconnects_its_peer() {
     let guest = vault.guest().await;
     let device = vault.device();
     let serial = device.serial();
-    guest
-        .tdx()
-        .with_source(device)
-        .install_own_ticket()
-        .unwrap();
+    install_ticket(&guest, device);
     let mut reader = consume(&guest);
     let mut events = reader.events();
     vault.gives(&mut reader, 1).await;
@@ -240,13 +226,8 @@ async fn a_processor_on_a_shared_revocation_list_is_disconnected() {
     let mut guarded = guarded.build().unwrap();
 
     let guest = vault.guest().await;
-    let tdx = guest.tdx().with_source(vault.device());
-    tdx.install_own_ticket().unwrap();
-    let mut reader = guest
-        .streams()
-        .consumer::<u32>()
-        .with_stream_id("guarded")
-        .build();
+    install_ticket(&guest, vault.device());
+    let mut reader = named_consumer::<u32>(&guest, "guarded");
     let mut events = reader.events();
     succeeds("it is sent", guarded.send(1)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
@@ -285,25 +266,19 @@ async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     let streams = vault.network.streams();
     let guarded = streams.producer::<u32>().with_stream_id("guarded");
     let mut guarded = guarded.require_ticket(challenged).build().unwrap();
-    let consume_guarded = |network: &Network| {
-        let consumer = network.streams().consumer::<u32>();
-        consumer.with_stream_id("guarded").build()
-    };
 
     let honest = vault.guest().await;
-    let tdx = honest.tdx().with_source(vault.device());
-    tdx.install_own_ticket().unwrap();
-    let mut reader = consume_guarded(&honest);
+    install_ticket(&honest, vault.device());
+    let mut reader = named_consumer::<u32>(&honest, "guarded");
     succeeds("it is sent", guarded.send(1)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
 
     let thief = vault.guest().await;
     let replay = Replay(vault.device(), OnceLock::new());
-    let tdx = thief.tdx().with_source(replay);
-    tdx.install_own_ticket().unwrap();
+    install_ticket(&thief, replay);
     // The thief's ticket is valid, so a stream that does not ask for a fresh quote admits it.
     vault.gives(&mut consume(&thief), 2).await;
-    let mut nothing = consume_guarded(&thief);
+    let mut nothing = named_consumer::<u32>(&thief, "guarded");
     refused(&nothing).await;
     // The thief is still refused after it has answered the challenge.
     refused(&nothing).await;
@@ -379,10 +354,6 @@ async fn an_impostor_with_a_relayed_quote_is_refused_and_the_guest_stays() {
     let guarded = streams.producer::<u32>().with_stream_id("guarded");
     let guarded = guarded.require_ticket(vault.network.tdx().challenge(policy()));
     let mut guarded = guarded.build().unwrap();
-    let consume_guarded = |network: &Network| {
-        let consumer = network.streams().consumer::<u32>();
-        consumer.with_stream_id("guarded").build()
-    };
     let key = SecretKey::generate();
     let machine = |known: &Network| {
         let discovery = discovery::Config::builder().with_bootstrap(known.local().addr());
@@ -392,9 +363,8 @@ async fn an_impostor_with_a_relayed_quote_is_refused_and_the_guest_stays() {
 
     let guest = machine(&vault.network).await.unwrap();
     let processor = Overheard::new(vault.device());
-    let tdx = guest.tdx().with_source(processor.clone());
-    tdx.install_own_ticket().unwrap();
-    let mut reader = consume_guarded(&guest);
+    install_ticket(&guest, processor.clone());
+    let mut reader = named_consumer::<u32>(&guest, "guarded");
     let mut events = reader.events();
     succeeds("it is sent", guarded.send(1)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
@@ -420,9 +390,9 @@ async fn an_impostor_with_a_relayed_quote_is_refused_and_the_guest_stays() {
         guest: processor,
         asked: Arc::clone(&asked),
     };
-    thief.tdx().with_source(relay).install_own_ticket().unwrap();
+    install_ticket(&thief, relay);
     thief.discovery().replace_ticket(ticket.clone());
-    let mut nothing = consume_guarded(&thief);
+    let mut nothing = named_consumer::<u32>(&thief, "guarded");
     until("the thief is asked, and again after that", || {
         asked.load(Ordering::Acquire) > 2
     })
@@ -445,11 +415,7 @@ async fn a_peer_can_supply_its_own_collateral() {
     let mut vault = Vault::without_collateral().await;
     let guest = vault.guest().await;
     let device = vault.device();
-    guest
-        .tdx()
-        .with_source(device)
-        .install_own_ticket()
-        .unwrap();
+    install_ticket(&guest, device);
     let mut reader = consume(&guest);
     refused(&reader).await;
     let own = CollateralStore::new(vault.vendor.anchor());

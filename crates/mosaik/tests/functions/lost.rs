@@ -7,9 +7,9 @@ use {
     },
     futures::future::join_all,
     mosaik::{
-        Digest,
+        Digest, Network,
         collections::CollectionConfig,
-        functions::{CallError, Caller, FunctionDef, Preference, handler::ClaimedCalls},
+        functions::{CallError, Caller, FunctionDef, Handler, Preference, handler::ClaimedCalls},
         groups::ConsensusConfig,
         iroh::EndpointAddr,
     },
@@ -55,6 +55,21 @@ fn doomed(id: Digest, to: EndpointAddr) -> (Arc<AtomicUsize>, mpsc::Sender<()>) 
     (begun, die)
 }
 
+/// Starts a second handler, which responds, and waits until `caller` can use both.
+async fn survivor(
+    id: Digest,
+    peer: &Network,
+    caller: &Caller<u32, u32>,
+) -> (Network, Handler<u32, u32>) {
+    let node = node_knowing(id, peer).await;
+    let handler = node.functions().handler_of(WORK);
+    let handler = handler.serve(|request, _| async move { Ok(request + 1) });
+    let handler = handler.unwrap();
+    let both = caller.when().available().minimum_of(2);
+    within("the second handler", both).await;
+    (node, handler)
+}
+
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idempotent_calls_fail_over_when_their_handler_dies() {
@@ -66,16 +81,7 @@ async fn idempotent_calls_fail_over_when_their_handler_dies() {
     let calls = join_all((0..CALLS).map(|n| caller.call(n as u32)));
     let kill = async {
         until("all have begun", || begun.load(Ordering::SeqCst) == CALLS).await;
-        let second = node_knowing(id, &first).await;
-        let handler = second.functions().handler_of(WORK);
-        let handler = handler
-            .serve(|request, _| async move { Ok(request + 1) })
-            .unwrap();
-        within(
-            "the second handler",
-            caller.when().available().minimum_of(2),
-        )
-        .await;
+        let (second, handler) = survivor(id, &first, &caller).await;
         die.send(()).unwrap();
         (second, handler, Instant::now())
     };
@@ -100,16 +106,7 @@ async fn non_idempotent_calls_end_as_unknown_when_their_handler_dies() {
     let calls = join_all((0..CALLS).map(|n| caller.call(n as u32)));
     let kill = async {
         until("all have begun", || begun.load(Ordering::SeqCst) == CALLS).await;
-        let second = node_knowing(id, &first).await;
-        let handler = second.functions().handler_of(WORK);
-        let handler = handler
-            .serve(|request, _| async move { Ok(request + 1) })
-            .unwrap();
-        within(
-            "the second handler",
-            caller.when().available().minimum_of(2),
-        )
-        .await;
+        let (second, handler) = survivor(id, &first, &caller).await;
         die.send(()).unwrap();
         (second, handler)
     };

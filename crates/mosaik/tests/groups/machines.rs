@@ -301,12 +301,7 @@ async fn different_keys_machines_and_timing_are_different_groups() {
             .with_consensus_config(other_timing)
             .with_state_machine(Witness::default())
             .join(),
-        nodes[1]
-            .groups()
-            .with_key("another key")
-            .with_consensus_config(quick())
-            .with_state_machine(Witness::default())
-            .join(),
+        join_machine(&nodes[1], "another key", Witness::default(), quick()),
     ];
     let noop = base(1).with_consensus_config(quick()).join();
     assert_ne!(one.id(), noop.id());

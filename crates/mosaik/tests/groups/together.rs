@@ -3,7 +3,7 @@
 use {
     crate::support::{
         data_dirs,
-        groups::{POISON, all_online, formed, join, join_with, late, quick, roles, sum, together},
+        groups::{POISON, formed, join, join_with, late, online_with, quick, roles, sum, together},
         network_id, node, node_knowing, nodes, on_disk, succeeds, until, within,
     },
     mosaik::{
@@ -209,11 +209,7 @@ async fn the_skip_policy_skips_a_poisoned_command_on_every_member() {
         panic_policy: PanicPolicy::Skip,
         ..together(3)
     };
-    let groups: Vec<_> = nodes
-        .iter()
-        .map(|node| join_with(node, policy.clone()))
-        .collect();
-    all_online(&groups).await;
+    let groups = online_with(&nodes, &policy).await;
     let mut events = groups[0].events();
     succeeds("commands", groups[0].execute_many([1, POISON, 2])).await;
     for group in &groups {
@@ -272,11 +268,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
         max_missed_heartbeats: 10_000,
         ..together(3)
     };
-    let mut groups: Vec<_> = nodes
-        .iter()
-        .map(|node| join_with(node, consensus.clone()))
-        .collect();
-    all_online(&groups).await;
+    let mut groups = online_with(&nodes, &consensus).await;
     until("three voters", || {
         groups
             .iter()
@@ -320,11 +312,7 @@ async fn a_member_that_lost_its_data_rejoins_and_catches_up() {
     let network = network_id();
     let nodes = nodes(network, 2).await;
     let consensus = together(2);
-    let groups: Vec<_> = nodes
-        .iter()
-        .map(|node| join_with(node, consensus.clone()))
-        .collect();
-    all_online(&groups).await;
+    let groups = online_with(&nodes, &consensus).await;
     let third = node_knowing(network, &nodes[0]).await;
     let first_life = join_with(&third, consensus.clone());
     within("online", first_life.when().online()).await;

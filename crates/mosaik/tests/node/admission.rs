@@ -1,7 +1,7 @@
 //! Tests admission to streams, including tickets that expire or are removed.
 
 use {
-    crate::support::{network_id, node, node_knowing, succeeds, until, within},
+    crate::support::{network_id, node, node_knowing, producer_with, succeeds, until, within},
     futures::{SinkExt, StreamExt},
     mosaik::{
         Bytes, UniqueId,
@@ -111,12 +111,7 @@ async fn a_subscription_ends_when_the_ticket_that_admitted_it_expires() {
         word: b"short",
         expiration: Expiration::after(mosaik::tickets::Duration::from_std(lifetime).unwrap()),
     };
-    let mut producer = a
-        .streams()
-        .producer::<u32>()
-        .require_ticket(validator)
-        .build()
-        .unwrap();
+    let mut producer = producer_with::<u32>(&a, |builder| builder.require_ticket(validator));
     let b = node_knowing(id, &a).await;
     b.discovery().add_ticket(ticket(b"short"));
     let mut consumer = b.streams().consume::<u32>();
@@ -173,12 +168,7 @@ async fn a_consumer_admits_its_producers_too() {
 async fn a_freed_slot_goes_to_the_next_consumer() {
     let id = network_id();
     let a = node(id).await;
-    let producer = a
-        .streams()
-        .producer::<u32>()
-        .with_max_consumers(1)
-        .build()
-        .unwrap();
+    let producer = producer_with::<u32>(&a, |builder| builder.with_max_consumers(1));
     let b = node_knowing(id, &a).await;
     let first = b.streams().consume::<u32>();
     within("the first", producer.when().online()).await;
@@ -200,12 +190,9 @@ async fn a_freed_slot_goes_to_the_next_consumer() {
 async fn conditions_count_matching_connected_channels() {
     let id = network_id();
     let a = node(id).await;
-    let producer = a
-        .streams()
-        .producer::<u32>()
-        .online_when(|when| when.minimum_of(2).with_tags("keeper"))
-        .build()
-        .unwrap();
+    let producer = producer_with::<u32>(&a, |builder| {
+        builder.online_when(|when| when.minimum_of(2).with_tags("keeper"))
+    });
     let b = node_knowing(id, &a).await;
     let c = node_knowing(id, &a).await;
     b.discovery().add_tags("keeper");

@@ -2,8 +2,8 @@
 
 use {
     crate::support::{
-        isolated, lossless_producer, network_id, node, start_node, succeeds, two_nodes, until,
-        within,
+        isolated, lossless_producer, named_consumer, named_producer, network_id, node, start_node,
+        succeeds, two_nodes, until, within,
     },
     futures::SinkExt,
     mosaik::{
@@ -128,20 +128,10 @@ async fn simultaneous_dials_lose_no_subscription() {
     let id = network_id();
     for _ in 0..10 {
         let (a, b) = (node(id).await, node(id).await);
-        let mut to_b = a
-            .streams()
-            .producer::<u32>()
-            .with_stream_id("to-b")
-            .build()
-            .unwrap();
-        let mut to_a = b
-            .streams()
-            .producer::<u32>()
-            .with_stream_id("to-a")
-            .build()
-            .unwrap();
-        let mut at_b = b.streams().consumer::<u32>().with_stream_id("to-b").build();
-        let mut at_a = a.streams().consumer::<u32>().with_stream_id("to-a").build();
+        let mut to_b = named_producer::<u32>(&a, "to-b");
+        let mut to_a = named_producer::<u32>(&b, "to-a");
+        let mut at_b = named_consumer::<u32>(&b, "to-b");
+        let mut at_a = named_consumer::<u32>(&a, "to-a");
         let (addr_a, addr_b) = (a.local().addr(), b.local().addr());
         tokio::join!(a.discovery().dial(addr_b), b.discovery().dial(addr_a));
         for n in 0..50 {

@@ -1,7 +1,9 @@
 //! Tests delivery and departure when a network closes while a consumer is stalled.
 
 use {
-    crate::support::{network_id, node, node_knowing, reading_little, succeeds, until, within},
+    crate::support::{
+        network_id, node, node_knowing, producer_with, reading_little, succeeds, until, within,
+    },
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Network,
@@ -30,13 +32,9 @@ async fn a_stalled_reader_does_not_delay_a_closing_nodes_departure() {
     let a = node(id).await;
     let b = reading_little(id, &a).await;
     let c = node_knowing(id, &a).await;
-    let mut stalled = a
-        .streams()
-        .producer::<Vec<u8>>()
-        .disconnect_lagging(false)
-        .with_buffer_size(4)
-        .build()
-        .unwrap();
+    let mut stalled = producer_with::<Vec<u8>>(&a, |builder| {
+        builder.disconnect_lagging(false).with_buffer_size(4)
+    });
     let mut reader = b.streams().consume::<Vec<u8>>();
     let to_a = c.streams().produce::<u32>();
     let mut at_a = a.streams().consume::<u32>();

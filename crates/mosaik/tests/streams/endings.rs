@@ -1,7 +1,10 @@
 //! Tests how subscriptions end, and the events that report it.
 
 use {
-    crate::support::{network_id, node, node_knowing, reading_little, succeeds, two_nodes, within},
+    crate::support::{
+        named_consumer, named_producer, network_id, node, node_knowing, reading_little, succeeds,
+        two_nodes, within,
+    },
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Criteria,
@@ -75,17 +78,8 @@ async fn ending_early_delivers_sent_items_and_marks_the_stream_incomplete() {
     let (a, b) = two_nodes().await;
     for is_whole in [true, false] {
         let stream = format!("whole {is_whole}");
-        let streams = a.streams();
-        let mut producer = streams
-            .producer::<u64>()
-            .with_stream_id(stream.as_str())
-            .build()
-            .unwrap();
-        let mut consumer = b
-            .streams()
-            .consumer::<u64>()
-            .with_stream_id(stream.as_str())
-            .build();
+        let mut producer = named_producer::<u64>(&a, &stream);
+        let mut consumer = named_consumer::<u64>(&b, &stream);
         for item in 0..1_000 {
             succeeds("send", producer.feed(item)).await;
         }

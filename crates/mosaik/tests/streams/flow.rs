@@ -2,13 +2,14 @@
 
 use {
     crate::support::{
-        isolated, knowing, lossless_producer, network_id, node, node_knowing, nodes, start_node,
-        succeeds, two_nodes, until, within,
+        consumer_with, isolated, knowing, lossless_producer, named_consumer, named_producer,
+        network_id, node, node_knowing, nodes, producer_with, start_node, succeeds, two_nodes,
+        until, within,
     },
     futures::{SinkExt, StreamExt},
     mosaik::{
-        Criteria, Network,
-        streams::{StreamDef, consumer::ConsumerEvent, producer},
+        Criteria, Datum, Network,
+        streams::{Producer, StreamDef, consumer::ConsumerEvent, producer},
     },
     serde::{Deserialize, Serialize},
     std::time::Duration,
@@ -25,6 +26,11 @@ fn reading(number: u64) -> Reading {
         station: format!("station-{}", number % 3),
         number,
     }
+}
+
+fn lossless_producer_of<D: Datum>(node: &Network, def: StreamDef<D>) -> Producer<D> {
+    let builder = node.streams().producer_of(def).disconnect_lagging(false);
+    builder.build().expect("the stream has no producer yet")
 }
 
 // Guarantees: S1
@@ -59,27 +65,14 @@ async fn producers_and_consumers_connect_in_any_order() {
     let id = network_id();
     // Create the consumer first, before its node knows any peer.
     let b = node(id).await;
-    let mut early = b
-        .streams()
-        .consumer::<u32>()
-        .with_stream_id("numbers")
-        .build();
+    let mut early = named_consumer::<u32>(&b, "numbers");
     let a = node(id).await;
-    let mut producer = a
-        .streams()
-        .producer::<u32>()
-        .with_stream_id("numbers")
-        .build()
-        .unwrap();
+    let mut producer = named_producer::<u32>(&a, "numbers");
     a.discovery().dial(b.local().addr()).await;
     succeeds("send to the early consumer", producer.send(7)).await;
     assert_eq!(within("early", early.recv()).await, Some(7));
     let c = node_knowing(id, &b).await;
-    let mut late = c
-        .streams()
-        .consumer::<u32>()
-        .with_stream_id("numbers")
-        .build();
+    let mut late = named_consumer::<u32>(&c, "numbers");
     within("both", producer.when().subscribed().minimum_of(2)).await;
     producer.send(8).await.unwrap();
     assert_eq!(within("late", late.recv()).await, Some(8));
@@ -115,13 +108,9 @@ async fn large_items_arrive_whole_and_oversized_ones_come_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
     let (a, b) = two_nodes().await;
-    let mut producer = a
-        .streams()
-        .producer::<Vec<u8>>()
-        .disconnect_lagging(false)
-        .with_buffer_size(4)
-        .build()
-        .unwrap();
+    let mut producer = producer_with::<Vec<u8>>(&a, |builder| {
+        builder.disconnect_lagging(false).with_buffer_size(4)
+    });
     let mut consumer = b.streams().consume::<Vec<u8>>();
     within("online", producer.when().online()).await;
     // Send far more than all intermediate buffers can hold.
@@ -161,12 +150,7 @@ async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lagging_consumer_is_disconnected_and_learns_how_much_it_missed() {
     let (a, b) = two_nodes().await;
-    let mut producer = a
-        .streams()
-        .producer::<Vec<u8>>()
-        .with_buffer_size(8)
-        .build()
-        .unwrap();
+    let mut producer = producer_with::<Vec<u8>>(&a, |builder| builder.with_buffer_size(8));
     let mut consumer = b.streams().consume::<Vec<u8>>();
     let mut events = consumer.events();
     within("online", producer.when().online()).await;
@@ -228,12 +212,8 @@ async fn a_lagging_consumer_is_disconnected_and_learns_how_much_it_missed() {
 async fn a_stalled_consumer_delays_the_others_only_briefly() {
     const AHEAD: usize = 4;
     let nodes = nodes(network_id(), 3).await;
-    let mut producer = nodes[0]
-        .streams()
-        .producer::<Vec<u8>>()
-        .with_buffer_size(4 * AHEAD)
-        .build()
-        .unwrap();
+    let mut producer =
+        producer_with::<Vec<u8>>(&nodes[0], |builder| builder.with_buffer_size(4 * AHEAD));
     let unread = nodes[1].streams().consume::<Vec<u8>>();
     let mut read = nodes[2].streams().consume::<Vec<u8>>();
     within("both", producer.when().subscribed().minimum_of(2)).await;
@@ -276,12 +256,7 @@ async fn trickling_items_to_a_stalled_consumer_keeps_the_link_alive() {
         .with_buffer_size(100_000)
         .build()
         .unwrap();
-    let mut flowing = a
-        .streams()
-        .producer_of(lively)
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let mut flowing = lossless_producer_of(&a, lively);
     let mut unread = b.streams().consumer_of(trickle).build();
     let mut read = b.streams().consumer_of(lively).build();
     within("online", dripping.when().online()).await;
@@ -311,18 +286,8 @@ async fn a_stalled_subscription_slows_nothing_else_between_the_two_peers() {
     let (a, b) = two_nodes().await;
     let stalled = StreamDef::<Vec<u8>>::with_stream_id("stalled".into());
     let lively = StreamDef::<u64>::with_stream_id("lively".into());
-    let mut blocked = a
-        .streams()
-        .producer_of(stalled)
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
-    let mut flowing = a
-        .streams()
-        .producer_of(lively)
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let mut blocked = lossless_producer_of(&a, stalled);
+    let mut flowing = lossless_producer_of(&a, lively);
     let unread = b.streams().consumer_of(stalled).build();
     let mut read = b.streams().consumer_of(lively).build();
     within("online", blocked.when().online()).await;
@@ -358,11 +323,7 @@ async fn criteria_are_evaluated_by_the_producer() {
     let criteria = Criteria::field("station")
         .eq("station-1")
         .and(Criteria::field("number").ge(10));
-    let mut consumer = b
-        .streams()
-        .consumer::<Reading>()
-        .with_criteria(criteria)
-        .build();
+    let mut consumer = consumer_with::<Reading>(&b, |builder| builder.with_criteria(criteria));
     within("online", producer.when().online()).await;
     for number in 0..100 {
         producer.send(reading(number)).await.unwrap();
@@ -401,11 +362,7 @@ async fn a_late_consumer_gets_the_last_matching_items_first() {
         producer.send(reading(number)).await.unwrap();
     }
     let criteria = Criteria::field("station").eq("station-0").last(3);
-    let mut consumer = b
-        .streams()
-        .consumer::<Reading>()
-        .with_criteria(criteria)
-        .build();
+    let mut consumer = consumer_with::<Reading>(&b, |builder| builder.with_criteria(criteria));
     within("subscribed", producer.when().subscribed()).await;
     for number in 50..56 {
         producer.send(reading(number)).await.unwrap();
@@ -441,13 +398,9 @@ async fn several_consumers_on_one_node_and_clones_of_a_producer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn try_send_returns_rejected_items() {
     let (a, b) = two_nodes().await;
-    let producer = a
-        .streams()
-        .producer::<u64>()
-        .disconnect_lagging(false)
-        .with_buffer_size(2)
-        .build()
-        .unwrap();
+    let producer = producer_with::<u64>(&a, |builder| {
+        builder.disconnect_lagging(false).with_buffer_size(2)
+    });
     assert_eq!(producer.try_send(1), Err(producer::Error::Offline(1)));
     let mut consumer = b.streams().consume::<u64>();
     within("online", producer.when().online()).await;
@@ -503,8 +456,7 @@ async fn requirements_and_capacity_are_enforced_and_reevaluated() {
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closing_delivers_accepted_items_and_ends_the_stream() {
-    let nodes = nodes(network_id(), 2).await;
-    let [a, b] = <[Network; 2]>::try_from(nodes).unwrap();
+    let (a, b) = two_nodes().await;
     let mut producer = lossless_producer::<u64>(&a);
     let mut consumer = b.streams().consume::<u64>();
     within("online", producer.when().online()).await;

@@ -1,7 +1,10 @@
 //! Tests refused subscriptions and when consumers retry them.
 
 use {
-    crate::support::{knowing, network_id, node, node_knowing, nodes, start_node, until, within},
+    crate::support::{
+        consumer_with, knowing, named_consumer, network_id, node, node_knowing, nodes,
+        producer_with, start_node, until, within,
+    },
     futures::StreamExt,
     mosaik::{
         Digest, Network,
@@ -137,19 +140,12 @@ async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
     let a = node(id).await;
     let open = Arc::new(AtomicBool::new(false));
     let is_open = Arc::clone(&open);
-    let producer = a
-        .streams()
-        .producer::<u32>()
-        .require(move |_| is_open.load(Ordering::Acquire))
-        .build()
-        .unwrap();
+    let producer = producer_with::<u32>(&a, |builder| {
+        builder.require(move |_| is_open.load(Ordering::Acquire))
+    });
     let b = node_knowing(id, &a).await;
     let gives_up = ScriptedBackoff::new(None);
-    let _consumer = b
-        .streams()
-        .consumer::<u32>()
-        .with_backoff(gives_up.clone())
-        .build();
+    let _consumer = consumer_with::<u32>(&b, |builder| builder.with_backoff(gives_up.clone()));
     gives_up.reached().await;
     // Make the predicate accept the consumer. This changes no discovery entry, so the consumer
     // is not notified and can only find out by retrying.
@@ -161,19 +157,12 @@ async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
 async fn a_refused_consumer_asks_again_when_its_own_entry_changes() {
     let id = network_id();
     let a = node(id).await;
-    let producer = a
-        .streams()
-        .producer::<u32>()
-        .require(|peer| peer.tags().contains(&"reader".into()))
-        .build()
-        .unwrap();
+    let producer = producer_with::<u32>(&a, |builder| {
+        builder.require(|peer| peer.tags().contains(&"reader".into()))
+    });
     let b = node_knowing(id, &a).await;
     let waits = ScriptedBackoff::new(Some(HOUR));
-    let _consumer = b
-        .streams()
-        .consumer::<u32>()
-        .with_backoff(waits.clone())
-        .build();
+    let _consumer = consumer_with::<u32>(&b, |builder| builder.with_backoff(waits.clone()));
     waits.reached().await;
     b.discovery().add_tags("reader");
     within("admitted", producer.when().online()).await;
@@ -221,11 +210,7 @@ async fn a_killed_consumers_slot_goes_to_the_next() {
     })
     .await;
     let c = node_knowing(id, &a).await;
-    let second = c
-        .streams()
-        .consumer::<u32>()
-        .with_stream_id("wanted")
-        .build();
+    let second = named_consumer::<u32>(&c, "wanted");
     assert_eq!(refused(&mut second.events()).await, "NoCapacity");
 
     let killed = Instant::now();

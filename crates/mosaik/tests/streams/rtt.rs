@@ -1,7 +1,9 @@
 //! Conditions on round-trip times.
 
 use {
-    crate::support::{isolated, network_id, node, start_node, succeeds, until, within},
+    crate::support::{
+        consumer_with, isolated, network_id, node, start_node, succeeds, until, within,
+    },
     futures::SinkExt,
     mosaik::{Network, discovery::Config},
     std::time::Duration,
@@ -19,11 +21,9 @@ async fn a_near_producer_is_measured_and_subscribed_to_without_a_prior_link() {
     let a = node(network_id()).await;
     let producer = a.streams().produce::<u32>();
     let b = told_of(&a).await;
-    let _consumer = b
-        .streams()
-        .consumer::<u32>()
-        .require(|peer| peer.rtt_below(Duration::from_secs(10)))
-        .build();
+    let _consumer = consumer_with::<u32>(&b, |builder| {
+        builder.require(|peer| peer.rtt_below(Duration::from_secs(10)))
+    });
     within("measured and admitted", producer.when().online()).await;
 }
 
@@ -32,11 +32,7 @@ async fn a_producer_is_cut_off_when_its_rtt_fails_the_requirement() {
     let a = node(network_id()).await;
     let producer = a.streams().produce::<u32>();
     let b = told_of(&a).await;
-    let consumer = b
-        .streams()
-        .consumer::<u32>()
-        .require(|peer| peer.rtt().is_none())
-        .build();
+    let consumer = consumer_with::<u32>(&b, |builder| builder.require(|peer| peer.rtt().is_none()));
     let a_id = a.local().id();
     until("measured and given up", || {
         b.discovery().rtt(&a_id).is_some() && consumer.producers().count() == 0

@@ -1,7 +1,7 @@
 //! Tickets that are replaced before they expire.
 
 use {
-    crate::support::{network_id, node, node_knowing, succeeds, until, within},
+    crate::support::{network_id, node, node_knowing, producer_with, succeeds, until, within},
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Bytes, Network, UniqueId,
@@ -93,12 +93,7 @@ async fn outlives(
 async fn a_consumers_subscription_outlives_the_ticket_that_was_replaced() {
     let id = network_id();
     let a = node(id).await;
-    let producer = a
-        .streams()
-        .producer::<u64>()
-        .require_ticket(Dated)
-        .build()
-        .unwrap();
+    let producer = producer_with::<u64>(&a, |builder| builder.require_ticket(Dated));
     let b = node_knowing(id, &a).await;
     let expires = Instant::now() + short();
     b.discovery().add_ticket(ticket(short()));

@@ -109,14 +109,17 @@ pub async fn all_online<M: StateMachine>(groups: &[Group<M>]) {
     }
 }
 
+/// Joins one group on all nodes, and waits until they are online.
+pub async fn online_with(nodes: &[Network], consensus: &ConsensusConfig) -> Vec<Group<Counter>> {
+    let join = |node: &Network| join_with(node, consensus.clone());
+    let groups: Vec<_> = nodes.iter().map(join).collect();
+    all_online(&groups).await;
+    groups
+}
+
 /// Forms one group of all nodes, and waits until they are online and agree on the leader.
 pub async fn formed(nodes: &[Network]) -> Vec<Group<Counter>> {
-    let consensus = together(nodes.len());
-    let groups: Vec<_> = nodes
-        .iter()
-        .map(|node| join_with(node, consensus.clone()))
-        .collect();
-    all_online(&groups).await;
+    let groups = online_with(nodes, &together(nodes.len())).await;
     until("one leader", || {
         let leader = groups[0].leader();
         leader.is_some() && groups.iter().all(|group| group.leader() == leader)

@@ -17,7 +17,7 @@ use {
         iroh::EndpointAddr,
         network::{NetworkBuilder, Preset},
         primitives::Limits,
-        streams::Producer,
+        streams::{Consumer, Producer, consumer, producer},
     },
     std::{fmt::Debug, future::Future, panic::Location, path::Path, time::Duration},
     testkit::{TempDir, seconds},
@@ -157,6 +157,30 @@ pub async fn reading_little(id: Digest, peer: &Network) -> Network {
 
 /// Creates a producer that waits for slow consumers instead of disconnecting them.
 pub fn lossless_producer<D: Datum>(node: &Network) -> Producer<D> {
-    let builder = node.streams().producer::<D>().disconnect_lagging(false);
+    producer_with::<D>(node, |builder| builder.disconnect_lagging(false))
+}
+
+/// Creates a producer with the settings that `configure` makes.
+pub fn producer_with<D: Datum>(
+    node: &Network,
+    configure: impl FnOnce(producer::Builder<'_, D>) -> producer::Builder<'_, D>,
+) -> Producer<D> {
+    let builder = configure(node.streams().producer::<D>());
     builder.build().expect("the stream has no producer yet")
+}
+
+/// Creates a consumer with the settings that `configure` makes.
+pub fn consumer_with<D: Datum>(
+    node: &Network,
+    configure: impl FnOnce(consumer::Builder<'_, D>) -> consumer::Builder<'_, D>,
+) -> Consumer<D> {
+    configure(node.streams().consumer::<D>()).build()
+}
+
+pub fn named_producer<D: Datum>(node: &Network, stream: &str) -> Producer<D> {
+    producer_with::<D>(node, |builder| builder.with_stream_id(stream))
+}
+
+pub fn named_consumer<D: Datum>(node: &Network, stream: &str) -> Consumer<D> {
+    consumer_with::<D>(node, |builder| builder.with_stream_id(stream))
 }
