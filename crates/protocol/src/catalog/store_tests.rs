@@ -262,19 +262,22 @@ proptest! {
     }
 }
 
+/// Returns a store that holds version 2 of the entry of peer 1.
+fn store_with_one_peer() -> Store {
+    let mut store = Store::new(&config(10, 1_000, 10));
+    let entry = Op::Entry {
+        peer: 1,
+        version: 2,
+        len: 1,
+        issued: 0,
+    };
+    apply(&mut store, entry, WALL);
+    store
+}
+
 #[test]
 fn departed_peer_is_revived_by_a_new_version_but_not_a_replay() {
-    let mut store = Store::new(&config(10, 1_000, 10));
-    apply(
-        &mut store,
-        Op::Entry {
-            peer: 1,
-            version: 2,
-            len: 1,
-            issued: 0,
-        },
-        WALL,
-    );
+    let mut store = store_with_one_peer();
     apply(
         &mut store,
         Op::Farewell {
@@ -295,17 +298,7 @@ fn departed_peer_is_revived_by_a_new_version_but_not_a_replay() {
 
 #[test]
 fn old_announcements_do_not_revive_a_down_peer() {
-    let mut store = Store::new(&config(10, 1_000, 10));
-    apply(
-        &mut store,
-        Op::Entry {
-            peer: 1,
-            version: 2,
-            len: 1,
-            issued: 0,
-        },
-        WALL,
-    );
+    let mut store = store_with_one_peer();
     let later = UnixMillis(WALL.0 + 100);
     store.set_down(later, &key(1));
     assert_eq!(store.refresh(&key(1), dated(50)), Ok(Merged::Refreshed));

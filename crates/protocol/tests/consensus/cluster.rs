@@ -505,6 +505,12 @@ impl Cluster {
         self.now.since(start)
     }
 
+    pub(crate) fn all_in(&mut self, lineage: Lineage) {
+        self.until("all share one lineage", |c| {
+            c.nodes.values().all(|n| n.status().lineage == lineage)
+        });
+    }
+
     pub(crate) fn all_applied_by(&mut self, ids: &[Id], count: usize) {
         self.until("some have applied everything", |c| {
             ids.iter().all(|id| c.nodes[id].machine.len() == count)

@@ -230,9 +230,7 @@ fn merge_loses_no_acknowledged_command() {
     let mut cluster = split(MergePolicy::Resubmit);
     let winner = cluster.nodes[&4].status().lineage;
     cluster.heal();
-    cluster.until("all share one lineage", |c| {
-        c.nodes.values().all(|n| n.status().lineage == winner)
-    });
+    cluster.all_in(winner);
     cluster.all_applied(15);
     let mut texts = cluster.texts(1);
     texts.retain(|text| text.starts_with("small"));
@@ -285,9 +283,7 @@ fn merge_survives_a_crash_of_all_members() {
         for id in 1..=5 {
             cluster.start(id);
         }
-        cluster.until("all share one lineage", |c| {
-            c.nodes.values().all(|n| n.status().lineage == winner)
-        });
+        cluster.all_in(winner);
         cluster.all_applied(15);
     }
 }
@@ -330,9 +326,7 @@ fn discarded_commands_are_dropped_and_counted() {
     let mut cluster = split(MergePolicy::Discard);
     let winner = cluster.nodes[&4].status().lineage;
     cluster.heal();
-    cluster.until("all share one lineage", |c| {
-        c.nodes.values().all(|n| n.status().lineage == winner)
-    });
+    cluster.all_in(winner);
     cluster.all_applied(10);
     let merged = |e: &Event| {
         matches!(
@@ -364,9 +358,7 @@ fn survivor_recovers_and_others_rejoin_without_duplicates() {
     cluster.start(1);
     cluster.start(2);
     let lineage = cluster.nodes[&3].status().lineage;
-    cluster.until("all share one lineage", |c| {
-        c.nodes.values().all(|n| n.status().lineage == lineage)
-    });
+    cluster.all_in(lineage);
     cluster.all_applied(6);
 }
 

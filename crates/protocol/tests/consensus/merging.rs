@@ -208,9 +208,7 @@ fn compacted_lineage_wins_the_merge() {
     snapshots(&mut cluster, &[1, 2]);
     let winner = cluster.nodes[&1].status().lineage;
     cluster.heal();
-    cluster.until("all have joined the smaller lineage", |c| {
-        c.nodes.values().all(|n| n.status().lineage == winner)
-    });
+    cluster.all_in(winner);
     cluster.all_applied(15);
 }
 

@@ -12,6 +12,11 @@ use {
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn join_request(id: Id) -> Body {
+    let (member, preference) = (Member::new(peer(id), 1_000), Preference::Normal);
+    Body::Join { member, preference }
+}
+
 /// Injects a message from `from` to `to` in the receiver's lineage, and returns the replies.
 fn say(cluster: &mut Cluster, from: Id, to: Id, term: Term, body: Body) -> Vec<Message> {
     let status = cluster.nodes[&to].status();
@@ -270,14 +275,7 @@ fn a_new_leader_changes_no_membership_before_it_has_committed() {
     cluster.until("it leads", |c| c.leader() == Some(new));
     let status = cluster.nodes[&new].status();
     assert!(status.membership_index <= status.commit && status.commit < status.last.index);
-    let (member, preference) = (Member::new(peer(8), 1_000), Preference::Normal);
-    say(
-        &mut cluster,
-        8,
-        new,
-        status.term,
-        Body::Join { member, preference },
-    );
+    say(&mut cluster, 8, new, status.term, join_request(8));
     assert_eq!(cluster.membership(new).len(), 3);
     cluster.filter = None;
     cluster.until("the member is admitted", |c| c.membership(new).len() == 4);
@@ -328,14 +326,7 @@ fn membership_changes_run_one_at_a_time() {
     let term = cluster.nodes[&leader].status().term;
     starve(&mut cluster);
     for id in [8, 9] {
-        let (member, preference) = (Member::new(peer(id), 1_000), Preference::Normal);
-        say(
-            &mut cluster,
-            id,
-            leader,
-            term,
-            Body::Join { member, preference },
-        );
+        say(&mut cluster, id, leader, term, join_request(id));
     }
     assert_eq!(cluster.membership(leader).len(), 4);
     cluster.filter = None;
