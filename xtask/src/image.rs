@@ -20,7 +20,6 @@ use {
 
 /// How long the guest may take to boot. This is generous because emulation is slow.
 const BOOT_TIMEOUT: Duration = Duration::from_mins(3);
-/// The required programs and their Debian packages.
 const TOOLS: &[(&str, &str)] = &[
     ("qemu-system-x86_64", "qemu-system-x86"),
     ("apt-get", "apt"),
@@ -193,7 +192,6 @@ impl Guest {
         Ok(Self(child))
     }
 
-    /// Reads the console until the program prints its peer id.
     fn peer_id(mut self, deadline: Duration) -> Result<String> {
         let console = self
             .0

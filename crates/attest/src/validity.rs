@@ -12,7 +12,6 @@ const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::minutes(5);
 /// Intel publishes for verifying quotes (collateral).
 pub const MAX_LIFETIME: TimeDelta = TimeDelta::days(30);
 
-/// A policy's limits on the age and lifetime of tickets.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Validity {
     pub(crate) max_age: Option<TimeDelta>,

@@ -15,7 +15,6 @@ use {
 /// Delay before measuring a rate, to exclude slow start, path discovery and initial allocations.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// A counter shared between the workload and the measuring task.
 #[derive(Clone, Default)]
 pub(crate) struct Counter(Arc<AtomicU64>);
 

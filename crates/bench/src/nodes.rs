@@ -46,7 +46,6 @@ pub(crate) async fn close(nodes: Vec<Network>) {
     }
 }
 
-/// Measures a node's start-up time in milliseconds.
 pub(crate) async fn starting() -> f64 {
     let started = Instant::now();
     let node = start(None).await;

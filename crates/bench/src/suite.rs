@@ -110,7 +110,6 @@ pub(crate) fn select(names: &[String]) -> Vec<Figure> {
     all.filter(wanted).copied().collect()
 }
 
-/// Runs one round of a benchmark on a fresh runtime.
 pub(crate) fn measure(figure: &Figure, settings: Settings) -> Outcome {
     let runtime = Runtime::new().expect("the runtime starts");
     let outcome = measure_on(&runtime, figure, settings.window);

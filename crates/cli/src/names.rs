@@ -26,7 +26,6 @@ pub(crate) fn announce<'n>(network: &Network, names: impl IntoIterator<Item = &'
     }
 }
 
-/// Returns whether `text` is a hex id rather than a name.
 fn is_id(text: &str) -> bool {
     UniqueId::from_hex(text).is_some()
 }

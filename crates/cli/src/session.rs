@@ -105,7 +105,6 @@ pub(crate) async fn meanwhile<T>(work: impl Future<Output = T>, what: &str) -> T
     work.await
 }
 
-/// Warns about names with stray or invisible whitespace.
 pub(crate) fn warn_odd_names<'n>(names: impl IntoIterator<Item = &'n str>) {
     for oddity in names.into_iter().filter_map(names::oddity) {
         say!("{oddity}");

@@ -20,7 +20,6 @@ use {
     },
 };
 
-/// The sides and configuration keys that a macro accepts.
 pub(crate) struct Grammar {
     /// The kind of declaration, such as "stream", for error messages.
     pub(crate) what: &'static str,

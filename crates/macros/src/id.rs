@@ -15,7 +15,6 @@ fn bytes_of(text: &str) -> [u8; 32] {
     }
 }
 
-/// Generates a constant `UniqueId` expression for `text`.
 pub(crate) fn from_text(facade: &TokenTree, text: &str) -> TokenStream {
     let bytes = bytes_of(text).map(Literal::u8_suffixed);
     quote!(#facade::UniqueId::from_bytes([#(#bytes),*]))

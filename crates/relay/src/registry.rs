@@ -27,7 +27,6 @@ pub(crate) struct Registry {
     next: AtomicU64,
 }
 
-/// The sending end of one connection's outgoing queue.
 #[derive(Debug)]
 struct Mailbox {
     number: u64,

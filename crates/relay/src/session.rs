@@ -32,7 +32,6 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_secs(1);
 /// Idle time after which a client is pinged. It is disconnected after three times as long.
 const PING_AFTER: Duration = Duration::from_secs(10);
-/// Maximum number of peers notified when a client disconnects.
 const MAX_NOTIFIED_PEERS: usize = 1_024;
 
 /// Message types, sent as the first byte.
@@ -88,7 +87,6 @@ pub(crate) struct Client {
     pub(crate) share: QuotaPermit,
 }
 
-/// Serves a client until it disconnects or loses its admission.
 pub(crate) async fn serve(mut socket: Socket, client: Client, shared: Arc<Shared>) {
     let _counted = Counted::new(&shared.metrics, |metrics| &metrics.clients);
     let name = (client.admission.network, client.key);

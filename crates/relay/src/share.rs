@@ -30,7 +30,6 @@ pub(crate) struct QuotaPermit {
     sends: Option<Arc<Mutex<TokenBucket>>>,
 }
 
-/// The rate limiter's decision about a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Forward the message, then pause reading for the given time, if any.

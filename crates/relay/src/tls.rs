@@ -15,7 +15,6 @@ use {
     std::{fs, path::Path, sync::Arc},
 };
 
-/// Interval between checks for changed certificate files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The certificate currently served, and the files from which it is reloaded.
@@ -26,7 +25,6 @@ pub(crate) struct Certificate {
     current: RwLock<(Contents, Arc<CertifiedKey>)>,
 }
 
-/// The raw contents of the certificate file and the key file.
 type Contents = (Vec<u8>, Vec<u8>);
 
 impl Certificate {

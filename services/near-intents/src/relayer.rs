@@ -26,7 +26,6 @@ use {
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a standby relayer tries to acquire the lease.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
-/// How many settlements to read at once.
 const PAGE_SIZE: usize = 100;
 /// How long a command is retried before the relayer fails.
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);

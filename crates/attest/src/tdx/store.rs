@@ -17,7 +17,6 @@ use {
 /// evicted.
 pub const MAX_FAMILIES: usize = 64;
 
-/// Maximum number of cached verification results.
 const MAX_VERDICTS: usize = 4096;
 /// Maximum number of hashes kept to deduplicate collateral offered by peers.
 const MAX_OFFERS: usize = 1024;

@@ -17,7 +17,6 @@ pub(super) const VALUE_BYTES: usize = 64;
 pub(super) const ENTRY_BYTES: usize = size_of::<u64>() + VALUE_BYTES;
 /// Number of entries in the large-map benchmarks.
 pub(super) const MANY: u64 = 1_000_000;
-/// Number of entries per `extend` call.
 pub(super) const BATCH: u64 = 1_000;
 
 pub(super) type Numbers = Map<u64, Bytes>;

@@ -7,7 +7,6 @@ use {
     std::time::Instant,
 };
 
-/// Number of groups that all three nodes join.
 const GROUPS: usize = 1_000;
 
 /// Runs the measurement named `what` in the child process. Returns the seconds to form all

@@ -344,7 +344,6 @@ fn describe(event: &Event) -> Option<String> {
     })
 }
 
-/// Waits until the map can be used, for at most `--timeout`.
 async fn online(map: &JsonMap, timeout: &TimeoutArgs) -> Result<(), Failure> {
     let what =
         "waiting for the map's keepers; if none is running, start one with `mosaik map keep`";

@@ -3,7 +3,6 @@
 use {crate::io::units, core::time::Duration, std::collections::VecDeque};
 
 const WINDOW: Duration = Duration::from_secs(1);
-/// The number of points kept for the throughput chart.
 const HISTORY: usize = 240;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

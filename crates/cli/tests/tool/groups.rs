@@ -18,9 +18,7 @@ use {
     testkit::{Process, piped, seconds, test_command},
 };
 
-/// Environment variable that holds a member's data directory.
 const ROLE: &str = "MOSAIK_TOOL_TEST_MEMBER";
-/// Environment variable that makes a member write to the group.
 const WRITES: &str = "MOSAIK_TOOL_TEST_WRITES";
 
 /// A state machine that appends each command to a list.

@@ -37,7 +37,6 @@ pub(super) enum Role {
     Writer,
 }
 
-/// A collection's id, settings and group secret.
 pub(super) struct Opening {
     pub(super) config: CollectionConfig,
     pub(super) secret: Digest,
@@ -180,7 +179,6 @@ impl<S: State> Replicated<S> {
         self.group.id()
     }
 
-    /// Resolves when the collection stops on this node.
     pub(super) fn ended(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<S> {
         self.group.ended()
     }

@@ -179,7 +179,6 @@ impl<T> fmt::Debug for Changes<T> {
     }
 }
 
-/// An update whose items are not decoded yet.
 enum RawUpdate<S> {
     Content(S, u64, bool),
     Changed(std::sync::Arc<[ItemChange]>, u64),

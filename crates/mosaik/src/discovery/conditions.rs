@@ -10,7 +10,6 @@ use {
 
 pub(crate) type Predicate = Arc<dyn Fn(&PeerEntry) -> bool + Send + Sync>;
 
-/// Selects the peers that count towards a condition.
 #[derive(Clone, Default)]
 pub(crate) struct Filter {
     pub(crate) tags: Vec<Tag>,

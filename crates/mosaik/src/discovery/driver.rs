@@ -32,7 +32,6 @@ const MAX_BATCH: usize = 64;
 /// Backoff bounds for rejoining the gossip overlay while this node has no neighbours.
 const REJOIN_MIN: Duration = Duration::from_secs(1);
 const REJOIN_MAX: Duration = Duration::from_secs(10);
-/// Number of known peers contacted per rejoin attempt.
 const REJOIN_PEERS: usize = 3;
 /// Up to this network size, a new node joins the gossip overlay immediately. In a larger network it
 /// waits, because joining opens about ten connections and many nodes may be starting together.
@@ -48,7 +47,6 @@ const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// How long a starting node waits to learn whether another process is using its key.
 const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_CANDIDATES: usize = 16;
-/// Maximum number of lost peers to redial after an outage.
 const MAX_LOST_PEERS: usize = 16;
 /// While this node has no gossip neighbour, it sends its updates directly to at most this
 /// many peers.
@@ -386,7 +384,6 @@ impl Driver {
         chosen
     }
 
-    /// Records iroh's RTT estimates for connected peers.
     fn measure(&self, peers: impl IntoIterator<Item = PeerId>) {
         let links = self.transport.links();
         let samples: Vec<Input> = peers

@@ -26,7 +26,6 @@ pub(crate) fn decides<T: PartialEq>(peer: &PeerInfo, wanted: impl Fn(&PeerInfo) 
         .any(|rtt| wanted(&peer.with_rtt(rtt)) != now)
 }
 
-/// Schedules and runs RTT measurements of a set of peers.
 pub(crate) struct Measuring {
     discovery: Discovery,
     interval: Duration,

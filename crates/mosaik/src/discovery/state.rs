@@ -334,7 +334,6 @@ impl State {
         self.finish(core);
     }
 
-    /// Records that another process uses this node's key.
     pub(super) fn key_is_shared(&self, shared: SharedKey) {
         self.shared_key.send_if_modified(|known| {
             if known.as_ref() == Some(&shared) {

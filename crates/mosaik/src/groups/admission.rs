@@ -12,7 +12,6 @@ use {
     iroh::endpoint::ApplicationClose,
 };
 
-/// The ticket validators for membership and for write access.
 #[derive(Clone)]
 pub(crate) struct Admission {
     members: Policy,

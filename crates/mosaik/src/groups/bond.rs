@@ -185,7 +185,6 @@ type Map = BTreeMap<PeerId, Arc<BondState>>;
 /// Maximum number of disconnected peers whose disconnect time is kept.
 const MAX_DISCONNECTED: usize = 1_024;
 
-/// The driver's handle for adding and removing a group's bonds.
 pub(crate) struct BondsSender {
     bonds: watch::Sender<Arc<Map>>,
     since: Instant,

@@ -260,7 +260,6 @@ pub(crate) struct Join {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) admission: Admission,
     pub(crate) core: consensus::Config,
-    /// Whether the group is persisted in the node's store.
     pub(crate) durable: bool,
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) shared: SharedGuard,

@@ -39,7 +39,6 @@ use {
     tokio::runtime::{Handle, RuntimeFlavor},
 };
 
-/// How long a drop waits for the network to close.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long closing waits for iroh to notify peers.
 const ENDPOINT_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -29,7 +29,6 @@ use {
 
 /// Maximum number of concurrent scrapes. Further connections wait.
 const MAX_CONNECTIONS: usize = 16;
-/// Time allowed for reading a request and writing its response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a request line and its headers.
 const HEAD_BYTES: usize = 16 << 10;

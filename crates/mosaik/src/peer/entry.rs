@@ -410,7 +410,6 @@ impl PeerEntry {
         SignedPeerEntry::sign(self, secret)
     }
 
-    /// Sets the entry's start and update time to `unix_us`.
     #[cfg(test)]
     pub(crate) fn dated(mut self, unix_us: u64) -> Self {
         self.version = PeerEntryVersion::from_parts(unix_us / 1_000, unix_us);

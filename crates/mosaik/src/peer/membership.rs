@@ -11,7 +11,6 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Maximum number of group descriptions in an entry.
 const MAX_MEMBERSHIPS: usize = 32;
 
 type Part = [u8; 4];
@@ -26,7 +25,6 @@ pub(crate) struct Membership {
     pub(crate) max_voters: u32,
 }
 
-/// How a peer's group configuration differs from the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Difference {
     /// Same group key, but different voter limits. Holds the peer's `min_voters` and `max_voters`.

@@ -15,7 +15,6 @@ use {
 const MAX_JOBS: usize = 2;
 /// A job that runs longer than this stops counting towards `MAX_JOBS`, so another one can start.
 const SLOW_JOB_THRESHOLD: Duration = Duration::from_millis(20);
-/// A thread exits after being idle for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The threads' nice(2) value: high enough that a burst of validations does not slow streams, and
@@ -51,7 +50,6 @@ pub(super) fn run(job: impl FnOnce() + Send + 'static) {
 }
 
 impl Pool {
-    /// Wakes or spawns a thread for the queued jobs.
     fn wake_worker(&mut self) {
         if self.jobs.is_empty() {
             return;

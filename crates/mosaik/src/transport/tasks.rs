@@ -72,7 +72,6 @@ impl Tasks {
         self.cancel.clone().cancelled_owned()
     }
 
-    /// Returns whether the network is closing or closed.
     pub(crate) fn is_cancelled(&self) -> bool {
         self.cancel.is_cancelled()
     }

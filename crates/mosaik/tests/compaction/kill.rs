@@ -21,7 +21,6 @@ use {
     testkit::{ChildGuard, TempDir, test_command},
 };
 
-/// Environment variable that holds the child's data directory.
 const DATA_DIR_VAR: &str = "MOSAIK_TEST_LEDGER";
 /// The tests that serve as entry points of child processes.
 const PROCESS: &str = "compaction::kill::process";

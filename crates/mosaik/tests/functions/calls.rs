@@ -372,7 +372,6 @@ async fn closing_a_node_fails_its_calls() {
     assert_eq!(closed.unwrap_err().has_run(), Some(false));
 }
 
-/// Starts two nodes, the first of which uses `limits`.
 async fn small(limits: Limits) -> (Network, Network) {
     let id = network_id();
     let first = start_node(isolated(id).with_limits(limits)).await;

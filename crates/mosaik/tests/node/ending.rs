@@ -7,7 +7,6 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// The order in which a program drops its runtime and its network.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
     /// The network is dropped inside the runtime, as with `#[tokio::main]`.

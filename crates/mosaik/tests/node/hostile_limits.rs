@@ -135,7 +135,6 @@ fn reasons(connections: &[Connection]) -> Vec<String> {
         .collect()
 }
 
-/// Asserts that `first` can still stream items to `second`.
 async fn still_flows(first: &Network, second: &Network) {
     let mut producer = first.streams().produce::<u64>();
     let mut consumer = second.streams().consume::<u64>();

@@ -64,7 +64,6 @@ impl Registers {
     }
 }
 
-/// The interface that both state machines offer to clients.
 pub(crate) trait RegisterMachine:
     StateMachine<Command = Command, Query = Query, QueryResult = Answer> + Default
 {

@@ -56,7 +56,6 @@ struct Observed {
 pub(crate) struct State {
     pub(crate) online: bool,
     damaged: bool,
-    /// Whether the process has ever been online.
     worked: bool,
     pub(crate) votes: bool,
     pub(crate) leads: bool,
@@ -408,7 +407,6 @@ impl Cluster {
         self.tell(member, Order::Recover);
     }
 
-    /// Stops the clients of all members and waits for them.
     pub(crate) fn stop(&mut self) {
         for member in 0..self.len() {
             self.tell(member, Order::Stop);

@@ -60,7 +60,6 @@ impl Issuer {
     }
 }
 
-/// The keys and revocations that tickets are validated against.
 struct Policy {
     keys: KeySet,
     revoked: Revocations,

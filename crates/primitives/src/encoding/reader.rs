@@ -741,7 +741,6 @@ struct Seq<'i, 'de> {
     input: &'i mut Input<'de>,
     elements: Elements<'de>,
     depth: u16,
-    /// Whether the end of the sequence has been consumed.
     is_over: bool,
 }
 

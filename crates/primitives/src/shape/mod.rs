@@ -80,7 +80,6 @@ pub(crate) struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Field {
     pub(crate) name: Box<str>,
-    /// Alternative names accepted when decoding.
     pub(crate) aliases: Vec<Box<str>>,
     pub(crate) of: Id,
     /// Whether decoding fails if the field is missing.
@@ -213,7 +212,6 @@ impl fmt::Display for Number {
 const SHOWN_DEPTH: usize = 3;
 /// Maximum number of fields, elements or variants displayed per type.
 const SHOWN_PARTS: usize = 12;
-/// Maximum number of characters displayed per name.
 const SHOWN_NAME: usize = 64;
 
 /// Displays a name truncated and escaped, because it may come from a peer.

@@ -23,7 +23,6 @@ use {
     std::{collections::HashMap, panic::catch_unwind, sync::Arc},
 };
 
-/// Maximum number of `deserialize` runs per type.
 const MAX_RUNS: usize = 50_000;
 /// Maximum number of placeholder values generated in one run over a tuple, struct or map.
 const MAX_DUMMIES: u32 = 100_000;

@@ -85,7 +85,6 @@ pub(super) struct PartialView {
     must_call: bool,
     calls: VecDeque<Instant>,
     next_call: Instant,
-    /// The current backoff between repeated topic broadcasts.
     backoff: Backoff,
     next_round: Instant,
     /// Peers that did not answer `CompareShared` and are assumed to run an older version.
@@ -537,7 +536,6 @@ impl<A: Authority> Catalog<A> {
         !topics.is_empty()
     }
 
-    /// Runs the topic broadcasts and sample refreshes that are due.
     pub(super) fn run_partial_view(&mut self, now: Instant, out: &mut Outputs) {
         if self.is_small() {
             return;

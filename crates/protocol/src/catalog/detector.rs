@@ -33,7 +33,6 @@ const MAX_OUTSTANDING: usize = 32;
 const MISSES: core::ops::RangeInclusive<u32> = 4..=16;
 /// Target probability that packet loss alone causes a suspicion. See `misses_needed`.
 const FALSE_ALARM: f64 = 1e-6;
-/// Maximum number of reporting nodes recorded for one suspect.
 const MAX_REPORTERS: usize = 4;
 /// In networks with more nodes than this, peers are probed half as often.
 const LARGE_NETWORK_NODES: usize = 128;

@@ -39,7 +39,6 @@ const STALL_THRESHOLD: Duration = Duration::from_millis(50);
 const ANNOUNCEMENTS_PER_S: f64 = 14.0;
 /// Periodic announcements are broadcast in networks of up to this many nodes.
 const SMALL_NETWORK_NODES: usize = 64;
-/// Maximum number of peers that are sent the leave message directly.
 const MAX_DIRECT_LEAVES: usize = 16;
 /// Maximum number of peers that get a refutation as a direct reply, besides the broadcast.
 const MAX_DIRECT_REFUTATIONS: usize = 8;

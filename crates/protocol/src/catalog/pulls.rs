@@ -29,7 +29,6 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Retry delay when a source lacks the entry, probably because it is still pulling it too.
 const RETRY_AFTER: Duration = Duration::from_millis(150);
 
-/// How this node learned of an entry from a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Claim {
     /// The source claims to hold the entry.

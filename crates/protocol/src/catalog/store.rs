@@ -343,7 +343,6 @@ impl Store {
         }
     }
 
-    /// Merges an entry whose newest known announcement is `latest`.
     pub(super) fn admit(
         &mut self,
         wall: UnixMillis,

@@ -6,7 +6,6 @@ use {
     serde::{Serialize, Serializer, ser::Impossible},
 };
 
-/// A number as decimal text, without an allocation.
 pub(super) struct Digits {
     text: [u8; 40],
     len: usize,

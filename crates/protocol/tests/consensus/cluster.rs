@@ -194,7 +194,6 @@ impl Cluster {
         self.relink(id);
     }
 
-    /// Crashes a member without notifying its peers.
     pub(crate) fn kill_silently(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;

@@ -5,7 +5,6 @@
 
 use crate::queue::{MILLI, Nanos, SECOND};
 
-/// The values captured by a pattern's placeholders, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Holes {
     /// Captures of `{node}` and `{nodes}`.

@@ -228,7 +228,6 @@ impl World {
         self.input(node, Input::Tick)
     }
 
-    /// Reports the applied index to the core after a random delay.
     pub(crate) fn applied_later(&mut self, node: usize, index: LogIndex) {
         let lag = self.habits.apply_lag;
         let after = if lag == 0 { 0 } else { self.rng.below(lag) };

@@ -24,7 +24,6 @@ pub struct Workload {
     pub group: GroupId,
 }
 
-/// The group is removed and recreated after this many batches.
 const BATCHES_PER_INCARNATION: u64 = 997;
 
 impl Workload {

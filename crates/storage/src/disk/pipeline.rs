@@ -53,7 +53,6 @@ struct State {
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) frames: Vec<Frame>,
-    /// Whether the tables must be made durable.
     pub(super) checkpoint: bool,
     /// Whether the wait for work timed out.
     pub(super) idle: bool,

@@ -69,7 +69,6 @@ pub(super) fn visit(
     Ok(Some(record))
 }
 
-/// Reads the records of one group from one snapshot of the tables.
 struct Scan<'r> {
     database: &'r Database,
     reader: &'r Reader,

@@ -310,7 +310,6 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Reads the fields of a record one after another.
 pub(super) struct Reader<'v>(&'v [u8]);
 
 impl<'v> Reader<'v> {

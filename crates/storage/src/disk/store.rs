@@ -530,7 +530,6 @@ pub(super) fn random_id() -> StoreId {
     id
 }
 
-/// Creates a new store in empty files.
 fn initialize(media: &Media, options: DiskOptions) -> Result<(), OpenError> {
     let journal_bytes = options.journal_bytes;
     Journal::initialize(&media.named_journals(), journal_bytes)?;

@@ -24,7 +24,6 @@ use {
 
 /// How long the `/state` response is cached for all viewers.
 const CACHE_TTL: Duration = Duration::from_millis(250);
-/// How many open requests and intents are shown.
 const MAX_OPEN: usize = 50;
 /// How many quotes are shown per request or intent.
 const MAX_QUOTES: usize = 5;

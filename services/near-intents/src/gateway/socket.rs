@@ -63,7 +63,6 @@ pub(super) fn accept(headers: &HeaderMap) -> Option<String> {
 }
 
 enum End {
-    /// The solver left, or the connection broke.
     Gone,
     Close(CloseCode, &'static str),
 }

@@ -62,7 +62,6 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
     const SIZE: &'static str;
     /// Whether the order of `items` is significant, and therefore part of the digest.
     const IS_ORDERED: bool;
-    /// Whether this kind grants leases with fencing tokens.
     const HAS_LEASES: bool = false;
     type Operation<'a>: Serialize + Deserialize<'a>;
     /// How operations of the losing copy are reapplied when two diverged copies merge.

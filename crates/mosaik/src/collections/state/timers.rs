@@ -166,7 +166,6 @@ impl Timers {
         begun.saturating_add(given)
     }
 
-    /// Makes all future tokens greater than `token`.
     pub(super) fn raise_tokens(&mut self, token: u64) {
         self.clock.begun = self.clock.begun.max(token / TOKENS_PER_MS + 1);
     }

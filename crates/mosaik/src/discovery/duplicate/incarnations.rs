@@ -34,7 +34,6 @@ pub struct SharedKey {
     pub was_first: bool,
 }
 
-/// This node's start order among the processes that use its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StartOrder {
     /// The duplicate identity check has not finished.

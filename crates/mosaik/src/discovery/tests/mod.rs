@@ -76,7 +76,6 @@ fn known(discovery: &Discovery) -> BTreeSet<PeerId> {
         .collect()
 }
 
-/// Waits until every node knows every other.
 async fn until_complete(nodes: &[Network], limit: Duration) {
     let all: BTreeSet<PeerId> = nodes.iter().map(|node| node.local().id()).collect();
     let waits = nodes.iter().map(|node| {

@@ -37,7 +37,6 @@ pub(super) enum Ended {
     Unknown(LinkError),
 }
 
-/// Why a request was not executed.
 pub(super) enum Refusal {
     Rejected(Reason),
     Unreachable(LinkError),

@@ -252,7 +252,6 @@ impl Pool {
         }
     }
 
-    /// Sends a request once to every handler.
     pub(super) async fn call_all(
         &self,
         encoded_call: &EncodedCall,

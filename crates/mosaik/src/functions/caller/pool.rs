@@ -102,7 +102,6 @@ impl Pool {
         }
     }
 
-    /// Recomputes the online status after the candidates change.
     pub(super) fn update_online(&self) {
         let met = self.conditions.is_condition_met();
         self.online

@@ -9,7 +9,6 @@ use {
     tokio::{sync::Notify, time::Instant},
 };
 
-/// How long a load report stays valid.
 const LOAD_TTL: Duration = Duration::from_secs(2);
 /// Consecutive failures after which a handler is chosen only as a last resort.
 const FAILURE_THRESHOLD: u32 = 5;

@@ -12,7 +12,6 @@ use {
     tokio::sync::watch,
 };
 
-/// Maximum number of cached requests per handler.
 const MAX_REQUESTS: usize = 4_096;
 /// Maximum total size of cached responses. The newest is kept even if it is larger.
 const MAX_BYTES: usize = 8 << 20;
@@ -38,7 +37,6 @@ struct Request {
     outcome: watch::Receiver<Option<Outcome>>,
 }
 
-/// The result of looking up an idempotency key.
 pub(super) enum Known {
     /// The request is new and should be executed.
     New(Claim),

@@ -55,7 +55,6 @@ impl Outcome {
     }
 }
 
-/// The future or stream that executes one request.
 pub(super) enum Work {
     One(BoxFuture<'static, Outcome>),
     Many(BoxStream<'static, Outcome>),

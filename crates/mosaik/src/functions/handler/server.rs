@@ -48,7 +48,6 @@ use {
 
 /// Time limit for receiving a request, regardless of the caller's deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long a caller's discovery entry is cached.
 const PEER_CACHE_TTL: Duration = Duration::from_millis(250);
 /// How long to wait for the caller to notice its own timeout, before the handler resets the
 /// stream of a call whose deadline has passed.
@@ -240,7 +239,6 @@ async fn execute(
     })
 }
 
-/// How to respond to a request without executing it.
 enum Skip {
     Refuse(Reason),
     /// Replay the cached outcome.
@@ -343,7 +341,6 @@ impl<'f> RunningCall<'f> {
         }
     }
 
-    /// Resolves when the caller loses authorization.
     async fn admission_lost(&self) {
         let policy = &self.permit.0.policy;
         let caller = self.context.caller().id();

@@ -71,7 +71,6 @@ pub(in crate::functions) struct Serving {
     /// Idempotency keys shared with other handlers.
     pub(super) keys: Option<Box<dyn SharedKeys>>,
     pub(super) ended: CancellationToken,
-    /// Notified when the last call in flight ends.
     pub(super) idle: Notify,
 }
 

@@ -41,7 +41,6 @@ pub(super) struct Up {
     pub(super) write_attempted: bool,
 }
 
-/// The handshake and bond state between one group and one peer.
 pub(super) struct Bond {
     pub(super) peer: PeerId,
     handshake: Handshake,

@@ -46,7 +46,6 @@ enum Stored {
     Received { meta: Box<SnapshotMeta> },
 }
 
-/// Progress of a compaction or snapshot installation.
 #[derive(Debug, Default)]
 enum Stage {
     #[default]
@@ -76,7 +75,6 @@ pub(super) struct Compaction {
     /// Set once the state machine turns out not to support `save`.
     cannot_save: bool,
     growth_reported: bool,
-    /// When a member was last offered a snapshot.
     offered: Option<Instant>,
     /// The snapshot that the consensus core has asked the driver to fetch from another member.
     wanted: Option<Box<SnapshotMeta>>,

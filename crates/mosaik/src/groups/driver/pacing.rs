@@ -29,7 +29,6 @@ const MAX_DELAYED: usize = 256;
 /// Maximum total size of one member's delayed messages. A size limit is needed because the
 /// messages can include large commands that the member forwards to the leader.
 const MAX_DELAYED_BYTES: usize = 16 << 20;
-/// Maximum number of in-flight appends whose size is tracked.
 const MAX_TRACKED_APPENDS: usize = 256;
 
 #[derive(Debug, Default)]

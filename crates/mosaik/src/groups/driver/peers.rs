@@ -184,7 +184,6 @@ impl Peers {
         })
     }
 
-    /// Returns the groups that have or want a bond with the peer.
     pub(super) fn slots(&self, peer: &PeerId) -> Vec<Slot> {
         self.table
             .get(peer)
@@ -429,7 +428,6 @@ impl Peers {
         }
     }
 
-    /// Removes an incoming lane that has ended or must be closed.
     pub(super) fn in_ended(&mut self, peer: &PeerId, lane: LaneId) -> Change {
         let Some(entry) = self.table.get_mut(peer) else {
             return Change::None;

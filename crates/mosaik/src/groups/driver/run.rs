@@ -38,7 +38,6 @@ const MAX_STASHED: usize = 4_096;
 
 struct Opening {
     machine: Arc<dyn Machine>,
-    /// Requests received while the group starts.
     stashed: Vec<Command>,
 }
 
@@ -90,7 +89,6 @@ impl Drop for CloseInbox {
 }
 
 impl Driver {
-    /// Creates a driver and the service that accepts incoming lanes.
     pub(crate) fn new(
         inbox: Arc<Inbox>,
         links: &Links,
@@ -361,7 +359,6 @@ impl Driver {
         }
     }
 
-    /// Keeps a request until its group has started.
     fn stash(&mut self, slot: Slot, command: Command) {
         let Some(Opening { machine, stashed }) = self.opening.get_mut(&slot) else {
             return;

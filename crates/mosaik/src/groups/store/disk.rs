@@ -17,7 +17,6 @@ use {
 /// Bytes of a log read at a time when a member starts.
 const READ_BYTES: usize = 8 << 20;
 
-/// The reason for a write batch, reported with its completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Writes that the consensus core requested. The token acknowledges them to the core, so if

@@ -20,7 +20,6 @@ use {
     },
 };
 
-/// Maximum number of entries read from one directory.
 const MAX_SOCKETS: usize = 4_096;
 
 /// Binds a control socket in every usable runtime directory. All get the same file name.

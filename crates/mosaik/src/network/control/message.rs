@@ -98,7 +98,6 @@ impl Arrived {
         Ok(Self { kind, shape, value })
     }
 
-    /// Decodes the value, matching the sender's fields by name.
     pub(super) fn value<D: Datum>(&self) -> io::Result<D> {
         let writer = Shape::from_wire(&self.shape).ok().map(Arc::new);
         let reading = match (Shape::of::<D>(), writer) {

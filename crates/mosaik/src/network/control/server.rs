@@ -35,7 +35,6 @@ use {
 
 /// Maximum number of concurrent clients. Others wait.
 const CONNECTIONS: usize = 8;
-/// Timeout for reading a request or writing a response.
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for recovering a group, which includes a disk write.

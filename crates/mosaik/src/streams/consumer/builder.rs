@@ -266,7 +266,6 @@ impl Taken {
     }
 }
 
-/// State shared by a consumer's handle, coordinator and workers.
 pub(super) struct Shared<D> {
     pub(super) config: ConsumerConfig,
     pub(super) policy: Policy,

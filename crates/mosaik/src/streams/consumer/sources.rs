@@ -88,7 +88,6 @@ impl Sources {
         self.change(producer, |_| {});
     }
 
-    /// Records a new subscription, whose items are counted in `stats`.
     pub(super) fn connect(&self, producer: PeerId, stats: &Arc<Stats>, is_new: bool) {
         self.change(producer, |known| {
             if !is_new {
@@ -149,7 +148,6 @@ impl Sources {
         self.updates.send_replace(());
     }
 
-    /// Whether there are producers and every one refuses this consumer.
     pub(super) fn all_refuse(&self) -> bool {
         let known = self.known.lock();
         let refuses = |one: &Tracked| one.source.state == SourceState::Refused;

@@ -19,7 +19,6 @@ const MAX_ABSENCE: Duration = Duration::from_mins(2);
 /// Maximum number of ended subscriptions tracked. The oldest is evicted first.
 const ABSENT_MAX: usize = 256;
 
-/// The items that a consumer missed between two subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missed {
     Counted(u64),

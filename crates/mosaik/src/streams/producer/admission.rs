@@ -87,7 +87,6 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    /// Resolves when the admission expires without being renewed.
     pub(super) async fn expired(&mut self) {
         expired(&mut self.validity, |(_, until)| *until).await;
     }

@@ -274,7 +274,6 @@ impl Fanout {
         has_capacity
     }
 
-    /// Whether one more item may be pushed.
     pub(super) fn has_capacity(&self) -> bool {
         let shared = (self.head - self.ring_start()) as usize;
         let fits = |items: usize, bytes: usize| {
@@ -288,7 +287,6 @@ impl Fanout {
                     .all(|one| fits(one.own.len(), one.own_bytes)))
     }
 
-    /// Whether every subscription's consumer has confirmed everything.
     pub(super) fn is_confirmed(&self) -> bool {
         self.subscriptions
             .values()

@@ -70,7 +70,6 @@ pub(super) async fn run(streams: &Streams, shared: &Shared) {
     }
 }
 
-/// Resolves when all existing consumers have subscribed.
 async fn all_subscribed(streams: &Streams, shared: &Shared) {
     let discovery = &streams.0.discovery;
     tokio::join!(discovery.settled(), tokio::time::sleep(DISCOVERY_DELAY));

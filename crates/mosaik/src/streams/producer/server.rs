@@ -281,7 +281,6 @@ pub(super) struct Substream {
     pub(super) link: LinkUse,
 }
 
-/// A guard that keeps a channel listed in the producer's status.
 struct Channel {
     shared: Arc<Shared>,
     key: Digest,

@@ -61,7 +61,6 @@ impl Registered {
     }
 }
 
-/// The producer state that is independent of the item type.
 pub(in crate::streams) struct Shared {
     pub(in crate::streams) config: ProducerConfig,
     pub(super) policy: Policy,

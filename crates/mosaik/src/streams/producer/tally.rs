@@ -70,7 +70,6 @@ impl Loss {
     }
 }
 
-/// Delivery totals for the subscriptions that have ended.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     delivered: Delivered,

@@ -16,7 +16,6 @@ pub struct When {
     waiting: Option<Waiting>,
 }
 
-/// Publishes the online state of a producer or consumer.
 pub(crate) type Online = watch::Sender<bool>;
 
 impl When {

@@ -56,7 +56,6 @@ pub(crate) struct Request<'c> {
     pub(crate) is_sent: &'c AtomicBool,
 }
 
-/// Why a request got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Unanswered {
     /// The peer has certainly not started the request.

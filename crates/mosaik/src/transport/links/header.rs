@@ -166,7 +166,6 @@ impl Answer {
     }
 }
 
-/// Why a length-prefixed body could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadBodyError {
     #[error("{len} bytes exceed the limit of {max}")]

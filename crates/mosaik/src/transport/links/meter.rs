@@ -39,7 +39,6 @@ impl Meter {
         self.refused.count(reason);
     }
 
-    /// Counts a sub-stream that was refused at its header.
     pub(super) fn refused_substream(&self, reason: &'static str) {
         self.refused_substreams.count(reason);
     }

@@ -71,7 +71,6 @@ pub(super) struct Table {
     pub(super) links: HashMap<PeerId, Vec<Arc<Conn>>>,
     pub(super) guests: Guests,
     shares: Shares,
-    /// Whether this node has ever had a link.
     was_connected: bool,
 }
 

@@ -26,7 +26,6 @@ pub(crate) const SEQUENCES_BITS: u32 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// Not yet sent to the current leader.
     Queued,
     /// Sent at this time, and not yet accepted.
     Sent(Instant),
@@ -62,7 +61,6 @@ pub(crate) struct Proposals {
     pub(crate) next: u64,
     /// The number of proposals at the front of `pending` that have been sent.
     pub(crate) sent: usize,
-    /// When to retry after the leader reported that it is busy.
     pub(crate) retry_at: Option<Instant>,
     /// When in-flight proposals are presumed lost and resent.
     pub(crate) resend_at: Option<Instant>,

@@ -91,7 +91,6 @@ impl Core {
         self.following.election_at = self.now + (self.config.election_timeout + jitter) * factor;
     }
 
-    /// Resets failure detection after a message from the leader.
     pub(crate) fn heard_leader(&mut self) {
         self.campaigns = 0;
         self.following.heard = self.now;

@@ -16,7 +16,6 @@ use {
     core::cmp::Ordering,
 };
 
-/// How another lineage is related to this member's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Kinship {
     /// Compares how recently the two lineages were restored from a backup: `Greater` if the other

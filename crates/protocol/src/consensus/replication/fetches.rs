@@ -15,7 +15,6 @@ use {
     std::mem,
 };
 
-/// Why entries are being read from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Apply,
@@ -79,7 +78,6 @@ impl Fetches {
         true
     }
 
-    /// Cancels the reads whose purpose matches the predicate.
     pub(crate) fn give_up(&mut self, given_up: impl Fn(Purpose) -> bool) {
         for (from, purpose) in mem::take(&mut self.asked) {
             if purpose == Purpose::Left || !given_up(purpose) {

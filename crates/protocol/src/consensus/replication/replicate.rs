@@ -120,7 +120,6 @@ fn offer_snapshot(member: Member, progress: &mut Progress, cx: &mut Cx<'_>, out:
 }
 
 impl Core {
-    /// Sends entries read from the store to a lagging follower.
     pub(crate) fn on_fetched_for_peer(
         &mut self,
         member: Member,

@@ -74,7 +74,6 @@ impl Core {
         }
     }
 
-    /// Handles a snapshot that is offered in place of compacted entries.
     pub(crate) fn on_snapshot(&mut self, from: Member, meta: Box<SnapshotMeta>, out: &mut Outputs) {
         self.following.quiet = false;
         let last = meta.last;

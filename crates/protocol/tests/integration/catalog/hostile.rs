@@ -40,7 +40,6 @@ fn signed(index: usize, seq: u64, issued: u64, len: usize) -> Bytes {
     entry(key(index), version(seq), UnixMillis(issued), len)
 }
 
-/// A catalog that holds its own entry and that of node 1.
 fn catalog() -> Catalog<Keys> {
     catalog_with(config())
 }

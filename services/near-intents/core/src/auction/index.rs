@@ -285,7 +285,6 @@ impl Index {
             .flatten()
     }
 
-    /// Returns the number of settlements that are not final yet.
     pub(super) fn unreported(&self) -> usize {
         self.settlements.len() - self.finished.len()
     }

@@ -54,7 +54,6 @@ struct Which {
     intent_hash: Hash,
 }
 
-/// The maximum number of intents in one `publish_intents` call.
 const MAX_PUBLISHED: usize = 20;
 
 impl TryFrom<Method> for Call {

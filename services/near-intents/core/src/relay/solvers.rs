@@ -111,7 +111,6 @@ struct Response {
 }
 
 impl Session {
-    /// The maximum number of subscriptions per connection.
     const MAX: usize = 8;
 
     /// Creates a session with no subscriptions.

@@ -140,7 +140,6 @@ impl Deadline {
     }
 }
 
-/// Parses a non-empty string of ASCII digits.
 fn number(text: &str) -> Option<i64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()

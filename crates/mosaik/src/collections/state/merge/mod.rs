@@ -112,7 +112,6 @@ impl Past<'_> {
     }
 }
 
-/// How the operations of one kind of collection are merged.
 pub(crate) trait Rules<S: State> {
     /// Whether the operation issues a fencing token.
     fn grants(_operation: &S::Operation<'_>) -> bool {

@@ -173,7 +173,6 @@ impl Machine {
         self.address.is_some()
     }
 
-    /// Returns the number of addresses that the last lookup found.
     pub(super) const fn announced_count(&self) -> usize {
         self.announced
     }

@@ -27,7 +27,6 @@ const PUBLIC_NODES: [&str; 4] = [
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum number of distinct values read from a slot.
 const MAX_VALUES: usize = 16;
 const MAX_ADDRESSES: usize = 4_096;
 /// The highest possible sequence number. A DHT value stored with it cannot be overwritten.

@@ -47,7 +47,6 @@ impl fmt::Debug for Settings {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
     pub(super) settings: Settings,
-    /// The directory in which known DHT nodes are saved.
     pub(super) data_dir: Option<PathBuf>,
 }
 

@@ -5,7 +5,6 @@ use {
     core::{future::Future, net::SocketAddrV4},
 };
 
-/// Why a DHT cannot be used now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unreachable {
     #[error(

@@ -85,7 +85,6 @@ impl<M: StateMachine> LogReplaySync<M> {
         self
     }
 
-    /// Sets a callback that runs when a session begins.
     pub(crate) fn on_session(mut self, call: impl Fn() + Send + Sync + 'static) -> Self {
         self.on_session = Some(Arc::new(call));
         self

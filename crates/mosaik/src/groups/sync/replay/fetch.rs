@@ -293,7 +293,6 @@ impl Fetch {
         self.tried_at = Some(now);
     }
 
-    /// Handles a reply that the member has no snapshot.
     pub(super) fn unavailable(&mut self, from: PeerId, now: Instant) {
         if matches!(self.stage, Stage::Asked { peer, .. } if peer == from) {
             self.give_up(from, now);

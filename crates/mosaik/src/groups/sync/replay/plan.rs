@@ -12,7 +12,6 @@ use {
     },
 };
 
-/// Maximum outstanding requests per peer.
 const IN_FLIGHT: usize = 2;
 /// How many ranges may be requested ahead of the next one to apply.
 const WINDOW: u64 = 16;
@@ -39,7 +38,6 @@ pub(super) struct Plan {
     timeout: Duration,
     /// The index of the last command to fetch.
     last: Index,
-    /// The first command not yet requested.
     unasked: Index,
     /// Ranges to request again, as first and last index.
     again: BTreeMap<Index, Index>,
@@ -91,7 +89,6 @@ impl Plan {
         self.distrusted.insert(peer);
     }
 
-    /// Requeues requests that have timed out.
     pub(super) fn expire(&mut self, now: Instant) {
         let timeout = self.timeout;
         let late = |fetch: &Fetch| now.saturating_duration_since(fetch.since) >= timeout;
@@ -108,7 +105,6 @@ impl Plan {
         }
     }
 
-    /// Returns when the oldest request times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let since = self.fetches.values().map(|fetch| fetch.since).min()?;
         since.checked_add(self.timeout)
