@@ -8,7 +8,15 @@ use {
         primitives::Digest,
         streams::{Consumer, Producer},
     },
-    std::{process::Command, time::Instant},
+    std::{
+        ffi::OsStr,
+        process::{Command, Stdio},
+        time::Instant,
+    },
+    tokio::{
+        io::{AsyncBufReadExt, BufReader},
+        process::Child,
+    },
 };
 
 pub(crate) const NETWORK: &str = "mosaik-bench";
@@ -74,6 +82,24 @@ pub(crate) async fn complete(count: usize) -> f64 {
     let took = started.elapsed();
     close(nodes).await;
     took.as_secs_f64()
+}
+
+/// Starts this program with `flag` and `value`, and waits for its first line of output.
+pub(crate) async fn ready_child(flag: &str, value: &OsStr) -> Child {
+    let program = std::env::current_exe().expect("the executable's path is available");
+    let mut child = tokio::process::Command::new(program)
+        .arg(flag)
+        .arg(value)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("the child process starts");
+    let stdout = child.stdout.take().expect("stdout is piped");
+    let read = BufReader::new(stdout).read_line(&mut String::new()).await;
+    let read = read.expect("the child's stdout is readable");
+    assert_ne!(read, 0, "the child process exited early");
+    child
 }
 
 /// Runs the measurement `what` in a child process and returns its result (KiB, for memory).

@@ -2,11 +2,9 @@
 
 use {
     super::maps::{MANY, Maps, key, value, within},
-    std::{path::Path, process::Stdio, time::Instant},
-    tokio::{
-        io::{AsyncBufReadExt, AsyncReadExt, BufReader},
-        process::Command,
-    },
+    crate::nodes::ready_child,
+    std::{path::Path, time::Instant},
+    tokio::io::AsyncReadExt,
 };
 
 /// The argument that makes this program fill a map on disk and wait to be killed.
@@ -16,22 +14,7 @@ const WRITERS: usize = 3;
 /// Measures the seconds from restarting three killed nodes until all serve the map again.
 pub(super) async fn restarting() -> f64 {
     let directory = tempfile::tempdir().expect("a directory can be made");
-    let program = std::env::current_exe().expect("the executable's path is available");
-    let mut keeper = Command::new(program)
-        .arg(KEEPER)
-        .arg(directory.path())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the child process starts");
-    let stdout = keeper.stdout.take().expect("stdout is piped");
-    let said = BufReader::new(stdout).read_line(&mut String::new()).await;
-    assert_ne!(
-        said.expect("the child's stdout is readable"),
-        0,
-        "the child process exited early"
-    );
+    let mut keeper = ready_child(KEEPER, directory.path().as_os_str()).await;
     keeper.kill().await.expect("killed");
     let started = Instant::now();
     let maps = Maps::open(WRITERS, 0, Some(directory.path())).await;

@@ -14,11 +14,8 @@ use {
         Network,
         groups::{Group, Index},
     },
-    std::{process::Stdio, time::Instant},
-    tokio::{
-        io::{AsyncBufReadExt, AsyncReadExt, BufReader},
-        process::Command,
-    },
+    std::{ffi::OsStr, time::Instant},
+    tokio::io::AsyncReadExt,
 };
 
 /// The argument that makes this program lead a group and do nothing else.
@@ -79,21 +76,7 @@ pub(super) async fn leaving() -> f64 {
 pub(super) async fn killed() -> f64 {
     let nodes = nodes_that_know_each_other(2, None).await;
     let address = serde_json::to_string(&nodes[0].local().addr()).expect("an address is JSON");
-    let program = std::env::current_exe().expect("the executable's path is available");
-    let mut leader = Command::new(program)
-        .args([LEADER, &address])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the child process starts");
-    let stdout = leader.stdout.take().expect("stdout is piped");
-    let leads = BufReader::new(stdout).read_line(&mut String::new()).await;
-    assert_ne!(
-        leads.expect("the child's stdout is readable"),
-        0,
-        "the leader process exited early"
-    );
+    let mut leader = nodes::ready_child(LEADER, OsStr::new(&address)).await;
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),
         nodes,
