@@ -2,6 +2,7 @@
 
 use {
     core::{fmt, str::FromStr},
+    data_encoding::HEXLOWER,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };
@@ -97,20 +98,12 @@ impl FromStr for TraceContext {
 
 /// Parses exactly `LEN` bytes of lowercase hex.
 fn from_hex<const LEN: usize>(text: &str) -> Result<[u8; LEN], InvalidTrace> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * LEN {
+    if text.len() != 2 * LEN {
         return Err(InvalidTrace);
     }
-    let digit = |digit: u8| match digit {
-        b'0'..=b'9' => Ok(digit - b'0'),
-        b'a'..=b'f' => Ok(digit - b'a' + 10),
-        _ => Err(InvalidTrace),
-    };
     let mut bytes = [0; LEN];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Ok(bytes)
+    let decoded = HEXLOWER.decode_mut(text.as_bytes(), &mut bytes);
+    decoded.map(|_| bytes).map_err(|_| InvalidTrace)
 }
 
 #[cfg(test)]
