@@ -125,8 +125,7 @@ async fn only_the_genuine_peer_is_admitted() {
     let honest = vault.guest().await;
     let device = vault.device();
     assert!(honest.tdx().with_source(device).available());
-    let device = vault.device();
-    install_ticket(&honest, device);
+    install_ticket(&honest, vault.device());
     let mut reader = consume(&honest);
     vault.gives(&mut reader, 1).await;
 
@@ -414,8 +413,7 @@ async fn an_impostor_with_a_relayed_quote_is_refused_and_the_guest_stays() {
 async fn a_peer_can_supply_its_own_collateral() {
     let mut vault = Vault::without_collateral().await;
     let guest = vault.guest().await;
-    let device = vault.device();
-    install_ticket(&guest, device);
+    install_ticket(&guest, vault.device());
     let mut reader = consume(&guest);
     refused(&reader).await;
     let own = CollateralStore::new(vault.vendor.anchor());

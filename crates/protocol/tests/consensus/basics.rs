@@ -69,12 +69,8 @@ fn observers_join_but_never_bootstrap() {
 
 #[test]
 fn promoted_observer_bootstraps_if_there_is_no_group() {
-    let mut cluster = Cluster::new([]);
-    for id in [1, 2] {
-        let mut observer = config(id);
-        observer.preference = Preference::Observer;
-        cluster.add(observer);
-    }
+    let mut cluster =
+        Cluster::configured([1, 2], |config| config.preference = Preference::Observer);
     cluster.run(SECOND * 20);
     assert_eq!(cluster.leader(), None);
     cluster.input(2, Input::Vote(Preference::Observer));
@@ -181,13 +177,10 @@ fn idle_group_quiesces_and_wakes_on_proposal_or_crash() {
 #[test]
 fn silently_dead_leader_is_replaced_within_1500_ms() {
     for seed in 0..20 {
-        let mut cluster = Cluster::new([]);
-        for id in 1..=3 {
-            let mut config = config(id);
-            config.seed = seed * 3 + u64::from(id);
+        let mut cluster = Cluster::configured(1..=3, |config| {
+            config.seed = seed * 3 + u64::from(config.peer.0[0]);
             config.quiesce = false;
-            cluster.add(config);
-        }
+        });
         let leader = cluster.lead();
         cluster.execute(leader, "a");
         cluster.run(Duration::from_millis(seed * 37));
