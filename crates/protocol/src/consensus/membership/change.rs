@@ -179,6 +179,10 @@ impl Leader {
 
     /// Tells the target of a leadership transfer to campaign, once its log has caught up.
     pub(crate) fn hand_over(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
+        // A transfer blocks commands, so do not wait for a target that has lost its vote.
+        let membership = cx.log.membership();
+        self.transfer
+            .take_if(|transfer| !membership.is_voter(&transfer.to));
         let Some(transfer) = &mut self.transfer else {
             return;
         };
