@@ -11,7 +11,6 @@ use {
     crate::groups::Role,
     core::{fmt, future::Future, mem, time::Duration},
     mosaik_primitives::EncodeError,
-    std::sync::Once,
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -50,11 +49,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// **With the default settings, two partitioned workers can claim the same entry**, see
     /// [`CollectionConfig::with_consensus`](super::CollectionConfig::with_consensus).
     pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
-        static WARNED: Once = Once::new();
         let consensus = self.shared.group.config().consensus();
-        WARNED.call_once(|| {
-            warn_if_split_brain_possible(consensus, "two workers can have the same job");
-        });
+        warn_if_split_brain_possible(consensus, "two workers can have the same job");
         let has_free = || self.shared.store.read().state.has_free();
         if !has_free() {
             // The local replica may lag, so let it catch up before returning `None`. Submitting a

@@ -6,7 +6,8 @@ use {
         tickets::TicketValidator,
     },
     core::{fmt, num::NonZero, time::Duration},
-    std::sync::Arc,
+    parking_lot::Mutex,
+    std::{collections::BTreeSet, sync::Arc},
 };
 
 /// Settings of a collection. Nodes share a collection only if they open it with the same
@@ -77,9 +78,10 @@ impl CollectionConfig {
     }
 }
 
-/// Logs a warning if `consensus` allows a split brain. `what` describes the consequence.
-pub(super) fn warn_if_split_brain_possible(consensus: &ConsensusConfig, what: &str) {
-    if consensus.min_voters < 2 {
+/// Warns if `consensus` allows a split brain, once per process for each consequence `what`.
+pub(super) fn warn_if_split_brain_possible(consensus: &ConsensusConfig, what: &'static str) {
+    static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    if consensus.min_voters < 2 && WARNED.lock().insert(what) {
         tracing::warn!(
             "{what}: set `min_voters` to more than half of all writers' nodes, so that writers that \
              cannot see each other do not begin two collections"
