@@ -3,7 +3,7 @@
 use {
     crate::{
         args::{NetworkArgs, TimeoutArgs, parse_time},
-        commands::group::{confirm, unless_interrupted},
+        commands::group::{confirm, unless_interrupted, warn_below_min_voters},
         failure::Failure,
         io::output,
         names,
@@ -43,8 +43,9 @@ empty map beside them. With --data-dir, a keeper also has the content after a re
 with Ctrl-C, SIGTERM or SIGHUP, so that they hand the map over.
 
   1 keeper   The map waits while it is down. Without --data-dir, only watchers still have the content.
-  2 keepers  Either can stop. If the follower crashes, the leader continues. If the leader crashes, the
-             other continues only if the leader had no --data-dir and ran on the same machine.
+  2 keepers  Either can stop, but if only one has --data-dir, the map waits for that one. If the
+             follower crashes, the leader continues. If the leader crashes, the other continues only
+             if the leader had no --data-dir and ran on the same machine.
   3 keepers  Any one can fail. Use this for failover between machines. Keepers with --data-dir keep
              their vote while stopped: retire one with `mosaik map leave`.
 
@@ -320,7 +321,7 @@ fn describe(event: &Event) -> Option<String> {
             settings differ. Use the same --min-keepers in all commands"
             .to_owned(),
         Event::Resumed => "the map has resumed".to_owned(),
-        Event::Continued { .. } => "the map continues from a surviving copy".to_owned(),
+        Event::Continued { .. } => "the map continues without its missing keepers".to_owned(),
         Event::Merged {
             resubmitted: 0,
             dropped,
@@ -378,7 +379,14 @@ async fn execute(
     }
     match command {
         MapCommand::Keep { .. } => keep(map).await,
-        MapCommand::Leave { .. } => Ok(map.leave().await?),
+        MapCommand::Leave { map: args, .. } => {
+            let voters = map.status().voters().count();
+            map.leave().await?;
+            if voters > 1 {
+                warn_below_min_voters(voters - 1, args.min_keepers);
+            }
+            Ok(())
+        }
         MapCommand::Delete { .. } => Ok(map.delete().await?),
         MapCommand::Get { key, .. } => {
             let value = map.get_strong(key.as_str()).await?;

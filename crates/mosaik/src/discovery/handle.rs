@@ -269,6 +269,11 @@ impl Discovery {
         rendezvous::networks()
     }
 
+    /// Returns whether this node finds peers on this machine through the runtime directory.
+    pub(crate) fn uses_runtime_directory(&self) -> bool {
+        self.0.rendezvous.is_some()
+    }
+
     /// Watches the status of peer discovery through the DHT.
     pub fn dht(&self) -> watch::Receiver<DhtStatus> {
         self.0.dht.subscribe()

@@ -58,6 +58,9 @@ pub use {
     handle::Discovery,
 };
 pub(crate) use {
-    bootstrap::{dht::Access as DhtAccess, rendezvous::Presence},
+    bootstrap::{
+        dht::Access as DhtAccess,
+        rendezvous::{Holdings, Presence},
+    },
     duplicate::incarnations::StartOrder,
 };

@@ -23,7 +23,7 @@ const STALL_REPORTED: Duration = Duration::from_secs(10);
 pub enum ManageError {
     /// The group has lost its majority.
     #[error("{0}")]
-    Stalled(Stall),
+    Stalled(Box<Stall>),
     /// No leader answered in time.
     #[error("no leader of the group answered in time")]
     Offline,
@@ -158,5 +158,5 @@ impl<M: StateMachine> Group<M> {
 
 fn obstacle(status: &GroupStatus) -> Option<ManageError> {
     let refused = status.refused_by.map(|_| ManageError::NotAllowed);
-    refused.or_else(|| status.stall.clone().map(ManageError::Stalled))
+    refused.or_else(|| status.stall.clone().map(Box::new).map(ManageError::Stalled))
 }

@@ -25,9 +25,13 @@ pub struct Stall {
     /// How many of the missing voters are running, but lost their vote because they started from a
     /// backup or without their data.
     pub restarted: usize,
-    /// Set if no voters are missing, but some members run from a restored backup and others from
-    /// the original data. Holds the leader of the restored side, then that of the original side.
+    /// Set if some members run from a restored backup and others from the original data. Holds a
+    /// member of the restored side (its leader, unless voters are missing), then the leader of the
+    /// original side.
     pub restore_conflict: Option<Box<(PeerId, PeerId)>>,
+    /// The id of a process on this machine that holds the group's state but does not answer. This
+    /// member has no state yet, and waits for that process instead of starting the group empty.
+    pub silent_process: Option<u32>,
 }
 
 impl fmt::Display for Stall {
@@ -35,8 +39,25 @@ impl fmt::Display for Stall {
         f.write_str("the group cannot continue: ")?;
         // Name the network too, because groups in different networks can have the same id.
         let (group, network) = (self.group.short(), self.network.short());
+        if let Some(process) = self.silent_process {
+            return write!(
+                f,
+                "process {process} on this machine holds its state but does not answer. Resume that \
+                 process if it is suspended. To go on without its state, stop it, or run `mosaik group \
+                 recover {group} -n {network}` on a machine where a voting writer runs"
+            );
+        }
         if let Some((restored, earlier)) = self.restore_conflict.as_deref() {
             let (restored, earlier) = (restored.fmt_short(), earlier.fmt_short());
+            if !self.missing.is_empty() {
+                return write!(
+                    f,
+                    "this node follows a restored backup whose voters are missing, while {earlier} \
+                     leads the data from before that restore. To use the earlier data, restart this \
+                     node and all readers that saw the restore, without their data. To keep the \
+                     restore, stop the earlier side and start the restored voters"
+                );
+            }
             return write!(
                 f,
                 "it runs twice, from a restored backup (leader {restored}) and from the data before \
@@ -63,8 +84,9 @@ impl fmt::Display for Stall {
         }
         match self.writers_needed {
             0 if self.voters == 2 && self.missing.len() == 1 => f.write_str(
-                ". If that voter was the follower and one voter is enough, the leader continues alone in \
-                 a few seconds. Otherwise start or reconnect it. If it is gone for good,",
+                ". If that voter was the follower and one voter is enough, the leader continues alone \
+                 within about 10 s. If the stall lasts longer, start or reconnect that voter. If it is \
+                 gone for good,",
             )?,
             0 => f.write_str(". Start or reconnect them. If they are gone for good,")?,
             1 => f.write_str(". Start one more voting writer (a keeper), or")?,

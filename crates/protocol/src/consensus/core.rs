@@ -279,6 +279,7 @@ impl Core {
             Input::Vote(preference) => self.take_part(preference),
             Input::Leave => self.begin_to_stop(Intent::Leave),
             Input::Connecting(connecting) => self.survey.connecting = connecting,
+            Input::LocalHolders(peers) => self.survey.local_holders = peers,
             Input::Stop => self.on_stop(),
             Input::Process { member, running } => self.on_process(member, running, out),
             Input::SetAside => self.on_set_aside(),

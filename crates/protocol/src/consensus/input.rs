@@ -110,6 +110,9 @@ pub enum Input {
     /// message nor been rejected. While `true`, this member waits longer before it bootstraps a
     /// new group, because that peer may already belong to one.
     Connecting(bool),
+    /// The peers on this machine that are known to be running and to hold the group's state. This
+    /// member does not bootstrap a group until each of them has answered, however long that takes.
+    LocalHolders(Vec<PeerKey>),
     /// The process is about to exit. An in-memory member leaves the group. A durable member keeps
     /// its data and remains a voter, except that it gives up its vote if it is one of only two
     /// durable voters. The core emits [`Event::Left`] when it is done.

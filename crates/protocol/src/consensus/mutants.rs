@@ -158,6 +158,10 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "entries are applied before they are committed",
     ),
     (
+        "found-beside-paused",
+        "a new node bootstraps an empty group although a silent process on its machine has state",
+    ),
+    (
         "found-beside-state",
         "a new node bootstraps an empty group although a leaderless lineage exists",
     ),

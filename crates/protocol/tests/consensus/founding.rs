@@ -96,6 +96,10 @@ fn bootstrap_completes_when_a_genesis_voter_returns() {
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = &[
     (
+        "a_newcomer_waits_for_a_silent_holder_on_its_machine",
+        crate::newcomers::a_newcomer_waits_for_a_silent_holder_on_its_machine,
+    ),
+    (
         "genesis_below_min_voters_elects_no_leader_when_a_voter_bootstraps_elsewhere",
         genesis_below_min_voters_elects_no_leader_when_a_voter_bootstraps_elsewhere,
     ),

@@ -2,6 +2,7 @@
 
 use {
     crate::cluster::{Cluster, config, peer},
+    core::time::Duration,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, Restored, Token},
 };
@@ -32,6 +33,28 @@ fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
     assert_eq!(bootstrap_at(vec![listed(), Input::Connecting(true)], 0), 30);
 }
 
+// Guarantees: H1 to H4
+#[test]
+pub(crate) fn a_newcomer_waits_for_a_silent_holder_on_its_machine() {
+    for release in [Input::LocalHolders(vec![]), Input::Recover] {
+        let mut cluster = Cluster::new([1, 2]);
+        for id in [1, 2] {
+            cluster.input(id, Input::LocalHolders(vec![peer(3)]));
+        }
+        for seconds in [10, 100] {
+            cluster.run(Duration::from_secs(seconds));
+            for core in cluster.nodes.values().flat_map(|node| &node.core) {
+                assert!(core.status().lineage.is_none());
+                assert_eq!(core.stall().unwrap().silent_holder, Some(peer(3)));
+            }
+        }
+        for id in [1, 2] {
+            cluster.input(id, release.clone());
+        }
+        cluster.lead();
+    }
+}
+
 /// An admitted member must stay in the lineage even while its log is empty. The leader may
 /// already count it as a voter, and would then need its vote to be re-elected after a
 /// restart.
@@ -45,7 +68,7 @@ fn admitted_durable_member_keeps_its_lineage_with_an_empty_log() {
     });
     cluster.filter = Some(Box::new(|_| false));
     cluster.crash(1);
-    cluster.run(core::time::Duration::from_secs(30));
+    cluster.run(Duration::from_secs(30));
     let status = cluster.nodes[&2].status();
     assert!(status.last.index.is_zero());
     assert_eq!(status.lineage, lineage);

@@ -215,14 +215,17 @@ async fn remove_member(args: &RemoveArgs) -> Result<(), Failure> {
         member.short(),
         after.voters().count()
     );
-    if after.voters().count() < after.min_voters as usize {
+    warn_below_min_voters(after.voters().count(), after.min_voters);
+    Ok(())
+}
+
+pub(crate) fn warn_below_min_voters(voters: usize, min_voters: u32) {
+    if voters < min_voters as usize {
         say!(
-            "warning: the group now accepts writes with fewer than {} voters (its --min-keepers or \
-             min_voters); start a replacement",
-            after.min_voters
+            "warning: the group now accepts writes with fewer than {min_voters} voters (its \
+             --min-keepers or min_voters); start a replacement"
         );
     }
-    Ok(())
 }
 
 /// Asks on the terminal whether to do `what`, and fails unless the user agrees.

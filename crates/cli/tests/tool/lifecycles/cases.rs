@@ -51,6 +51,9 @@ const CASES: &[Case] = cases![
     a_writer_without_a_ticket_is_not_allowed(),
     a_durable_keeper_is_replaced("TERM"),
     a_dropped_lock_goes_to_the_other_durable_node(),
+    a_new_keeper_waits_for_a_suspended_copy("keep"),
+    a_new_keeper_waits_for_a_suspended_copy("watch"),
+    a_map_is_writable_once_its_durable_leader_has_left(),
     adding_min_keepers_warns_about_the_stored_map(),
 ];
 
@@ -158,6 +161,42 @@ fn a_watcher_keeps_the_content_while_the_keeper_restarts(world: &World, signal: 
     assert_eq!(world.shell("get", &["k"]), ["2"]);
 }
 
+/// The only copy is in a suspended process, which runs `mosaik map <verb>`.
+fn a_new_keeper_waits_for_a_suspended_copy(world: &World, verb: &str) {
+    let first = world.keeper(0, &[]);
+    world.shell("set", &["k", "1"]);
+    let holder = if verb == "watch" {
+        let watcher = world.map(0, "watch", &[]);
+        wait_shows(&watcher, &[("k", 1)]);
+        watcher.signal("STOP");
+        drop(first);
+        watcher
+    } else {
+        first.signal("STOP");
+        first
+    };
+    let keeper = world.map(0, "keep", &[]);
+    let get = world.map(0, "get", &["k"]);
+    let is_told = |tool| has_said(tool, "holds its state but does not answer");
+    let are_told = holds_within(promised(10.0), || is_told(&keeper) && is_told(&get));
+    assert!(are_told && !is_ready(&keeper));
+    holder.signal("CONT");
+    assert_eq!(get.wait_lines(1), ["1"]);
+    until("the new keeper is online", || is_ready(&keeper));
+    assert_continued(world, &[]);
+}
+
+fn a_map_is_writable_once_its_durable_leader_has_left(world: &World) {
+    let durable = durable_keeper(world, 0);
+    let _keeper = world.keeper(1, &[]);
+    world.shell("set", &["k", "1"]);
+    world.end(durable, "TERM");
+    let mut leave = world.map(0, "leave", &["--data-dir", &world.path("0")]);
+    leave.succeed(seconds(60));
+    world.shell("set", &["k", "1"]);
+    assert_continued(world, &[]);
+}
+
 fn a_server_reads_what_the_last_script_wrote(world: &World, exit: Exit) {
     let mut server = Client::start(world, 0, &Kind::CellReader, None);
     for value in 1..=3 {
@@ -224,10 +263,16 @@ fn a_watcher_does_not_undo_a_restore(world: &World) {
     wait_shows(&watcher, &[("k", 9), ("mistake", 9)]);
     world.end(keeper, "TERM");
     world.group(0, &["restore", &backup, &restored]);
-    let _keeper = world.keeper(0, &["--data-dir", &restored]);
+    let keeper = world.keeper(0, &["--data-dir", &restored]);
     wait_shows(&watcher, &[("k", 1)]);
     assert_continued(world, &[]);
     wait_shows(&watcher, &[("k", 2)]);
+    // Undo the restore. The watcher cannot follow, and must say why.
+    world.end(keeper, "TERM");
+    let _keeper = world.keeper(0, &["--data-dir", &data]);
+    until("the watcher names the restore", || {
+        has_said(&watcher, "all readers that saw the restore")
+    });
 }
 
 fn old_keepers_return_after_a_restore(world: &World) {

@@ -3,7 +3,7 @@
 use {
     super::{
         inbox::Command,
-        io::{Io, wall_clock},
+        io::{Io, peer_key, wall_clock},
         member::Member,
     },
     crate::groups::{error::Halted, event::Event, stall::Stall, status::peer_id},
@@ -26,6 +26,11 @@ impl Member {
                 .generations
                 .and_then(|sides| peer_id(&sides.restored).zip(peer_id(&sides.earlier)))
                 .map(Box::new),
+            silent_process: self
+                .local_holders
+                .iter()
+                .find(|(peer, _)| stall.silent_holder == Some(peer_key(peer)))
+                .map(|(_, process)| *process),
         });
         self.shared.status.lock().stall.clone_from(&stall);
         let Some(stall) = stall else {

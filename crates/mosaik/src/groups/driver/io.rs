@@ -2,6 +2,7 @@
 
 use {
     super::{
+        holders::Holders,
         inbox::{Action, Command, Inbox, Slot},
         peers::Peers,
         timers::Timers,
@@ -40,6 +41,7 @@ pub(super) struct Io {
     /// This process's id, and the record by which other nodes on this machine can tell that the
     /// process is alive. Created on first use.
     presence: Option<(ProcessId, Presence)>,
+    pub(super) holders: Holders,
 }
 
 impl Io {
@@ -65,6 +67,7 @@ impl Io {
             disk,
             outputs: Outputs::new(),
             presence: None,
+            holders: Holders::default(),
         }
     }
 

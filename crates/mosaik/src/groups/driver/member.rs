@@ -6,6 +6,7 @@ use {
         carrying::Carrying,
         catalog::Listed,
         compaction::Compaction,
+        holders::holds_state,
         inbox::{Action, ErasedQuery, Propose, Reply, Slot},
         io::{Io, peer_key, wall_clock},
         linger::{Batch, Linger},
@@ -78,6 +79,10 @@ pub(super) struct Member {
     pub(super) admission: Admission,
     /// Whether the consensus core has been told that another member refuses to admit this node.
     pub(super) is_refused: bool,
+    /// This group's key in the node's `Holdings`, while this member holds the group's state.
+    pub(super) holding: Option<usize>,
+    /// The other nodes on this machine that hold the group's state, with their process ids.
+    pub(super) local_holders: Vec<(PeerId, u32)>,
     /// Peers waiting for the application to validate them, with any `Hello` they sent meanwhile.
     pub(super) asked: BTreeMap<PeerKey, Option<Hello>>,
     /// Peers that discovery shows in the group.
@@ -166,6 +171,8 @@ impl Member {
             bonds: BTreeMap::new(),
             admission: join.admission,
             is_refused: false,
+            holding: None,
+            local_holders: Vec::new(),
             asked: BTreeMap::new(),
             listed: Listed::default(),
             wanted: BTreeSet::new(),
@@ -362,6 +369,7 @@ impl Member {
             return self.over.is_none();
         }
         self.update_clock(io);
+        self.review_holders(io);
         let applied = if self.stateless {
             self.dispatched
         } else {
@@ -386,7 +394,7 @@ impl Member {
         if self.touched {
             self.touched = false;
             self.check_left();
-            self.publish();
+            self.publish(io);
         }
         let held = self.linger.until().filter(|_| !self.batch.is_empty());
         let next = self.core.next_deadline().into_iter().chain(held).min();
@@ -454,9 +462,10 @@ impl Member {
         }
     }
 
-    fn publish(&mut self) {
+    fn publish(&mut self, io: &mut Io) {
         let status = self.core.status();
         let leader = self.leader_of(&status);
+        self.set_holding(holds_state(&status), io);
         if is_role_settled(&status) {
             self.settled = Some(status.me.incarnation);
         }
@@ -607,6 +616,7 @@ impl Member {
             self.close_bond(key, code, io);
         }
         self.stop_probing(io);
+        self.set_holding(false, io);
         let pacing = Timer::Pacing(self.slot);
         io.timers.set(pacing, &mut self.pacing.timer, None);
         io.timers.set(Timer::Core(self.slot), &mut self.timer, None);

@@ -15,6 +15,7 @@ mod compaction;
 mod continuity;
 mod disposal;
 mod handshake;
+mod holders;
 mod inbox;
 mod io;
 mod lanes;

@@ -227,7 +227,7 @@ impl GroupOverview {
         let conflict = status
             .stall
             .as_ref()
-            .filter(|stall| stall.restore_conflict.is_some());
+            .filter(|stall| stall.restore_conflict.is_some() && stall.missing.is_empty());
         shown.not_alone = conflict
             .map(ToString::to_string)
             .or_else(|| shown.objection(death));

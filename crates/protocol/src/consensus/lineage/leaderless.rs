@@ -3,7 +3,7 @@
 use {
     crate::consensus::{
         core::{Core, Role},
-        ids::Member,
+        ids::{Member, PeerKey},
         input::{Event, Output, Outputs},
         lineage::{copying::Copying, rival::Generations},
         mutants::mutant,
@@ -24,9 +24,10 @@ pub struct Stall {
     /// How many of the missing voters have restarted with empty storage or with a restored copy of
     /// their data, and therefore count as new members.
     pub restarted: usize,
-    /// Set if the group is stalled because some of its members were restored from a backup and now
-    /// conflict with the others. `None` if the cause is a lack of voters.
+    /// Set if some members stem from a restored backup and others from the data before it.
     pub generations: Option<Generations>,
+    /// A peer on this machine that holds the group's state but does not answer this new member.
+    pub silent_holder: Option<PeerKey>,
 }
 
 #[derive(Debug)]
@@ -154,7 +155,8 @@ impl Core {
                 .iter()
                 .filter(|voter| self.has_restarted(voter))
                 .count(),
-            generations: None,
+            generations: self.earlier_generation().filter(|_| !missing.is_empty()),
+            silent_holder: None,
             missing,
             voters: voters.len(),
             writers_needed: if writers_help { lacking } else { 0 },

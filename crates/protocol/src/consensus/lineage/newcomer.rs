@@ -2,7 +2,7 @@
 
 use crate::consensus::{
     core::{Core, Role},
-    ids::Lineage,
+    ids::{Lineage, PeerKey},
     input::Outputs,
     lineage::{leaderless::Stall, survey::Report},
     mutants::mutant,
@@ -29,8 +29,19 @@ impl Core {
 
     pub(crate) fn must_not_bootstrap(&self) -> bool {
         let is_recovering = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
-        self.refused
-            || !is_recovering && self.holders().next().is_some() && !mutant!("found-beside-state")
+        let is_held = self.holders().next().is_some() && !mutant!("found-beside-state")
+            || self.silent_holder().is_some();
+        self.refused || is_held && !is_recovering
+    }
+
+    /// Returns a peer on this machine that holds the group's state but has sent no hello about it.
+    fn silent_holder(&self) -> Option<PeerKey> {
+        let mut holders = self.survey.local_holders.iter().copied();
+        let silent = holders.find(|peer| {
+            let report = self.survey.reports.get(peer);
+            report.is_none_or(|report| report.lineage.is_none())
+        });
+        silent.filter(|_| !mutant!("found-beside-paused"))
     }
 
     /// Returns the most up-to-date lineage among the peers, for this new member to copy. Returns
@@ -57,8 +68,8 @@ impl Core {
 
     /// Handles a new member whose peers already hold the group's state. If those peers have
     /// lost their majority, the member joins their lineage to copy their log. Otherwise, it
-    /// reports a stall if they remain leaderless, or if a restore from a backup has left the
-    /// group with two leaders.
+    /// reports a stall if they remain leaderless or silent, or if a restore from a backup has left
+    /// the group with two leaders.
     pub(crate) fn wait_beside_state(&mut self, out: &mut Outputs) {
         let Role::Fresh(fresh) = &self.role else {
             return;
@@ -78,6 +89,7 @@ impl Core {
             .max();
         let generations = self.rivals_in_reach();
         let is_stuck = !is_led && waited >= self.config.stall_timeout() * 2;
+        let silent_holder = self.silent_holder();
         match voters {
             Some(voters) if is_stuck || generations.is_some() => {
                 self.set_stall(
@@ -88,6 +100,20 @@ impl Core {
                     }),
                     out,
                 );
+            }
+            None if silent_holder.is_some() && waited >= self.config.stall_timeout() => {
+                let stall = Stall {
+                    silent_holder,
+                    ..Stall::default()
+                };
+                self.set_stall(Some(stall), out);
+            }
+            _ if self
+                .stall
+                .as_ref()
+                .is_some_and(|stall| stall.silent_holder.is_some()) =>
+            {
+                self.set_stall(None, out);
             }
             _ => {}
         }

@@ -97,6 +97,22 @@ impl Core {
         Some(Generations { restored, earlier })
     }
 
+    /// If this leaderless member stems from a restore, and the data from before that restore has a
+    /// leader in reach, returns this member and that leader.
+    pub(crate) fn earlier_generation(&self) -> Option<Generations> {
+        let earlier = self
+            .in_reach()
+            .filter(|report| {
+                self.kinship(report.lineage, &report.hello)
+                    .generation
+                    .is_lt()
+            })
+            .filter(|report| report.lineage != self.lineage())
+            .find_map(|report| report.hello.leader)?;
+        let restored = self.me();
+        Some(Generations { restored, earlier })
+    }
+
     /// Reports a stall while the restored group and the original group both have a leader, and
     /// clears the stall otherwise. `own` is the leader that this member's side has.
     pub(crate) fn report_rival(&mut self, own: Member, out: &mut Outputs) {

@@ -58,6 +58,8 @@ pub(crate) struct Survey {
     ask_at: Instant,
     /// Whether a peer is connected that has neither sent a hello message nor been rejected yet.
     pub(crate) connecting: bool,
+    /// See `Input::LocalHolders`.
+    pub(crate) local_holders: Vec<PeerKey>,
 }
 
 impl Core {

@@ -65,13 +65,14 @@ impl Location {
         bases.map(|base| Self::under(base, network)).collect()
     }
 
-    /// Returns the directories for the lock files of running nodes. All networks share them.
-    pub(super) fn of_processes() -> impl Iterator<Item = Self> {
+    /// Opens the directories called `name`, which all networks share. Skips unusable ones silently,
+    /// because local peer discovery already reports them.
+    pub(super) fn open_shared(name: &str) -> impl Iterator<Item = Directory> {
         Self::all(&NetworkId::zero())
             .into_iter()
-            .map(|location| Self {
-                network: "processes".to_owned(),
-                ..location
+            .filter_map(move |mut location| {
+                name.clone_into(&mut location.network);
+                location.open().ok()
             })
     }
 
@@ -205,6 +206,12 @@ fn open_existing(
 }
 
 impl Directory {
+    /// Opens a file for reading and writing. A file that `flags` creates is owner-only.
+    pub(super) fn open_file(&self, name: &str, flags: OFlags) -> std::io::Result<File> {
+        let flags = flags | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        Ok(fs::openat(&self.0, name, flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
     /// Returns the peers that have an address file in this directory, in no particular order.
     pub(super) fn peers(&self) -> Result<Vec<PeerId>, Errno> {
         let mut peers = Vec::new();

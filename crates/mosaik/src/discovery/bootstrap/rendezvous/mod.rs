@@ -17,6 +17,8 @@
 #[cfg(unix)]
 mod directory;
 #[cfg(unix)]
+mod holdings;
+#[cfg(unix)]
 mod note;
 #[cfg(unix)]
 mod presence;
@@ -29,12 +31,20 @@ pub(crate) use directory::control_directories;
 pub(in crate::discovery) use directory::networks;
 #[cfg(all(test, unix))]
 pub(in crate::discovery) use directory::tests::Scratch;
+#[cfg(unix)]
+pub(crate) use holdings::Holdings;
 #[cfg(all(fuzzing, unix))]
 pub(in crate::discovery) use note::fuzz as fuzz_note;
 #[cfg(unix)]
 pub(crate) use presence::Presence;
 #[cfg(unix)]
 pub(in crate::discovery) use watch::{Rendezvous, start};
+
+#[cfg(not(unix))]
+use {
+    crate::util::{GroupId, NetworkId, PeerId},
+    std::collections::{BTreeMap, BTreeSet, HashMap},
+};
 
 /// A stub for non-Unix systems, which cannot check whether a local node's process is running.
 #[cfg(not(unix))]
@@ -54,12 +64,31 @@ impl Presence {
     pub(crate) fn sweep() {}
 }
 
+/// A stub for non-Unix systems, which have no runtime directory.
 #[cfg(not(unix))]
-pub(in crate::discovery) fn networks() -> std::collections::BTreeMap<
-    crate::util::NetworkId,
-    std::collections::BTreeSet<crate::util::PeerId>,
-> {
-    std::collections::BTreeMap::new()
+#[derive(Debug)]
+pub(crate) struct Holdings;
+
+#[cfg(not(unix))]
+impl Holdings {
+    pub(crate) fn new(_: NetworkId, _: PeerId) -> Self {
+        Self
+    }
+
+    pub(crate) fn insert(&mut self, _: &GroupId) -> usize {
+        0
+    }
+
+    pub(crate) fn remove(&mut self, _: usize) {}
+
+    pub(crate) fn of_others(&self) -> HashMap<GroupId, Vec<(PeerId, u32)>> {
+        HashMap::new()
+    }
+}
+
+#[cfg(not(unix))]
+pub(in crate::discovery) fn networks() -> BTreeMap<NetworkId, BTreeSet<PeerId>> {
+    BTreeMap::new()
 }
 
 /// Does nothing: the rendezvous needs Unix's owner-only directories.

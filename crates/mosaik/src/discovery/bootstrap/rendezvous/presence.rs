@@ -8,7 +8,7 @@ use {
     super::directory::{Directory, Location},
     core::time::Duration,
     mosaik_protocol::consensus::ProcessId,
-    rustix::fs::{self, AtFlags, Mode, OFlags},
+    rustix::fs::{self, AtFlags, OFlags},
     std::{
         fs::{File, TryLockError},
         io::{self, Write},
@@ -37,14 +37,8 @@ fn file_name(process: ProcessId) -> String {
     format!("{process:016x}.{}", BOOT.trim())
 }
 
-fn open(directory: &Directory, name: &str, flags: OFlags) -> io::Result<File> {
-    let flags = flags | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(fs::openat(&directory.0, name, flags, Mode::RUSR | Mode::WUSR)?.into())
-}
-
 fn directories() -> impl Iterator<Item = Directory> {
-    // Skip unusable directories silently: local peer discovery already reports them.
-    Location::of_processes().filter_map(|location| location.open().ok())
+    Location::open_shared("processes")
 }
 
 impl Presence {
@@ -55,7 +49,7 @@ impl Presence {
         let lock = |directory: &Directory| -> io::Result<File> {
             // Lock the file under a temporary name, so that peers never see it unlocked.
             let unfinished = format!("{name}.new");
-            let file = open(directory, &unfinished, OFlags::CREATE | OFlags::EXCL)?;
+            let file = directory.open_file(&unfinished, OFlags::CREATE | OFlags::EXCL)?;
             file.lock()?;
             fs::renameat(&directory.0, &unfinished, &directory.0, &name)?;
             Ok(file)
@@ -73,7 +67,8 @@ impl Presence {
     pub(crate) fn is_running(process: ProcessId) -> Option<bool> {
         let name = file_name(process);
         directories().find_map(|directory| {
-            match open(&directory, &name, OFlags::empty())
+            match directory
+                .open_file(&name, OFlags::empty())
                 .ok()?
                 .try_lock_shared()
             {
@@ -102,7 +97,7 @@ impl Presence {
 }
 
 fn sweep_file(directory: &Directory, name: &str, retention: Duration) -> io::Result<()> {
-    let mut file = open(directory, name, OFlags::empty())?;
+    let mut file = directory.open_file(name, OFlags::empty())?;
     file.try_lock_shared()?;
     let metadata = file.metadata()?;
     if metadata.len() == 0 {
