@@ -172,7 +172,11 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     let is_kept = matches!(command, MapCommand::Keep { .. });
     let runs_on = is_kept || matches!(command, MapCommand::Watch { .. });
     let retired = match directory {
-        Some(directory) if !is_kept => Some(stopped_keeper(directory).await?),
+        Some(directory) if !is_kept => {
+            let silent = || format!("the keeper in {} did not answer", directory.display());
+            let status = meanwhile(stopped_keeper(directory), "waiting for the keeper's status");
+            Some(unless_interrupted(timeout.bound(status, || 0, silent)).await??)
+        }
         _ => None,
     };
     if matches!(command, MapCommand::Delete { yes: false, .. }) {

@@ -1,4 +1,4 @@
-//! Changes to a group's membership that a program asks for and waits on.
+//! Removes members from a group and recovers a stalled one, and waits for the result.
 
 use {
     super::{

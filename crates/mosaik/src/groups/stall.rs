@@ -42,9 +42,10 @@ impl fmt::Display for Stall {
         if let Some(process) = self.silent_process {
             return write!(
                 f,
-                "process {process} on this machine holds its state but does not answer. Resume that \
-                 process if it is suspended. To go on without its state, stop it, or run `mosaik group \
-                 recover {group} -n {network}` on a machine where a voting writer runs"
+                "process {process} on this machine holds its state but does not answer. If it is \
+                 suspended, resume it with `kill -CONT {process}`. To give that state up, end it with \
+                 `kill -9 {process}`. To work until it answers, and merge then, run `mosaik group \
+                 recover {group} -n {network}`"
             );
         }
         if let Some((restored, earlier)) = self.restore_conflict.as_deref() {

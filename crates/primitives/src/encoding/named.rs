@@ -1,8 +1,8 @@
 //! [`Named`]: the self-describing encoding, which includes field and variant names.
 //!
 //! A value is a [`Tag`] followed by its payload, with numbers written as in the compact encoding.
-//! An unsigned integer below 128 is a single byte with the high bit set. Sequences have an end tag
-//! instead of a length prefix, so the encoder need not know the length and the decoder never
+//! An unsigned integer below 128 has no tag: it is one byte with the high bit set. Sequences have an
+//! end tag instead of a length prefix, so the encoder need not know the length and the decoder never
 //! preallocates for an untrusted one. A name is written in full once, and by index afterwards.
 
 use {

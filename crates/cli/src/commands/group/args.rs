@@ -66,7 +66,8 @@ const RECOVER_HELP: &str = "\
 GROUP is the group's id as `mosaik group status` or a log shows it; the first digits are enough.
 
 Commands that only the lost voters had stored are lost. First try to get enough of the voters back.
-Otherwise run this once, on one machine. Members that come back later join the continued group.
+Otherwise run this once, on one machine. Members that come back later join the continued group. If they
+have commands that it lacks, the two sides merge, and their values may replace later writes.
 
 Without DIR or --node, the command chooses a voting writer on this machine, preferably one with a data
 directory. That may be a new one which is still waiting to join: it continues from the best copy that

@@ -47,9 +47,9 @@ pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
     }
 }
 
-pub(crate) async fn unless_interrupted(
-    work: impl Future<Output = Result<(), Failure>>,
-) -> Result<(), Failure> {
+pub(crate) async fn unless_interrupted<T>(
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     tokio::select! {
         outcome = work => outcome,
         () = interrupted() => Err(Failure::interrupted()),
@@ -165,13 +165,14 @@ async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
     }
     if node.running {
         say!("this node: {}", node_text(node));
-        say!("group {id} has lost the majority of its voters:");
+        say!("group {id} cannot reach a majority of its voters");
         for voter in group.voters() {
             say!("  {}", member_text(voter, group));
         }
         say!(
             "This node has {} commands. Those that only the lost voters had stored will be lost. If \
-             a member that it cannot reach has more, continue from that one instead.",
+             a member that it cannot reach has more, continue from that one instead. If lost voters \
+             return with their data, the two sides merge, and their values may replace later writes.",
             units::count(group.last.unwrap_or(0))
         );
         if !args.yes {
