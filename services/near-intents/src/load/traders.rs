@@ -113,7 +113,7 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let seconds = begun.elapsed().as_secs_f64();
     times.sort_unstable();
     println!(
-        "{} intents in {seconds:.1} s: {:.0} per second, median {} ms, p99 {} ms",
+        "{} intents in {seconds:.1} s: {:.0} in a second, half of them within {} ms, 99 of 100 within {} ms",
         times.len(),
         times.len() as f64 / seconds,
         times[times.len() / 2].as_millis(),

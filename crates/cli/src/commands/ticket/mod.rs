@@ -117,7 +117,7 @@ fn inspect(args: &InspectArgs) -> Result<(), Failure> {
     let key = token.key.map(|key| format!(" by the key {key:?}"));
     let (algorithm, key) = (token.algorithm, key.unwrap_or_default());
     write(&format!(
-        "{claims}\nThe token claims to be signed with {algorithm}{key}. The signature was not verified.\n"
+        "{claims}\nIt says that it is signed with {algorithm}{key}. That was not checked.\n"
     ))
 }
 
