@@ -153,6 +153,8 @@ pub struct Node {
     pub view: View,
     /// The core, while the process runs.
     pub core: Option<Core>,
+    /// Whether the last `Input::LocalHolders` for this node named any peer.
+    pub knows_holders: bool,
     /// The number of process starts. Events scheduled by an earlier process are ignored.
     pub life: u32,
     /// The member id of the current or most recent process.
@@ -216,6 +218,7 @@ impl Node {
             process: Process::Absent,
             view: View::default(),
             core: None,
+            knows_holders: false,
             life: 0,
             member: Member::default(),
             clock: Clock::new(offset),

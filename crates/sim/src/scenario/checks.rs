@@ -90,8 +90,11 @@ pub(super) const CHECKS: &[Check] = &[
             .iter()
             .map(|node| stage.world.nodes[*node].core.as_ref());
         let told = cores.all(|core| {
-            core.and_then(|core| core.stall())
-                .is_some_and(|stall| !stall.missing.is_empty() || stall.generations.is_some())
+            core.and_then(|core| core.stall()).is_some_and(|stall| {
+                !stall.missing.is_empty()
+                    || stall.generations.is_some()
+                    || stall.silent_holder.is_some()
+            })
         });
         require(told, || "no stall cause is reported".to_owned())
     }),

@@ -61,6 +61,7 @@ pub const ALL: &[(&str, &str)] = scripts![
     "a_named_member_founds_elsewhere",
     "a_new_member_whose_clock_is_not_set_is_let_in",
     "a_newcomer_waits_beside_a_reader",
+    "a_paused_holder_is_waited_for",
     "a_paused_leader_wakes_up_deposed",
     "a_read_asks_again_in_another_lineage",
     "a_read_waits_out_an_election",

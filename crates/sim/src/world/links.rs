@@ -196,7 +196,24 @@ impl World {
             self.is_peer(node, *peer) && there && self.network.connected(node, end)
         });
         let peers = peers.map(Node::key).collect();
-        self.input(node, Input::Discovered(peers))
+        self.input(node, Input::Discovered(peers))?;
+        // Only paused holders are listed, because simulated partitions also divide a single host.
+        let holders = (0..self.nodes.len()).filter(|peer| {
+            let other = &self.nodes[self.end_of(node, *peer)];
+            self.is_peer(node, *peer)
+                && other.host == self.nodes[node].host
+                && other.process == Process::Paused
+                && other
+                    .core
+                    .as_ref()
+                    .is_some_and(|core| !core.status().commit.is_zero())
+        });
+        let holders: Vec<_> = holders.map(Node::key).collect();
+        let had_any = core::mem::replace(&mut self.nodes[node].knows_holders, !holders.is_empty());
+        if had_any || !holders.is_empty() {
+            self.input(node, Input::LocalHolders(holders))?;
+        }
+        Ok(())
     }
 
     /// Sends an encoded message, unless a filter drops or holds it.
