@@ -2,24 +2,25 @@
 
 use {
     super::{
-        alone, among,
+        alone, among, config,
         support::{
-            data_dirs, groups::event, isolated, network_id, node, nodes, nodes_on_disk, succeeds,
-            until, within,
+            data_dirs,
+            groups::{event, together},
+            isolated, network_id, node, nodes, nodes_on_disk, succeeds, until, within,
         },
     },
     futures::{StreamExt, future::join_all},
     mosaik::{
         Network,
         collections::{Cell, Change, Lock, Map, Once, PriorityQueue, Set, Update},
-        groups::{Event, Role},
+        groups::{ConsensusConfig, Event, Role},
     },
     std::{
         collections::{BTreeMap, BTreeSet},
         fmt::Debug,
         time::{Duration, Instant},
     },
-    testkit::TempDir,
+    testkit::{TempDir, seconds},
 };
 
 // Guarantees: G5
@@ -162,16 +163,22 @@ async fn a_restarted_loser_learns_its_conflicts_from_a_compacted_winner() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_the_loser_never_committed_carries_over() {
     let (network, directories) = (network_id(), data_dirs::<3>());
-    let open = |node: &Network, config| Map::<u8, u8>::writer_with_config(node, "map", config);
+    // The leader must append a write after it has lost its followers, and it steps down one
+    // election timeout later.
+    let settings = config(ConsensusConfig {
+        election_timeout: seconds(3),
+        ..together(3)
+    });
+    let open = |node: &Network| Map::<u8, u8>::writer_with_config(node, "map", settings.clone());
     let side = nodes_on_disk(network, &directories).await.into_iter();
     let mut side: Vec<_> = side
         .map(|node| {
-            let map = open(&node, among(3));
+            let map = open(&node);
             (node, map)
         })
         .collect();
     let others = nodes(network, 3).await;
-    let winners: Vec<_> = others.iter().map(|node| open(node, among(3))).collect();
+    let winners: Vec<_> = others.iter().map(open).collect();
     within("online", winners[0].when().online()).await;
     for _ in 0..WINNING_COMMANDS {
         ok(winners[0].insert(0, 0)).await;
@@ -180,13 +187,19 @@ async fn a_write_that_the_loser_never_committed_carries_over() {
     ok(side[0].1.insert(1, 1)).await;
     side.sort_by_key(|(_, map)| map.status().role == Role::Leader);
     let (survivor, loser) = side.pop().expect("there are three");
-    let closing = side.into_iter().map(|(node, _)| node.close());
-    within("closed", join_all(closing)).await;
+    let (followers, copies): (Vec<_>, Vec<_>) = side.into_iter().unzip();
+    // Closing a node's connections can take seconds, so write as soon as its group has stopped.
+    let closing = tokio::spawn(join_all(followers.into_iter().map(Network::close)));
+    until("the followers stop", || {
+        copies.iter().all(|map| map.status().role == Role::Stopped)
+    })
+    .await;
     let _unanswered = loser.insert(1, 2);
-    until("it is appended", || {
+    until("the write is appended", || {
         loser.status().last > loser.status().committed
     })
     .await;
+    ok(closing).await;
     survivor.discovery().dial(others[0].local().addr()).await;
     until("it is carried over", || winners[0].get(&1) == Some(2)).await;
     assert_eq!(winners[0].displaced_count(), 0);
