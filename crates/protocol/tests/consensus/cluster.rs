@@ -336,6 +336,12 @@ impl Cluster {
                     }
                     node.events.push(event);
                 }
+                Output::CheckProcess { member, .. } => {
+                    // All members run on one machine.
+                    let core = &self.nodes[&member.peer.0[0]].core;
+                    let running = core.as_ref().is_some_and(|core| core.status().me == member);
+                    self.input(id, Input::Process { member, running });
+                }
                 other => panic!("unknown output {other:?}"),
             }
         }

@@ -1,10 +1,10 @@
-//! Tests how long a new node searches for members before it bootstraps a group.
+//! Tests new nodes: how long they search for members, and crashes while they join.
 
 use {
-    crate::cluster::{Cluster, config, peer},
+    crate::cluster::{Cluster, Id, config, peer},
     core::time::Duration,
     mosaik_primitives::time::Instant,
-    mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, Restored, Token},
+    mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, ProcessId, Restored, Token},
 };
 
 /// Returns after how many seconds a lone node bootstraps a group. The node receives
@@ -72,4 +72,56 @@ fn admitted_durable_member_keeps_its_lineage_with_an_empty_log() {
     let status = cluster.nodes[&2].status();
     assert!(status.last.index.is_zero());
     assert_eq!(status.lineage, lineage);
+}
+
+/// In-memory members on one machine continue from any survivor. For that, the survivor must know
+/// that the other voters had no disk, including a voter that crashed while it was joining.
+// Guarantees: H1 to H4
+#[test]
+fn a_survivor_continues_whenever_a_joining_member_crashes() {
+    for writers in 1..=3 {
+        for survivor in 1..=writers {
+            for pause_ms in [0, 1, 100] {
+                let mut steps = 0;
+                while crash_while_joining(writers, survivor, steps, pause_ms) {
+                    steps += 1;
+                }
+                assert!(steps > 3, "joining takes several messages");
+            }
+        }
+    }
+}
+
+/// Crashes a newcomer after `steps` messages and timers, and `pause_ms` later all `writers` except
+/// `survivor`. Returns whether the newcomer was still joining when it crashed.
+fn crash_while_joining(writers: Id, survivor: Id, steps: u32, pause_ms: u64) -> bool {
+    const NEWCOMER: Id = 9;
+    let in_memory = |config: &mut Config| config.process = ProcessId::new(config.peer.0[0].into());
+    let mut cluster = Cluster::configured(1..=writers, in_memory);
+    let leader = cluster.lead();
+    cluster.run(Duration::from_secs(1));
+    cluster.execute(leader, "before");
+    cluster.all_applied(1);
+
+    let mut newcomer = config(NEWCOMER);
+    in_memory(&mut newcomer);
+    cluster.add(newcomer);
+    let mut left = 0..steps;
+    cluster.until("the crash is due", |_| left.next().is_none());
+    let status = cluster.nodes[&NEWCOMER].status();
+    let was_joining = !status.membership.is_voter(&status.me) || status.commit < status.last.index;
+    cluster.crash(NEWCOMER);
+    cluster.run(Duration::from_millis(pause_ms));
+    for id in (1..=writers).filter(|id| *id != survivor) {
+        cluster.crash(id);
+    }
+
+    let case = format!("{survivor} of {writers} leads alone ({steps} steps, {pause_ms} ms)");
+    cluster.until(&case, |c| {
+        let status = c.nodes[&survivor].status();
+        c.leader() == Some(survivor) && status.membership.voters() == [status.me]
+    });
+    cluster.execute(survivor, "after");
+    assert_eq!(cluster.texts(survivor), ["before", "after"], "{case}");
+    was_joining
 }

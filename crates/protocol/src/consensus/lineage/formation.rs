@@ -152,7 +152,7 @@ impl Core {
 
     pub(crate) fn on_link_down(&mut self, peer: PeerKey) {
         self.links.remove(&peer);
-        self.survey.reports.remove(&peer);
+        self.forget_hello(&peer);
         self.foreign.remove(&peer);
         self.wake();
         if let Role::Fresh(fresh) = &mut self.role {

@@ -8,7 +8,7 @@ use {
         core::{Core, Role},
         ids::{Lineage, LogIndex, Member, PeerKey, Position},
         input::{Output, Outputs},
-        membership::{Membership, Preference},
+        membership::{Membership, Preference, Standing},
         message::Hello,
         mutants::mutant,
         profile::{Fate, Profile, Volatile},
@@ -50,6 +50,9 @@ impl Report {
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) reports: BTreeMap<PeerKey, Box<Report>>,
+    /// In-memory learners whose link went down. Their promotion may already be on its way, and the
+    /// group would wait for the return of a voter that is not known to be in memory.
+    unlinked_learners: BTreeMap<Member, Fate>,
     /// Unresponsive voters whose process was still running on this machine at the last check.
     pub(crate) running: BTreeSet<Member>,
     /// The log index of the membership that `update_survey` last processed. `None` forces
@@ -94,6 +97,17 @@ impl Core {
         };
         self.survey.reports.insert(member.peer, Box::new(report));
         self.survey.noted = None;
+    }
+
+    /// Drops the hello of a peer whose link went down.
+    pub(crate) fn forget_hello(&mut self, peer: &PeerKey) {
+        if let Some(report) = self.survey.reports.remove(peer)
+            && self.log.membership().standing(&report.member) == Some(Standing::Learner)
+            && let Some(process) = report.trusted().and_then(|profile| profile.process)
+        {
+            let learners = &mut self.survey.unlinked_learners;
+            learners.insert(report.member, Fate::Open(process));
+        }
     }
 
     /// Returns the latest hello of each peer that was heard from within the election timeout. A
@@ -187,6 +201,9 @@ impl Core {
         self.survey
             .running
             .retain(|member| fate_in(&volatile, member).is_some());
+        self.survey
+            .unlinked_learners
+            .retain(|member, _| self.log.membership().standing(member).is_some());
         if volatile != self.storing.hard().history.volatile {
             self.storing.change().history.volatile = volatile;
             if self.is_leader() {
@@ -222,7 +239,8 @@ impl Core {
         let direct = self.survey.reports.get(&voter.peer);
         let own_word = direct
             .filter(|report| report.member == *voter)
-            .and_then(|report| report.trusted()?.process.map(Fate::Open));
+            .and_then(|report| report.trusted()?.process.map(Fate::Open))
+            .or_else(|| self.survey.unlinked_learners.get(voter).copied());
         let reports = self.survey.reports.values();
         let hearsay = reports.filter_map(|report| fate_in(&report.trusted()?.volatile, voter));
         let fate = hearsay.chain(own_word).chain(self.fate(voter)).max()?;

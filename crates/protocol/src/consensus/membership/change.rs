@@ -146,6 +146,7 @@ impl Leader {
         now.voters().len() >= cx.config.max_voters as usize
     }
 
+    /// Returns a learner that is ready to vote.
     pub(crate) fn caught_up(&self, now: &Membership, cx: &Cx<'_>) -> Option<Member> {
         let last = cx.log.last_index();
         let caught_up = |member: &&Member| {
@@ -156,7 +157,13 @@ impl Leader {
                     && cx.now.since(progress.heard) < cx.config.election_timeout
             })
         };
-        now.learners().iter().find(caught_up).copied()
+        // A learner whose link is down may have crashed, and its vote could cost the majority.
+        let linked = |member: &&Member| cx.links.contains(&member.peer);
+        now.learners()
+            .iter()
+            .filter(linked)
+            .find(caught_up)
+            .copied()
     }
 
     fn with_promotion(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
