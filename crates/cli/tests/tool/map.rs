@@ -300,6 +300,29 @@ fn durable_keepers_are_scaled_down_with_remove_member_leave_and_delete() {
 }
 
 #[test]
+fn leave_gives_up_on_a_suspended_keeper_and_warns_below_min_keepers() {
+    let shell = Shell(Place::new());
+    let start = |name| shell.start(&format!("map keep MAP --min-keepers 2 --data-dir {name}"));
+    let [a, b] = ["a", "b"].map(start);
+    for keeper in [&a, &b] {
+        says(keeper, "the map can be used");
+    }
+    shell.wait_voters(2);
+    let leave = "map leave MAP --min-keepers 2 --data-dir b";
+
+    b.signal("STOP");
+    shell.fails(
+        &format!("{leave} --timeout 1"),
+        124,
+        "did not answer within 1s",
+    );
+    b.signal("CONT");
+
+    stop(b);
+    shell.fails(leave, 0, "accepts writes with fewer than 2 voters");
+}
+
+#[test]
 fn adding_min_keepers_later_names_the_stored_map_and_its_settings() {
     let shell = Shell(Place::new());
     let keeper = shell.keeper("MAP --data-dir a");

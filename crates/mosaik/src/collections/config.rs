@@ -180,3 +180,29 @@ impl SyncConfig {
             .with_state_kept(self.snapshot_ttl)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use {super::*, std::fs, testkit::TempDir};
+
+    #[test]
+    fn each_split_brain_warning_is_logged_once() {
+        let directory = TempDir::new("log");
+        let path = directory.file("log");
+        let logger = tracing_subscriber::fmt().with_writer(fs::File::create(&path).unwrap());
+        let voters = |min_voters| ConsensusConfig {
+            min_voters,
+            ..ConsensusConfig::default()
+        };
+        tracing::subscriber::with_default(logger.finish(), || {
+            for _ in 0..3 {
+                warn_if_split_brain_possible(&voters(1), "first risk");
+                warn_if_split_brain_possible(&voters(1), "second risk");
+                warn_if_split_brain_possible(&voters(2), "no risk");
+            }
+        });
+        let log = fs::read_to_string(path).unwrap();
+        let counts = ["first risk", "second risk", "no risk"].map(|what| log.matches(what).count());
+        assert_eq!(counts, [1, 1, 0], "{log}");
+    }
+}
