@@ -121,7 +121,7 @@ async fn read_all(consumer: &mut Consumer<Vec<u8>>) -> (u64, String) {
 /// Regression test: closing a network flushed only the producers that still had a handle.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn accepted_items_arrive_when_the_producer_is_dropped_before_its_network() {
+async fn timed_accepted_items_arrive_when_the_producer_is_dropped_before_its_network() {
     for (closes, lossy) in [(true, false), (true, true), (false, false)] {
         let id = network_id();
         let a = node(id).await;

@@ -30,10 +30,37 @@ async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn early_consumers_get_every_item() {
+    send_to_early_consumers(async |publisher, subscribers, stream| {
+        // The entry with this tag is newer than the consumers, so it also lists them.
+        for subscriber in subscribers {
+            subscriber.discovery().add_tags(stream);
+        }
+        until("the consumers are announced", || {
+            let catalog = publisher.discovery().catalog();
+            subscribers.iter().all(|subscriber| {
+                let entry = catalog.get(&subscriber.local().id());
+                entry.is_some_and(|entry| entry.tags().contains(&stream))
+            })
+        })
+        .await;
+    })
+    .await;
+}
+
+/// A new producer allows 200 ms for the announcement of a consumer to arrive.
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn timed_consumers_built_just_before_the_producer_get_every_item() {
+    send_to_early_consumers(async |_, _, _| ()).await;
+}
+
+/// Builds consumers, awaits `prepare`, and then builds a producer that sends at once.
+async fn send_to_early_consumers(prepare: impl AsyncFn(&Network, &[Network], Digest)) {
     const ITEMS: u64 = 3_000;
     let nodes = nodes(network_id(), 5).await;
     for (round, lossy) in [(0, false), (1, true), (2, false)] {
-        let stream = StreamDef::<u64>::with_stream_id(format!("first-{round}").as_str().into());
+        let id = Digest::from(format!("first-{round}").as_str());
+        let stream = StreamDef::<u64>::with_stream_id(id);
         let half = || Criteria::default().sample(1, 2);
         let mut all = Vec::new();
         for subscriber in &nodes[1..] {
@@ -42,6 +69,7 @@ async fn early_consumers_get_every_item() {
             let selecting = streams.consumer_of(stream).with_criteria(half());
             all.push((selecting.build(), 2));
         }
+        prepare(&nodes[0], &nodes[1..], id).await;
         let publisher = nodes[0].streams().producer_of(stream);
         let publisher = publisher.disconnect_lagging(lossy).build().unwrap();
         let sending = async {
@@ -70,9 +98,10 @@ async fn early_consumers_get_every_item() {
 }
 
 /// The producer and its network shut down while an existing consumer is still connecting.
+/// A new node allows 3 s for discovering its consumers.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn items_sent_before_close_reach_all_existing_consumers() {
+async fn timed_items_sent_before_close_reach_all_existing_consumers() {
     let id = network_id();
     let subscribers = nodes(id, 3).await;
     let consumers: Vec<_> = subscribers

@@ -38,7 +38,9 @@ use {
 ///
 /// Consumers that existed before the producer get everything from its first item on, if they
 /// subscribe within 5 seconds of its going online. While one of them is still expected and the
-/// buffer is full, `send` waits.
+/// buffer is full, `send` waits. The producer learns of consumers from discovery, and allows 200 ms
+/// for their announcements, or up to 3 s while its node is starting. To wait for a known number of
+/// consumers instead, use [`online_when`](super::Builder::online_when).
 ///
 /// Clones send to the same stream, and the items of each clone stay in order. When the last clone
 /// is dropped, consumers get the accepted items and then the end of the stream, as described for
