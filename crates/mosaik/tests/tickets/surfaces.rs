@@ -27,7 +27,7 @@ use {
     testkit::seconds,
 };
 
-/// How long a trial read or write may take before it counts as denied.
+/// How long to wait for a read or write that is expected to be denied.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
 struct Issuer {
@@ -179,9 +179,9 @@ impl Visitor {
     }
 
     /// Returns whether the visitor is admitted as consumer, producer, member, reader and writer.
-    async fn admitted(&self, guard: &Guard) -> [bool; 5] {
+    async fn admitted(&self, guard: &Guard, timeout: Duration) -> [bool; 5] {
         let id = self.node.local().id();
-        let (reads, writes) = tokio::join!(self.reads(guard), self.writes());
+        let (reads, writes) = tokio::join!(self.reads(guard, timeout), self.writes(timeout));
         let consumes = guard
             .producer
             .consumers()
@@ -195,23 +195,25 @@ impl Visitor {
     }
 
     /// Returns whether the visitor receives a new write.
-    async fn reads(&self, guard: &Guard) -> bool {
+    async fn reads(&self, guard: &Guard, timeout: Duration) -> bool {
         let number = self.written.fetch_add(1, Ordering::Relaxed);
         let written = within("a write", guard.set.insert(number)).await;
         let reached = self.set.when().reaches(written.expect("it is written"));
-        tokio::time::timeout(PROBE_TIMEOUT, reached).await.is_ok()
+        tokio::time::timeout(timeout, reached).await.is_ok()
     }
 
     /// Returns whether the visitor's write is accepted.
-    async fn writes(&self) -> bool {
-        let written = tokio::time::timeout(PROBE_TIMEOUT, self.map.insert(2, 2));
+    async fn writes(&self, timeout: Duration) -> bool {
+        let written = tokio::time::timeout(timeout, self.map.insert(2, 2));
         written.await.is_ok_and(|written| written.is_ok())
     }
 
     async fn until(&self, guard: &Guard, what: &str, admitted: bool, time: Duration) {
+        // On a busy machine, an admitted read or write can take longer than `PROBE_TIMEOUT`.
+        let timeout = if admitted { seconds(20) } else { PROBE_TIMEOUT };
         let since = Instant::now();
         loop {
-            let now = self.admitted(guard).await;
+            let now = self.admitted(guard, timeout).await;
             if now == [admitted; 5] {
                 return;
             }

@@ -145,7 +145,8 @@ async fn verdict_is_cached_until_entry_change_validator_change_or_expiry() {
     assert_eq!(policy.known(&info(&thief)), None);
 
     let mut updates = policy.updates();
-    *until.lock() = Expiration::after(chrono::Duration::milliseconds(50));
+    // The ticket must outlast its validation, which runs at a low priority.
+    *until.lock() = Expiration::after(chrono::Duration::from_std(testkit::seconds(3)).unwrap());
     validator.changes.as_ref().expect("a notifier").tell();
     assert!(updates.has_changed().expect("the policy is alive"));
     updates.mark_unchanged();
