@@ -432,10 +432,18 @@ async fn execute(
 /// Prints a message whenever the map goes online or offline. An operator who replaces
 /// keepers one at a time can wait for it before replacing the next one.
 async fn keep(map: &JsonMap) -> Result<(), Failure> {
+    /// Shorter outages are not reported, because every planned change of leader causes one.
+    const GRACE: Duration = Duration::from_secs(1);
     loop {
         map.when().online().await;
         say!("the map can be used");
         map.when().offline().await;
+        while tokio::time::timeout(GRACE, map.when().online())
+            .await
+            .is_ok()
+        {
+            map.when().offline().await;
+        }
         say!("the map cannot be used: no majority of its keepers is reachable");
     }
 }

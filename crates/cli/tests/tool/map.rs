@@ -299,6 +299,21 @@ fn durable_keepers_are_scaled_down_with_remove_member_leave_and_delete() {
     assert_eq!(shell.status("a")[0]["groups"][0], Value::Null);
 }
 
+/// The in-memory keeper hands its leadership to the durable one, which takes under a second.
+#[test]
+fn timed_a_keeper_reports_an_outage_but_not_a_change_of_leader() {
+    let shell = Shell(Place::new());
+    let in_memory = shell.keeper("MAP");
+    let mut durable = shell.keeper("MAP --data-dir a");
+    shell.wait_voters(2);
+    shell.output("map set MAP apple 45");
+    for said in [in_memory.said(), durable.said()] {
+        assert!(!said.concat().contains("cannot be used"), "{said:#?}");
+    }
+    durable.kill();
+    says(&in_memory, "the map cannot be used");
+}
+
 #[test]
 fn leave_gives_up_on_a_suspended_keeper_and_warns_below_min_keepers() {
     let shell = Shell(Place::new());
