@@ -11,9 +11,9 @@
 //! producers on its own node.
 //!
 //! For each producer and consumer, mosaik promises that items arrive in order and without
-//! duplicates, that consumers which existed before the producer get everything from its first item
-//! on, and that every loss is announced, with a count if it can be known. Delivery to consumers
-//! that are not connected is not promised.
+//! duplicates, and that every loss is announced, with a count if it can be known. Consumers that
+//! existed before the producer get everything from its first item on, within the time limits
+//! described at [`Producer`]. Delivery to consumers that are not connected is not promised.
 //!
 //! A program that sends items and then exits should first wait for [`Producer::finish`], which
 //! returns whether every consumer has everything, or close its network.

@@ -50,8 +50,8 @@ impl Report {
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) reports: BTreeMap<PeerKey, Box<Report>>,
-    /// In-memory learners whose link went down. Their promotion may already be on its way, and the
-    /// group would wait for the return of a voter that is not known to be in memory.
+    /// In-memory learners whose link went down. Such a learner may still become a voter. Without
+    /// this record, the group would assume that the voter has a disk, and wait for its restart.
     unlinked_learners: BTreeMap<Member, Fate>,
     /// Unresponsive voters whose process was still running on this machine at the last check.
     pub(crate) running: BTreeSet<Member>,
