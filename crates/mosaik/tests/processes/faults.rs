@@ -162,6 +162,29 @@ fn restoring_an_old_backup_loses_no_acknowledged_write() {
     cluster.conclude();
 }
 
+/// One key may be used on two networks. While a member is down, its namesake on the other network
+/// takes its port, and the remaining members connect to the namesake.
+#[test]
+fn a_member_rejoins_after_its_key_on_another_network_has_taken_its_port() {
+    let mut cluster = Cluster::start(3, true);
+    let mut other = cluster.with_same_keys();
+    for member in 0..3 {
+        cluster.kill(member);
+        other.kill(member);
+        other.spawn(member);
+        // Members do not report their connections. This is long enough to notice the crash and
+        // dial the old address.
+        std::thread::sleep(core::time::Duration::from_secs(4));
+        cluster.spawn(member);
+        for cluster in [&cluster, &other] {
+            cluster.wait_voter(member);
+            cluster.wait_progress_of(&[member], PROGRESS_OPS / 10);
+        }
+    }
+    other.conclude();
+    cluster.conclude();
+}
+
 /// Models moving every member's data to new disks while the group is down.
 // Guarantees: G6
 #[test]

@@ -46,6 +46,8 @@ const KEYS: u64 = 5;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) network: String,
+    /// The seed from which the keys of all members are derived.
+    pub(crate) keys: u128,
     pub(crate) number: u8,
     pub(crate) members: u32,
     /// The number of earlier starts of this member.
@@ -160,20 +162,26 @@ fn log(identity: &Identity) {
         .init();
 }
 
-fn key(number: u8) -> SecretKey {
-    SecretKey::from_bytes(&[number; 32])
+impl Identity {
+    fn key(&self, number: u8) -> SecretKey {
+        let mut bytes = [number; 32];
+        for (byte, seed) in bytes.iter_mut().zip(self.keys.to_le_bytes()) {
+            *byte ^= seed;
+        }
+        SecretKey::from_bytes(&bytes)
+    }
 }
 
 async fn live<M: RegisterMachine>(identity: Identity) {
     let mut builder = Network::builder(identity.network.as_str())
         .with_preset(Preset::Local)
-        .with_secret_key(key(identity.number));
+        .with_secret_key(identity.key(identity.number));
     if identity.routed {
         let all = (1..).take(identity.members as usize);
         let others = all.filter(|number| *number != identity.number);
         let known = others.map(|number| {
             let address = router::address(usize::from(number) - 1);
-            EndpointAddr::new(key(number).public()).with_ip_addr(address)
+            EndpointAddr::new(identity.key(number).public()).with_ip_addr(address)
         });
         let host = usize::from(identity.number) - 1;
         let own = router::address(identity.copy_on.unwrap_or(host));
@@ -239,7 +247,7 @@ async fn work<M: RegisterMachine>(
             }
             Some(Order::Show) => show(group).await,
             Some(Order::Transfer(number)) => {
-                group.transfer_leadership(Some(key(number).public()));
+                group.transfer_leadership(Some(identity.key(number).public()));
             }
             Some(Order::Recover) => group.recover(),
             Some(Order::Quit) | None => break,

@@ -6,6 +6,7 @@ use {
         member::{Identity, Order, REPORT_PREFIX, ROLE, Report},
     },
     core::time::Duration,
+    mosaik::Digest,
     std::{
         collections::BTreeSet,
         io::{Read, Write},
@@ -112,6 +113,9 @@ pub(crate) struct Cluster {
     /// Declared first, so that the processes are killed before their directory is removed.
     processes: Vec<Option<Process>>,
     directory: TempDir,
+    /// The seed of the members' keys. A node's port is derived from its key, so clusters on
+    /// loopback need different keys to stay out of each other's way.
+    keys: u128,
     durable: bool,
     compacts: bool,
     router: Option<Router>,
@@ -125,6 +129,13 @@ impl Cluster {
     /// Starts members on loopback, and waits until all are online voters.
     pub(crate) fn start(members: usize, durable: bool) -> Self {
         Self::begin(members, durable, false, None)
+    }
+
+    /// Starts a cluster on another network whose members have the same keys as this cluster's.
+    pub(crate) fn with_same_keys(&self) -> Self {
+        let mut twin = Self::new(self.len(), self.durable, self.compacts, None);
+        twin.keys = self.keys;
+        twin.started()
     }
 
     /// Starts members connected through a router. Returns `None` if the test must be skipped.
@@ -149,6 +160,20 @@ impl Cluster {
     }
 
     fn begin(members: usize, durable: bool, compacts: bool, router: Option<Router>) -> Self {
+        Self::new(members, durable, compacts, router).started()
+    }
+
+    fn started(mut self) -> Self {
+        for member in 0..self.len() {
+            self.spawn(member);
+        }
+        for member in 0..self.len() {
+            self.wait_voter(member);
+        }
+        self
+    }
+
+    fn new(members: usize, durable: bool, compacts: bool, router: Option<Router>) -> Self {
         let directory = TempDir::new("processes");
         std::fs::create_dir_all(directory.file("run")).expect("a directory");
         let observed = Observed {
@@ -157,8 +182,11 @@ impl Cluster {
             failures: vec![0; members],
             ..Observed::default()
         };
-        let mut cluster = Self {
+        let random = *Digest::random().as_bytes().first_chunk().expect("32 bytes");
+        let keys = u128::from_le_bytes(random);
+        Self {
             directory,
+            keys: if router.is_some() { 0 } else { keys },
             durable,
             compacts,
             router,
@@ -166,14 +194,7 @@ impl Cluster {
             damaged: vec![false; members],
             processes: (0..members).map(|_| None).collect(),
             observed: Arc::new((Mutex::new(observed), Condvar::new())),
-        };
-        for member in 0..members {
-            cluster.spawn(member);
         }
-        for member in 0..members {
-            cluster.wait_voter(member);
-        }
-        cluster
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -257,6 +278,7 @@ impl Cluster {
         self.damaged[member] &= !self.state(member).worked;
         let identity = Identity {
             network: self.directory.path().to_string_lossy().into_owned(),
+            keys: self.keys,
             number: member as u8 + 1,
             members: self.len() as u32,
             incarnation: self.incarnations[member],
@@ -301,6 +323,7 @@ impl Cluster {
     pub(crate) fn start_copy(&self, member: usize) -> Copy {
         let identity = Identity {
             network: self.directory.path().to_string_lossy().into_owned(),
+            keys: self.keys,
             number: member as u8 + 1,
             members: self.len() as u32,
             incarnation: 1_000,

@@ -242,7 +242,13 @@ impl RequestStream {
         };
         match answer(&mut self.recv, reply_bytes).await {
             Ok(Answer::Accepted(reply)) => Ok(Answering { reply, line: self }),
-            Ok(Answer::Refused(reason)) => Err(Unanswered::Refused(reason)),
+            Ok(Answer::Refused(reason)) => {
+                self.link.conn().note_refusal(reason);
+                Err(Unanswered::Refused(reason))
+            }
+            Err(_) if self.link.conn().is_foreign() => {
+                Err(Unanswered::Refused(DifferentNetwork::REASON))
+            }
             Err(error) if is_whole => Err(self.lost(&error)),
             Err(_) => Err(Unanswered::NotSent(LinkError::Malformed)),
         }

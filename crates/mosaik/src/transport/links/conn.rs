@@ -1,9 +1,13 @@
 //! A connection and its usage count.
 
 use {
-    super::share::Share,
+    super::{share::Share, table::close},
     crate::{
-        transport::{PeerPath, endpoint::UNREAD_BYTES},
+        transport::{
+            PeerPath,
+            close::{DifferentNetwork, Reason},
+            endpoint::UNREAD_BYTES,
+        },
         util::PeerId,
     },
     core::time::Duration,
@@ -32,6 +36,8 @@ pub(crate) struct Conn {
     idle_since: Mutex<Instant>,
     /// Set when the peer has stopped responding to pings.
     lost: AtomicBool,
+    /// Set when the other end turns out to belong to another network.
+    foreign: AtomicBool,
     /// Set when the peer's first valid sub-stream header arrives. Set from the start if this
     /// node dialled the connection.
     greeted: AtomicBool,
@@ -62,6 +68,7 @@ impl Conn {
             users: AtomicUsize::new(0),
             idle_since: Mutex::new(Instant::now()),
             lost: AtomicBool::new(false),
+            foreign: AtomicBool::new(false),
             greeted: AtomicBool::new(dialled),
             holds: watch::Sender::new(0),
             counted: Mutex::default(),
@@ -132,6 +139,21 @@ impl Conn {
 
     pub(super) fn is_lost(&self) -> bool {
         self.lost.load(Ordering::Acquire)
+    }
+
+    /// Closes the connection if `reason` says that the other end belongs to another network.
+    ///
+    /// One key may be used on several networks, so a stale address can lead to a node that has the
+    /// peer's id but is not the peer. While that connection is open, it hides the real peer.
+    pub(super) fn note_refusal(&self, reason: Reason) {
+        if reason == DifferentNetwork::REASON {
+            self.foreign.store(true, Ordering::Release);
+            close(&self.connection, reason);
+        }
+    }
+
+    pub(super) fn is_foreign(&self) -> bool {
+        self.foreign.load(Ordering::Acquire)
     }
 
     pub(super) fn set_greeted(&self) {

@@ -369,7 +369,10 @@ impl Links {
                 recv,
                 link,
             }),
-            Some(Answer::Refused(reason)) => Err(OpenError::Failed(LinkError::refused(reason))),
+            Some(Answer::Refused(reason)) => {
+                link.conn().note_refusal(reason);
+                Err(OpenError::Failed(LinkError::refused(reason)))
+            }
             None => Err(OpenError::Failed(LinkError::Malformed)),
         }
     }
@@ -491,6 +494,9 @@ impl From<ConnectionError> for OpenError {
 /// or `Malformed` if the connection is still open.
 fn ended(link: &LinkUse) -> OpenError {
     match link.connection().close_reason() {
+        Some(_) if link.conn().is_foreign() => {
+            OpenError::Failed(LinkError::refused(close::DifferentNetwork::REASON))
+        }
         Some(error) => OpenError::from(error),
         None => OpenError::Failed(LinkError::Malformed),
     }
