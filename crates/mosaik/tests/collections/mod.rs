@@ -15,6 +15,7 @@ mod outcomes;
 mod permits;
 mod processes;
 mod refusals;
+mod released;
 mod transactions;
 mod types;
 mod watching;

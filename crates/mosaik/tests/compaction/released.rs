@@ -9,7 +9,7 @@ use {
         ledger::{Ledger, MANY, join},
         support::{
             groups::{self, Counter, join_machine, quick},
-            on_disk, succeeds, within,
+            on_disk, succeeds, unpacked, within,
         },
     },
     mosaik::{
@@ -18,7 +18,6 @@ use {
     },
     mosaik_storage::DiskStore,
     serde::{Deserialize, Serialize},
-    std::{path::Path, process::Command},
     testkit::TempDir,
 };
 
@@ -65,19 +64,6 @@ fn lock_fixture() -> std::fs::File {
     let file = std::fs::File::open(path).expect("the fixture exists");
     file.lock().expect("the fixture can be locked");
     file
-}
-
-fn unpacked(name: &str) -> TempDir {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-    let directory = TempDir::new("data");
-    let status = Command::new("tar")
-        .arg("xzf")
-        .arg(archive.join(name))
-        .arg("-C")
-        .arg(directory.path())
-        .status();
-    assert!(status.expect("tar").success());
-    directory
 }
 
 // Guarantees: G6

@@ -138,6 +138,20 @@ pub async fn nodes_on_disk(network: Digest, directories: &[TempDir]) -> Vec<Netw
     nodes
 }
 
+/// Unpacks an archive from `tests/fixtures` into a new directory.
+pub fn unpacked(name: &str) -> TempDir {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    let directory = TempDir::new("data");
+    let status = std::process::Command::new("tar")
+        .arg("xzf")
+        .arg(archive.join(name))
+        .arg("-C")
+        .arg(directory.path())
+        .status();
+    assert!(status.expect("tar").success());
+    directory
+}
+
 pub fn data_dirs<const N: usize>() -> [TempDir; N] {
     std::array::from_fn(|_| TempDir::new("data"))
 }
