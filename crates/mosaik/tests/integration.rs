@@ -7,6 +7,8 @@ mod attestation;
 mod collections;
 mod compaction;
 mod contract;
+#[cfg(unix)]
+mod deploys;
 mod dht;
 mod functions;
 mod groups;
