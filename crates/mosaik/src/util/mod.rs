@@ -4,6 +4,7 @@ pub mod backoff;
 mod ids;
 pub(crate) mod late;
 mod log_once;
+mod patience;
 mod quota;
 mod short;
 
@@ -12,6 +13,7 @@ pub(crate) use {
     late::{ByReason, metrics},
     log_once::LogOnce,
     mosaik_primitives::backoff::Backoff,
+    patience::{BlockingCalls, SLOW_WARNING_INTERVAL, warn_while_slow},
     quota::{Permit, Quota},
     short::show_short,
 };
