@@ -63,6 +63,120 @@ fn an_invalid_line_is_reported_by_number() {
     assert_eq!(refused, Err(RevocationsError::TooMany(MAX_REVOCATIONS + 1)));
 }
 
+/// Returns whether `list` revokes the token `a1` or its issuer `office`.
+fn revokes(list: Vec<Revocation>) -> bool {
+    let revocations = Revocations::new();
+    revocations.replace(list).expect("a few");
+    let targets = [
+        Revoked::Token("a1".into()),
+        Revoked::Issuer("office".into()),
+    ];
+    targets
+        .iter()
+        .any(|what| revocations.check(what, Some(at(0))).is_err())
+}
+
+#[test]
+fn a_line_as_people_type_it_revokes_or_is_rejected_with_its_number() {
+    let accepted = [
+        "token \"a1\"",
+        "Token\tA1",
+        "token\u{a0}a1\u{a0}",
+        "\u{feff}token a1",
+        "token b2 a1",
+        "token \"b2, a1\"",
+        "token a1 issued before 2099-01-01 00:00:00Z",
+        "ISSUER \"office\"  Issued  Before  2099-01-01t00:00:00.5+01:00",
+    ];
+    let rejected = [
+        "token 'a1'",
+        "token “a1”",
+        "token `a1`",
+        "token <a1>",
+        "token \"a1",
+        "token a1, b2",
+        "token b2;a1",
+        "token \"b2\", \"a1\"",
+        "token a1\u{200b}",
+        "token a1\0",
+        "token: a1",
+        "token a1 token b2",
+        "issuer office issued before 1 Jan 2099",
+        "issuer office issued before 01/02/2099",
+        "issuer office issued before 2099-01-01",
+        "issuer office issued before 2099-01-01 00:00:00",
+        "issuer office issued before",
+        "issuer office issued-before 2099-01-01T00:00:00Z",
+        "issuer office until tomorrow",
+        "issuer office 1 Jan 2099",
+        "issuer office // left",
+        "issuer office - left",
+        "issuer office (left)",
+        "issuer office\tleft",
+        "issuer office https://login.example",
+    ];
+    let meaningless = [
+        "token a*",
+        "token a…",
+        "token a1.",
+        "token \"\"",
+        "token eyJhbGciOiJub25lIn0.e30.AA",
+        "token issued before 2099-01-01T00:00:00Z",
+        "\"token a1\"",
+    ];
+    for end in ["\n", "\r\n", "\r", "\u{2028}"] {
+        let file = |line| ["# Lost", "", line, "token other", ""].join(end);
+        for line in accepted {
+            assert!(
+                revokes(Revocations::parse(&file(line)).expect(line)),
+                "{line:?}"
+            );
+        }
+        for line in rejected.into_iter().chain(meaningless) {
+            let read = Revocations::parse(&file(line));
+            assert!(
+                matches!(read, Err(RevocationsError::Line { line: 3, .. })),
+                "{line:?}: {read:?}"
+            );
+            assert!(line.parse::<Revocation>().is_err(), "{line:?}");
+        }
+        for line in accepted.into_iter().chain(rejected) {
+            assert!(revokes(Revocations::parse_lossy(&file(line))), "{line:?}");
+        }
+    }
+    let others = "token a12\nissuer old office\nissuer https://office/#a\ntoken auth0|a1\nissuer Bob's office & Co.";
+    assert!(!revokes(Revocations::parse(others).expect("plain names")));
+}
+
+#[test]
+fn removing_a_list_of_ids_restores_each_of_them() {
+    let (list, ids) = (Revocations::new(), Revoked::Token("a1 b2".into()));
+    let is_good = |id: &str| list.check(&Revoked::Token(id.into()), Some(at(0))).is_ok();
+    assert!(list.add(Revocation::of(Revoked::Token("b2 c3".into()))));
+    assert!(list.add(Revocation::of(ids.clone())) && !is_good("a1"));
+    assert!(list.add(Revocation::of(ids.clone()).issued_before(at(0))) && is_good("a1"));
+    assert!(list.add(Revocation::of(ids.clone())) && list.remove(&ids));
+    assert!(is_good("a1") && !is_good("b2"));
+}
+
+proptest::proptest! {
+    #[test]
+    fn every_visible_name_can_be_written_and_read_back(
+        parts in proptest::collection::vec(
+            proptest::sample::select(vec!["a", " ", "\t", "\"", "'", ",", "#", "*", ":", "issued", "before", "2026"]),
+            1..8,
+        ),
+        has_time: bool,
+    ) {
+        let name = parts.concat();
+        proptest::prop_assume!(!name.trim().is_empty());
+        for what in [Revoked::Token(name.clone()), Revoked::Issuer(name)] {
+            let revocation = Revocation { what, issued_before: has_time.then(|| at(0)) };
+            assert_eq!(Revocations::parse(&revocation.to_string()), Ok(vec![revocation]));
+        }
+    }
+}
+
 #[test]
 fn revocation_rejects_a_token_but_not_later_ones() {
     let key = EdDsaSigningKey::random();

@@ -1,24 +1,26 @@
 //! [`Revocations`]: invalidates tickets before they expire.
 
+mod text;
+
 use {
     crate::{Changes, Claims, Refusal},
-    chrono::{DateTime, Datelike, SecondsFormat, Utc},
-    core::{fmt, str::FromStr},
-    data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE},
+    chrono::{DateTime, Utc},
+    core::fmt,
     parking_lot::RwLock,
     std::{collections::BTreeMap, sync::Arc},
 };
 
 /// Maximum number of entries in a revocation list.
 pub const MAX_REVOCATIONS: usize = 100_000;
-/// Separates the target from the cutoff time in the text format.
-const BEFORE: &str = " issued before ";
 
 /// The target of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Revoked {
     /// One ticket, by its id: the claim `jti` of a JSON Web Token.
+    ///
+    /// An id with spaces or commas may be meant as a list, so each of its parts is revoked too. A
+    /// hexadecimal id or a UUID is also revoked in lower case.
     Token(String),
     /// All tickets of the peer with this key.
     Peer([u8; 32]),
@@ -29,14 +31,25 @@ pub enum Revoked {
     Processor(String),
 }
 
-impl fmt::Display for Revoked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Revoked {
+    /// Returns the other targets that the author of this one may have meant.
+    fn aliases(&self) -> Vec<Self> {
+        let is_hex = |id: &str| id.chars().all(|it| it.is_ascii_hexdigit() || it == '-');
+        let mut aliases = Vec::new();
         match self {
-            Self::Token(id) => write!(f, "token {id}"),
-            Self::Peer(key) => write!(f, "peer {}", HEXLOWER.encode(key)),
-            Self::Issuer(name) => write!(f, "issuer {name}"),
-            Self::Processor(id) => write!(f, "processor {id}"),
+            Self::Token(ids) => {
+                let ids =
+                    ids.split(|it: char| it.is_whitespace() || text::SEPARATORS.contains(&it));
+                for id in ids.filter(|id| !id.is_empty()) {
+                    aliases.push(Self::Token(id.into()));
+                    aliases.extend(is_hex(id).then(|| Self::Token(id.to_ascii_lowercase())));
+                }
+            }
+            Self::Processor(id) => aliases.push(Self::Processor(id.to_ascii_lowercase())),
+            Self::Peer(_) | Self::Issuer(_) => {}
         }
+        aliases.retain(|alias| alias != self);
+        aliases
     }
 }
 
@@ -44,6 +57,9 @@ impl fmt::Display for Revoked {
 ///
 /// The text format is `token ID`, `peer KEY`, `issuer NAME` or `processor ID`, optionally followed
 /// by `issued before TIME`. For example: `peer 3b6a…29 issued before 2026-12-01T00:00:00Z`.
+///
+/// A name goes in double quotes if it could be mistaken for a list, a time or a comment:
+/// `issuer "Acme, Inc."`. Inside the quotes, `""` stands for one quote.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Revocation {
     /// The target of the revocation.
@@ -70,19 +86,6 @@ impl Revocation {
     }
 }
 
-impl fmt::Display for Revocation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.what)?;
-        match &self.issued_before {
-            Some(time) => {
-                let time = time.to_rfc3339_opts(SecondsFormat::AutoSi, true);
-                write!(f, "{BEFORE}{time}")
-            }
-            None => Ok(()),
-        }
-    }
-}
-
 /// An error while parsing or replacing a revocation list.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -100,66 +103,6 @@ pub enum RevocationsError {
     TooMany(usize),
 }
 
-/// Splits off a trailing `issued before TIME`. A trailing time without those keywords is an
-/// error. Otherwise it would become part of the target's name, and the entry would silently
-/// revoke nothing.
-fn split_time(text: &str) -> Result<(&str, Option<DateTime<Utc>>), &'static str> {
-    fn split(text: &str) -> Option<(&str, &str)> {
-        text.trim_end().rsplit_once(char::is_whitespace)
-    }
-    let Some((rest, last)) = split(text) else {
-        return Ok((text, None));
-    };
-    let time = DateTime::parse_from_rfc3339(last);
-    let before = split(rest).filter(|(_, word)| word.eq_ignore_ascii_case("before"));
-    let issued = before.and_then(|(rest, _)| split(rest));
-    let Some((what, _)) = issued.filter(|(_, word)| word.eq_ignore_ascii_case("issued")) else {
-        return match time {
-            Ok(_) => Err("the time must be preceded by `issued before`"),
-            Err(_) => Ok((text, None)),
-        };
-    };
-    let time = time.map_err(|_| "expected a time like 2026-12-31T23:59:59Z")?;
-    let time = time.to_utc();
-    if (0..=9999).contains(&time.year()) {
-        Ok((what, Some(time)))
-    } else {
-        Err("the year must have four digits")
-    }
-}
-
-impl FromStr for Revocation {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (what, time) = split_time(text.trim())?;
-        let (kind, name) = what
-            .trim()
-            .split_once(char::is_whitespace)
-            .ok_or("expected `token`, `peer`, `issuer` or `processor`, followed by a name")?;
-        let name = name.trim_start();
-        let what = match kind {
-            "token" => Revoked::Token(name.into()),
-            "issuer" => Revoked::Issuer(name.into()),
-            "peer" => {
-                let key = HEXLOWER_PERMISSIVE.decode(name.as_bytes()).ok();
-                let key = key.and_then(|key| key.try_into().ok());
-                Revoked::Peer(key.ok_or("a peer's id has 64 hexadecimal digits")?)
-            }
-            "processor" => {
-                let id = HEXLOWER_PERMISSIVE.decode(name.as_bytes());
-                let id = id.map_err(|_| "a processor's id consists of hexadecimal digits")?;
-                Revoked::Processor(HEXLOWER.encode(&id))
-            }
-            _ => return Err("expected `token`, `peer`, `issuer` or `processor`"),
-        };
-        Ok(Self {
-            what,
-            issued_before: time,
-        })
-    }
-}
-
 /// A revocation list that can be updated at run time. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Revocations {
@@ -169,38 +112,46 @@ pub struct Revocations {
 
 #[derive(Default)]
 struct List {
-    revoked: BTreeMap<Revoked, Option<DateTime<Utc>>>,
+    revoked: Cutoffs,
+    /// The [aliases](Revoked::aliases) of the targets in `revoked`.
+    aliases: Cutoffs,
     /// If set, all tickets are rejected with this reason.
     closed: Option<String>,
+}
+
+/// Each target's [`Revocation::issued_before`].
+type Cutoffs = BTreeMap<Revoked, Option<DateTime<Utc>>>;
+
+/// Adds an entry. Of two entries for the same target, keeps the one that revokes more.
+fn widen(cutoffs: &mut Cutoffs, what: Revoked, issued_before: Option<DateTime<Utc>>) {
+    let known = cutoffs.entry(what).or_insert(issued_before);
+    *known = known.zip(issued_before).map(|(a, b)| a.max(b));
+}
+
+fn aliases(revoked: &Cutoffs) -> Cutoffs {
+    let mut aliases = Cutoffs::new();
+    for (what, issued_before) in revoked {
+        for alias in what.aliases() {
+            widen(&mut aliases, alias, *issued_before);
+        }
+    }
+    aliases
+}
+
+impl List {
+    fn remove(&mut self, what: &Revoked) -> bool {
+        let was_there = self.revoked.remove(what).is_some();
+        if was_there && !what.aliases().is_empty() {
+            self.aliases = aliases(&self.revoked);
+        }
+        was_there
+    }
 }
 
 impl Revocations {
     /// Creates an empty list.
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// Parses one revocation per line, skipping empty lines and lines that start with `#`.
-    ///
-    /// A comment after an entry is an error, because `#` could also be part of the target's name.
-    pub fn parse(text: &str) -> Result<Vec<Revocation>, RevocationsError> {
-        let text = mosaik_primitives::text::strip_bom(text);
-        let lines = (1..).zip(text.lines().map(str::trim));
-        let lines = lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'));
-        let read = lines.map(|(line, text)| {
-            let has_comment = text.contains(" #") || text.contains("\t#");
-            let read = match text.chars().next_back() {
-                _ if has_comment => Err("a comment needs a line of its own"),
-                Some(',' | ';') => Err("the line ends with a comma or a semicolon"),
-                _ => text.parse(),
-            };
-            read.map_err(|why| RevocationsError::Line { line, why })
-        });
-        let read = read.collect::<Result<Vec<_>, _>>()?;
-        if read.len() > MAX_REVOCATIONS {
-            return Err(RevocationsError::TooMany(read.len()));
-        }
-        Ok(read)
     }
 
     /// Adds a revocation, replacing any entry with the same target. Returns `false` if the list is
@@ -212,11 +163,14 @@ impl Revocations {
             issued_before,
         } = revocation;
         {
-            let revoked = &mut self.list.write().revoked;
-            if revoked.len() >= MAX_REVOCATIONS && !revoked.contains_key(&what) {
+            let mut list = self.list.write();
+            if !list.remove(&what) && list.revoked.len() >= MAX_REVOCATIONS {
                 return false;
             }
-            revoked.insert(what, issued_before);
+            for alias in what.aliases() {
+                widen(&mut list.aliases, alias, issued_before);
+            }
+            list.revoked.insert(what, issued_before);
         }
         self.changes.tell();
         true
@@ -224,7 +178,7 @@ impl Revocations {
 
     /// Removes a revocation and returns whether it existed.
     pub fn remove(&self, what: &Revoked) -> bool {
-        let was_there = self.list.write().revoked.remove(what).is_some();
+        let was_there = self.list.write().remove(what);
         if was_there {
             self.changes.tell();
         }
@@ -238,13 +192,13 @@ impl Revocations {
     ) -> Result<(), RevocationsError> {
         let mut revoked = BTreeMap::new();
         for one in revocations {
-            let known = revoked.entry(one.what).or_insert(one.issued_before);
-            *known = known.zip(one.issued_before).map(|(a, b)| a.max(b));
+            widen(&mut revoked, one.what, one.issued_before);
         }
         if revoked.len() > MAX_REVOCATIONS {
             return Err(RevocationsError::TooMany(revoked.len()));
         }
         *self.list.write() = List {
+            aliases: aliases(&revoked),
             revoked,
             closed: None,
         };
@@ -280,7 +234,7 @@ impl Revocations {
         if let Some(why) = &list.closed {
             return Err(Refusal::Revoked(why.clone()));
         }
-        match list.revoked.get(what) {
+        let check = |cutoffs: &Cutoffs| match cutoffs.get(what) {
             Some(Some(before)) if issued.is_some_and(|issued| issued >= *before) => Ok(()),
             Some(issued_before) => {
                 let (what, issued_before) = (what.clone(), *issued_before);
@@ -291,7 +245,9 @@ impl Revocations {
                 Err(Refusal::Revoked(revocation.to_string()))
             }
             None => Ok(()),
-        }
+        };
+        check(&list.revoked)?;
+        check(&list.aliases)
     }
 
     pub(crate) fn check_claims(&self, claims: &Claims, peer: &[u8; 32]) -> Result<(), Refusal> {
