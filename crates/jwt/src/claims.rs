@@ -2,7 +2,7 @@
 
 use {
     crate::{keys::public_key, refusal::Refusal},
-    chrono::{DateTime, Utc},
+    chrono::{DateTime, TimeDelta, Utc},
     data_encoding::BASE64URL_NOPAD as BASE64,
     serde_json::{Map, Value, json},
 };
@@ -17,7 +17,8 @@ pub enum Subject {
     Bearer,
 }
 
-/// The claims of a token. Times are whole Unix seconds, and a claim of the wrong type is an error.
+/// The claims of a token. Times are Unix seconds, read to the microsecond. A claim
+/// of the wrong type is an error.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Claims {
@@ -56,11 +57,14 @@ impl Claims {
             let Some(value) = all.get(name) else {
                 return Ok(None);
             };
-            // Reject negative and fractional times, which suggest a faulty or malicious issuer.
-            let seconds = value
-                .as_u64()
-                .and_then(|seconds| i64::try_from(seconds).ok());
-            let time = seconds.and_then(|seconds| DateTime::from_timestamp(seconds, 0));
+            // A time may have a fraction (RFC 7519, section 2). A negative one suggests a faulty
+            // issuer. A number that is too large saturates, and is then out of range.
+            let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0);
+            let time = seconds.and_then(|seconds| {
+                let whole = DateTime::from_timestamp(seconds as i64, 0)?;
+                let fraction = TimeDelta::microseconds((seconds.fract() * 1e6).round() as i64);
+                whole.checked_add_signed(fraction)
+            });
             time.map(Some).ok_or_else(|| refused(name, value))
         };
         let audience = match all.get("aud") {
@@ -114,8 +118,8 @@ fn confirmed(confirmation: &Value) -> Option<[u8; 32]> {
     x.try_into().ok()
 }
 
-/// Parses a `sub` claim as a peer's key in hexadecimal.
-fn peer(subject: &str) -> Option<[u8; 32]> {
+/// Parses a claim as a peer's key in hexadecimal.
+pub(crate) fn peer(subject: &str) -> Option<[u8; 32]> {
     let key = data_encoding::HEXLOWER_PERMISSIVE.decode(subject.as_bytes());
     key.ok()?.try_into().ok()
 }

@@ -1,15 +1,13 @@
 //! [`KeySet`]: verification keys that can be rotated at run time (RFC 7517).
 
 use {
-    crate::{Changes, EdDsa, Es256, Es256k, Es384, Es512, VerifyingKey, json, keys::secret},
+    crate::{Changes, KeyError, Refusal, VerifyingKey, keys::PublicKeys},
     core::fmt,
-    data_encoding::BASE64URL_NOPAD as BASE64,
     parking_lot::RwLock,
-    serde_json::{Map, Value},
-    std::{collections::BTreeSet, sync::Arc},
+    std::sync::Arc,
 };
 
-/// Maximum number of keys in a set.
+/// Maximum number of usable keys in a set.
 pub const MAX_KEYS: usize = 32;
 const MAX_TEXT: usize = 256 << 10;
 
@@ -23,10 +21,10 @@ pub enum KeySetError {
     /// The set has too many keys.
     #[error("the key set has {0} keys; the limit is {MAX_KEYS}")]
     TooMany(usize),
-    /// The text is neither a JSON object with a `keys` array nor a single key.
+    /// The text is neither a key set nor a single key.
     #[error("invalid key set (JWKS): {0}")]
     Malformed(String),
-    /// A key is invalid.
+    /// A key is unusable. Parsing fails with this error if there is no other key.
     #[error("the key {key}: {why}")]
     Key {
         /// The key's id, or its position (starting at 1) if it has no id.
@@ -34,11 +32,11 @@ pub enum KeySetError {
         /// The reason why the key is invalid.
         why: &'static str,
     },
-    /// Two keys have the same id.
+    /// Two keys have the same id. No longer returned, because a token is checked with both.
     #[error("two keys have the id {0:?}")]
     Twice(String),
     /// No key in the set can verify tokens.
-    #[error("the key set has no usable key; skipped {0:?}")]
+    #[error("the key set has no usable key{}", .0.iter().flat_map(|why| ["; ", why]).collect::<String>())]
     Useless(Vec<String>),
 }
 
@@ -49,18 +47,25 @@ pub enum KeySetError {
 #[derive(Clone)]
 pub struct KeySet {
     name: Arc<str>,
-    keys: Arc<RwLock<(u64, Vec<VerifyingKey>)>>,
+    keys: Arc<RwLock<(u64, Keys)>>,
     changes: Changes,
 }
 
 impl KeySet {
-    /// Parses a key set (JWKS), or a single key as [`VerifyingKey::from_text`] does. Keys in a set
-    /// that have another purpose or an unsupported type are skipped.
+    /// Parses verifying keys in one of these formats:
+    ///
+    /// - a key set (JWKS), or a single JWK with a public key or an HMAC secret;
+    /// - RSA, ECDSA or Ed25519 public keys or certificates in PEM;
+    /// - one such public key in base64, without the PEM labels;
+    /// - an Ed25519 public key as 64 hexadecimal digits.
+    ///
+    /// Keys that are invalid, unsupported or for another purpose are [skipped](Self::skipped). At
+    /// least one key must be usable.
     ///
     /// A policy's fingerprint ([`Jwt::signature`](crate::Jwt::signature)) covers the set's name but
     /// not its keys. The name is therefore public and must be the same on all nodes.
     pub fn new(name: &str, jwks: &str) -> Result<Self, KeySetError> {
-        let keys = read(jwks)?;
+        let keys = Keys::read(jwks)?;
         Ok(Self {
             name: name.into(),
             keys: Arc::new(RwLock::new((1, keys))),
@@ -70,7 +75,7 @@ impl KeySet {
 
     /// Replaces all keys. On error, the current keys stay in place.
     pub fn replace(&self, jwks: &str) -> Result<(), KeySetError> {
-        let keys = read(jwks)?;
+        let keys = Keys::read(jwks)?;
         {
             let mut there = self.keys.write();
             *there = (there.0 + 1, keys);
@@ -95,16 +100,22 @@ impl KeySet {
         self.keys.read().0
     }
 
-    /// The keys' ids, in order.
+    /// The usable keys' ids, in order.
     pub fn ids(&self) -> Vec<String> {
         let keys = self.keys.read();
         keys.1
+            .usable
             .iter()
             .filter_map(|key| key.id().map(Into::into))
             .collect()
     }
 
-    pub(crate) fn with<T>(&self, use_keys: impl FnOnce(&[VerifyingKey]) -> T) -> T {
+    /// Returns the reason why each unusable key was skipped.
+    pub fn skipped(&self) -> Vec<KeySetError> {
+        self.with(|keys| keys.skipped.iter().map(Skipped::error).collect())
+    }
+
+    pub(crate) fn with<T>(&self, use_keys: impl FnOnce(&Keys) -> T) -> T {
         use_keys(&self.keys.read().1)
     }
 }
@@ -118,133 +129,69 @@ impl fmt::Debug for KeySet {
     }
 }
 
-fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
-    if jwks.len() > MAX_TEXT {
-        return Err(KeySetError::TooLarge(jwks.len()));
+/// The contents of a key set.
+#[derive(Default)]
+pub(crate) struct Keys {
+    pub(crate) usable: Vec<VerifyingKey>,
+    skipped: Vec<Skipped>,
+}
+
+struct Skipped {
+    id: Option<String>,
+    /// The key's position in the text, starting at 1.
+    position: usize,
+    why: KeyError,
+}
+
+impl Skipped {
+    fn name(&self) -> String {
+        let id = self.id.as_ref();
+        id.map_or_else(|| self.position.to_string(), |id| format!("{id:?}"))
     }
-    let text = mosaik_primitives::text::strip_bom(jwks).trim();
-    if !text.starts_with(['{', '[']) && !text.is_empty() {
-        let key = VerifyingKey::from_text(text);
-        return match key {
-            Ok(key) => Ok(vec![key]),
-            Err(why) => Err(KeySetError::Malformed(why.to_string())),
-        };
-    }
-    let set = json::object(text.as_bytes());
-    let set = set.map_err(|why| KeySetError::Malformed(why.to_string()))?;
-    let Some(Value::Array(all)) = set.get("keys") else {
-        return Err(KeySetError::Malformed("missing `keys` array".into()));
-    };
-    if all.len() > MAX_KEYS {
-        return Err(KeySetError::TooMany(all.len()));
-    }
-    let (mut keys, mut others, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for (nth, key) in (1..).zip(all) {
-        let Value::Object(fields) = key else {
-            return Err(KeySetError::Malformed(format!(
-                "key {nth} is not an object"
-            )));
-        };
-        let id = fields.get("kid").and_then(Value::as_str);
-        if let Some(id) = id
-            && !ids.insert(id)
-        {
-            return Err(KeySetError::Twice(id.into()));
+
+    fn error(&self) -> KeySetError {
+        KeySetError::Key {
+            key: self.name(),
+            why: self.why.0,
         }
-        match one(fields) {
-            Ok(key) => keys.push(match id {
-                Some(id) => key.with_id(id),
-                None => key,
-            }),
-            Err(Unusable::Other(what)) => others.push(what),
-            Err(Unusable::Wrong(why)) => {
-                let key = id.map_or_else(|| nth.to_string(), |id| format!("{id:?}"));
-                return Err(KeySetError::Key { key, why });
+    }
+}
+
+impl Keys {
+    fn read(text: &str) -> Result<Self, KeySetError> {
+        if text.len() > MAX_TEXT {
+            return Err(KeySetError::TooLarge(text.len()));
+        }
+        let file = PublicKeys::read(text).map_err(|why| KeySetError::Malformed(why.to_string()))?;
+        let mut keys = Self::default();
+        for (position, entry) in (1..).zip(file.entries) {
+            match (entry.key, entry.id) {
+                (Ok(key), Some(id)) => keys.usable.push(key.with_id(&id)),
+                (Ok(key), None) => keys.usable.push(key),
+                (Err(why), id) => keys.skipped.push(Skipped { id, position, why }),
             }
         }
+        match (keys.usable.len(), &keys.skipped[..]) {
+            (1..=MAX_KEYS, _) => Ok(keys),
+            (0, [only]) => Err(only.error()),
+            (0, all) => {
+                let first = all.iter().take(MAX_KEYS);
+                let reasons = first.map(|key| key.error().to_string());
+                Err(KeySetError::Useless(reasons.collect()))
+            }
+            (count, _) => Err(KeySetError::TooMany(count)),
+        }
     }
-    if keys.is_empty() {
-        return Err(KeySetError::Useless(others));
-    }
-    Ok(keys)
-}
 
-pub(crate) enum Unusable {
-    /// The key is not meant for verifying signatures, or its type is not supported.
-    Other(String),
-    Wrong(&'static str),
-}
-
-impl Unusable {
-    pub(crate) const fn text(&self) -> &'static str {
-        match self {
-            Self::Other(_) => "unsupported key type or purpose",
-            Self::Wrong(why) => why,
-        }
-    }
-}
-
-pub(crate) fn one(fields: &Map<String, Value>) -> Result<VerifyingKey, Unusable> {
-    let text = |name: &str| fields.get(name).and_then(Value::as_str);
-    let bytes = |name: &str| {
-        let decoded = text(name).and_then(|text| BASE64.decode(text.as_bytes()).ok());
-        decoded.ok_or(Unusable::Wrong(
-            "a field is missing or is not valid base64url",
-        ))
-    };
-    if let Some(purpose) = text("use").filter(|purpose| *purpose != "sig") {
-        return Err(Unusable::Other(format!("a key with `use` {purpose:?}")));
-    }
-    if let Some(Value::Array(operations)) = fields.get("key_ops")
-        && !operations.iter().any(|operation| operation == "verify")
-    {
-        return Err(Unusable::Other(
-            "a key without `verify` in `key_ops`".into(),
-        ));
-    }
-    let kind = text("kty").ok_or(Unusable::Wrong("missing key type (`kty`)"))?;
-    if kind != "oct" && fields.contains_key("d") {
-        return Err(Unusable::Wrong(
-            "found a private key, but verification needs the public key",
-        ));
-    }
-    let algorithm = text("alg");
-    let (key, name) = match (kind, text("crv")) {
-        ("oct", _) => {
-            let named = algorithm.ok_or(Unusable::Wrong("a secret needs its algorithm (`alg`)"))?;
-            let secret = secret(named, &bytes("k")?);
-            (
-                secret.ok_or(Unusable::Wrong("the secret is too short for its algorithm"))?,
-                named,
-            )
-        }
-        ("OKP", Some("Ed25519")) => {
-            let key = bytes("x")?.try_into();
-            let key = key.map_err(|_| Unusable::Wrong("the key has the wrong length"))?;
-            (EdDsa::new(key).into(), "EdDSA")
-        }
-        ("EC", Some(curve)) => {
-            let (x, y) = (bytes("x")?, bytes("y")?);
-            let (key, name): (Option<VerifyingKey>, _) = match curve {
-                "P-256" => (Es256::from_coordinates(&x, &y).map(Into::into), "ES256"),
-                "secp256k1" => (Es256k::from_coordinates(&x, &y).map(Into::into), "ES256K"),
-                "P-384" => (Es384::from_coordinates(&x, &y).map(Into::into), "ES384"),
-                "P-521" => (Es512::from_coordinates(&x, &y).map(Into::into), "ES512"),
-                other => return Err(Unusable::Other(format!("a key of the curve {other:?}"))),
-            };
-            (
-                key.ok_or(Unusable::Wrong("the point is not on the curve"))?,
-                name,
-            )
-        }
-        (kind, _) => return Err(Unusable::Other(format!("a key of the type {kind:?}"))),
-    };
-    // RFC 9864 defines the algorithm name `Ed25519` for EdDSA on this curve.
-    let is_its_own = |named| named == name || (name == "EdDSA" && named == "Ed25519");
-    match algorithm {
-        Some(named) if !is_its_own(named) => {
-            Err(Unusable::Wrong("the algorithm does not match the key type"))
-        }
-        _ => Ok(key),
+    /// Returns the refusal for a token that names a skipped key.
+    pub(crate) fn refusal(&self, id: &str) -> Option<Refusal> {
+        let key = self
+            .skipped
+            .iter()
+            .find(|key| key.id.as_deref() == Some(id))?;
+        Some(Refusal::UnusableKey {
+            key: id.into(),
+            why: key.why.0,
+        })
     }
 }

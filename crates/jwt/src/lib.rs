@@ -4,11 +4,11 @@
 //! validates a token against it, and [`sign`] issues tokens. Tokens are public, so a token admits
 //! only the peer that it names. The caller must authenticate that peer's key.
 //!
-//! Each key has a fixed algorithm. Tokens that name another algorithm are rejected, as are unsigned
+//! A key determines its algorithms. Tokens that name another algorithm are rejected, as are unsigned
 //! tokens.
 //!
-//! This crate does no I/O and reads no clock, except that key generation uses the operating
-//! system's entropy.
+//! This crate does no I/O and reads no clock, except that key generation and RSA signing use the
+//! operating system's entropy.
 
 mod changes;
 mod claims;

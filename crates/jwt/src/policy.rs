@@ -3,16 +3,21 @@
 use {
     crate::{
         Changes, KeySet, Revocations, VerifyingKey,
-        claims::{Claims, Subject},
+        claims::{Claims, Subject, peer},
         compact::Compact,
+        key_set::Keys,
         refusal::Refusal,
     },
     chrono::{DateTime, Duration, TimeDelta, Utc},
-    core::fmt,
+    core::{fmt, slice},
     mosaik_primitives::{Digest, UniqueId},
     serde_json::Value,
     std::collections::{BTreeMap, BTreeSet},
 };
+
+/// How many keys with an id are tried for a token that has none. This limits the work that a peer
+/// can cause with forged tokens, and leaves room for a key rotation.
+const MAX_GUESSES: usize = 4;
 
 /// The tolerated clock skew between issuers and verifiers.
 ///
@@ -40,8 +45,11 @@ impl Default for Leeway {
 /// Admits peers whose token is signed by a trusted key and has the required claims.
 ///
 /// Tokens are published in discovery entries, which every peer can read, so they must not contain
-/// secrets. A token admits only the peer named by its subject (`sub`) or its confirmation key
-/// (`cnf`).
+/// secrets. A token admits only the peer named by its subject (`sub`), its confirmation key
+/// (`cnf`), or [another claim](Jwt::with_peer_claim).
+///
+/// A token without a key id (`kid`) is checked with each key of its algorithm. Keys that have an id
+/// are tried only if there are at most four of them.
 ///
 /// A token must have an expiry time, unless [`Jwt::allow_non_expiring`] is set.
 #[derive(Clone, Debug)]
@@ -52,6 +60,7 @@ pub struct Jwt {
     issuers: BTreeSet<String>,
     audiences: BTreeSet<String>,
     subject: Option<String>,
+    peer_claim: Option<String>,
     claims: BTreeMap<String, Value>,
     is_non_expiring_allowed: bool,
     are_bearers_allowed: bool,
@@ -76,6 +85,7 @@ impl Jwt {
             issuers: BTreeSet::new(),
             audiences: BTreeSet::new(),
             subject: None,
+            peer_claim: None,
             claims: BTreeMap::new(),
             is_non_expiring_allowed: false,
             are_bearers_allowed: false,
@@ -124,6 +134,16 @@ impl Jwt {
     #[must_use]
     pub fn require_subject(mut self, subject: impl Into<String>) -> Self {
         self.subject = Some(subject.into());
+        self
+    }
+
+    /// Requires the claim `name` to hold the peer's id, or an array that contains it.
+    ///
+    /// Use this with identity providers, which put an account in `sub`. It takes precedence over
+    /// [`Jwt::allow_bearers`].
+    #[must_use]
+    pub fn with_peer_claim(mut self, name: impl Into<String>) -> Self {
+        self.peer_claim = Some(name.into());
         self
     }
 
@@ -223,6 +243,9 @@ impl Jwt {
         if let Some(subject) = &self.subject {
             add("subject", subject.as_bytes());
         }
+        if let Some(name) = &self.peer_claim {
+            add("peer claim", name.as_bytes());
+        }
         for (name, value) in &self.claims {
             add("claim", name.as_bytes());
             add("value", value.to_string().as_bytes());
@@ -249,11 +272,7 @@ impl Jwt {
     ) -> Result<Option<DateTime<Utc>>, Refusal> {
         let claims = self.read(token)?;
         self.check_statements(&claims)?;
-        match claims.admits {
-            Subject::Peer(admitted) if admitted == *peer => {}
-            Subject::Bearer if self.are_bearers_allowed => {}
-            _ => return Err(Refusal::OtherPeer),
-        }
+        self.check_peer(&claims, peer)?;
         for list in &self.revocations {
             list.check_claims(&claims, peer)?;
         }
@@ -268,31 +287,70 @@ impl Jwt {
         Claims::read(token.claims()?)
     }
 
-    fn check_signature(&self, token: &Compact<'_>) -> Result<(), Refusal> {
-        let named = token.key.as_deref();
-        let check = |keys: &[VerifyingKey]| {
-            let with_id = |key: &&VerifyingKey| key.id().is_none_or(|id| Some(id) == named);
-            let mut candidates = keys.iter().filter(with_id).peekable();
-            if candidates.peek().is_none() {
-                return Err(Refusal::UnknownKey(named.unwrap_or_default().into()));
-            }
-            let mut fitting = candidates
-                .filter(|key| key.algorithm() == token.algorithm)
-                .peekable();
-            if fitting.peek().is_none() {
-                return Err(Refusal::Algorithm(token.algorithm.clone()));
-            }
-            let mut has_signed = |key: &VerifyingKey| key.verify(token.message, &token.signature);
-            fitting
-                .any(&mut has_signed)
-                .then_some(())
-                .ok_or(Refusal::Signature)
+    /// Returns the peers that `claims` admit under this policy. A bearer token has none.
+    pub fn peers(&self, claims: &Claims) -> Vec<[u8; 32]> {
+        let named = match claims.admits {
+            Subject::Peer(peer) => Some(peer),
+            Subject::Bearer => None,
         };
-        match &self.set {
-            None => check(&self.keys),
-            Some(set) if self.keys.is_empty() => set.with(check),
-            Some(set) => set.with(check).or_else(|_| check(&self.keys)),
+        let Some(name) = &self.peer_claim else {
+            return named.into_iter().collect();
+        };
+        let values = match claims.all.get(name) {
+            Some(Value::Array(values)) => &values[..],
+            value => value.map(slice::from_ref).unwrap_or_default(),
+        };
+        let peers = values.iter().filter_map(|value| peer(value.as_str()?));
+        // The issuer's binding in `cnf` holds as well.
+        let confirmed = named.filter(|_| claims.all.contains_key("cnf"));
+        peers
+            .filter(|peer| confirmed.is_none_or(|key| key == *peer))
+            .collect()
+    }
+
+    fn check_peer(&self, claims: &Claims, peer: &[u8; 32]) -> Result<(), Refusal> {
+        match &self.peer_claim {
+            _ if self.peers(claims).contains(peer) => Ok(()),
+            Some(name) if !claims.all.contains_key(name) => Err(Refusal::Missing(name.clone())),
+            None if self.are_bearers_allowed && claims.admits == Subject::Bearer => Ok(()),
+            _ => Err(Refusal::OtherPeer),
         }
+    }
+
+    fn check_signature(&self, token: &Compact<'_>) -> Result<(), Refusal> {
+        match &self.set {
+            Some(set) => set.with(|set| self.check_signature_with(token, set)),
+            None => self.check_signature_with(token, &Keys::default()),
+        }
+    }
+
+    fn check_signature_with(&self, token: &Compact<'_>, set: &Keys) -> Result<(), Refusal> {
+        let named = token.key.as_deref();
+        let all = set.usable.iter().chain(&self.keys);
+        let candidates =
+            all.filter(|key| key.id().zip(named).is_none_or(|(id, named)| id == named));
+        let fitting = candidates.clone().filter_map(|key| {
+            let is_guess = named.is_none() && key.id().is_some();
+            Some((key.verifier(&token.algorithm)?, is_guess))
+        });
+        let guesses = fitting.clone().filter(|(_, is_guess)| *is_guess).count();
+        let mut tried = fitting
+            .clone()
+            .filter(|(_, is_guess)| !is_guess || guesses <= MAX_GUESSES);
+        if tried.any(|(key, _)| key.verify(token.message, &token.signature)) {
+            return Ok(());
+        }
+        Err(if guesses > MAX_GUESSES {
+            Refusal::AmbiguousKey(guesses)
+        } else if fitting.count() > 0 {
+            Refusal::Signature
+        } else if let Some(refusal) = named.and_then(|id| set.refusal(id)) {
+            refusal
+        } else if candidates.count() > 0 {
+            Refusal::Algorithm(token.algorithm.clone())
+        } else {
+            Refusal::UnknownKey(named.unwrap_or_default().into())
+        })
     }
 
     fn check_statements(&self, claims: &Claims) -> Result<(), Refusal> {

@@ -30,6 +30,17 @@ pub enum Refusal {
     /// No trusted key has the token's key id (`kid`).
     #[error("there is no key with the id {0:?}")]
     UnknownKey(String),
+    /// The token's key id (`kid`) names a key that the key set has skipped.
+    #[error("the key {key:?} cannot be used: {why}")]
+    UnusableKey {
+        /// The key's id.
+        key: String,
+        /// The reason why the key was skipped.
+        why: &'static str,
+    },
+    /// The token has no key id (`kid`), and more keys have its algorithm than are tried.
+    #[error("the token needs a key id (`kid`), because {0} keys have its algorithm")]
+    AmbiguousKey(usize),
     /// The signature matches no trusted key.
     #[error("the signature is wrong")]
     Signature,
@@ -73,7 +84,7 @@ pub enum Refusal {
     #[error("the subject is {0:?}, which is not allowed")]
     Subject(String),
     /// The token names a different peer, or no peer.
-    #[error("the token does not belong to this peer")]
+    #[error("the token does not belong to this peer: it names another peer, or none")]
     OtherPeer,
     /// A [revocation list](crate::Revocations) rejects the token.
     #[error("the token was revoked: {0}")]
@@ -89,7 +100,8 @@ impl Refusal {
             Self::Critical => "critical_extension",
             Self::OtherType(_) => "other_type",
             Self::Algorithm(_) => "algorithm",
-            Self::UnknownKey(_) => "unknown_key",
+            Self::UnknownKey(_) | Self::AmbiguousKey(_) => "unknown_key",
+            Self::UnusableKey { .. } => "unusable_key",
             Self::Signature => "signature",
             Self::Claim { .. } | Self::Missing(_) => "claim",
             Self::Expired { .. } => "expired",

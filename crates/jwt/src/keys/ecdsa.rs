@@ -1,7 +1,7 @@
 //! ECDSA keys (RFC 7518, section 3.4; RFC 8812). A signature is fixed-width `r` followed by `s`.
 
 use {
-    super::{SigningAlgorithm, SigningKey, VerifyingAlgorithm, VerifyingKey, hex, random},
+    super::{SigningAlgorithm, SigningKey, VerifyingAlgorithm, VerifyingKey, hex, minimal, random},
     core::fmt,
     p256::ecdsa::signature::{Signer, Verifier},
     pkcs8::DecodePrivateKey,
@@ -30,10 +30,7 @@ macro_rules! ecdsa {
 
             /// Creates a key from coordinates, or returns `None` if they are not on the curve.
             pub(crate) fn from_coordinates(x: &[u8], y: &[u8]) -> Option<Self> {
-                if x.len() != $point - 1 || y.len() != $point - 1 {
-                    return None;
-                }
-                let uncompressed = [&[4][..], x, y].concat();
+                let uncompressed = [vec![4], padded(x, $scalar)?, padded(y, $scalar)?].concat();
                 let key = $curve::ecdsa::VerifyingKey::from_sec1_bytes(&uncompressed).ok()?;
                 key.to_sec1_point(true).as_bytes().try_into().ok().map(Self)
             }
@@ -135,6 +132,14 @@ macro_rules! ecdsa {
             None
         }
 
+        /// Parses a SEC 1 secret key on any supported curve.
+        pub(super) fn from_sec1(der: &[u8]) -> Option<SigningKey> {
+            $(if let Ok(key) = $curve::SecretKey::from_sec1_der(der) {
+                return Some($signing(key.into()).into());
+            })*
+            None
+        }
+
         /// Parses a `SubjectPublicKeyInfo` on any supported curve.
         pub(super) fn from_spki(der: &[u8]) -> Option<VerifyingKey> {
             $(if let Ok(key) = $curve::PublicKey::from_public_key_der(der) {
@@ -151,6 +156,13 @@ ecdsa! {
     Es256k, Es256kSigningKey, k256, 33, 32, "ES256K";
     Es384, Es384SigningKey, p384, 49, 48, "ES384";
     Es512, Es512SigningKey, p521, 67, 66, "ES512";
+}
+
+/// Returns a big-endian number in exactly `len` bytes. Some providers drop a coordinate's leading
+/// zeros.
+fn padded(number: &[u8], len: usize) -> Option<Vec<u8>> {
+    let digits = minimal(number);
+    Some([&vec![0; len.checked_sub(digits.len())?][..], digits].concat())
 }
 
 /// A decoded public key, or `None` if its bytes were invalid.

@@ -115,7 +115,7 @@ pub(super) fn signing_secret(algorithm: &str, secret: &[u8]) -> Option<SigningKe
 
 /// Creates a verifying key. Returns `None` for an unknown algorithm or a secret shorter than the
 /// hash.
-pub(crate) fn secret(algorithm: &str, secret: &[u8]) -> Option<VerifyingKey> {
+pub(super) fn secret(algorithm: &str, secret: &[u8]) -> Option<VerifyingKey> {
     let (key, bytes) = match algorithm {
         "HS256" => (
             VerifyingKey::custom(Secret::<Sha256>::new(secret), secret, "HS256"),

@@ -1,8 +1,11 @@
-//! Signing and verifying keys. Each key has a fixed algorithm, which a token cannot override.
+//! Signing and verifying keys. A key determines its algorithms, which a token cannot override.
 
 mod ecdsa;
 mod eddsa;
 mod hmac;
+mod jwk;
+mod pem;
+mod rsa;
 mod text;
 
 pub use {
@@ -16,7 +19,7 @@ pub use {
 };
 
 use {core::fmt, mosaik_primitives::Digest, std::sync::Arc};
-pub(crate) use {eddsa::public_key, hmac::secret};
+pub(crate) use {eddsa::public_key, text::PublicKeys};
 
 /// Signs messages. Implement this trait for external keys, such as those in a hardware module.
 pub trait SigningAlgorithm {
@@ -83,11 +86,17 @@ impl fmt::Debug for SigningKey {
     }
 }
 
+type Verifier = Arc<dyn VerifyingAlgorithm + Send + Sync>;
+
 /// A key that checks the signatures of one algorithm.
+///
+/// An RSA key that does not name its algorithm checks `RS256`, `RS384`, `RS512`, `PS256`, `PS384`
+/// and `PS512`. To allow only one, give the key as a JWK with `alg`.
 #[derive(Clone)]
 pub struct VerifyingKey {
-    key: Arc<dyn VerifyingAlgorithm + Send + Sync>,
     algorithm: &'static str,
+    /// All of the key's algorithms by name, starting with `algorithm`.
+    verifiers: Vec<(&'static str, Verifier)>,
     id: Option<Arc<str>>,
     fingerprint: Digest,
 }
@@ -101,23 +110,31 @@ impl VerifyingKey {
         key_material: impl AsRef<[u8]>,
         algorithm_name: &'static str,
     ) -> Self {
-        let fingerprint = Digest::hash(b"mosaik.jwt.key").derive(algorithm_name);
+        let verifier: Verifier = Arc::new(algo);
+        Self::new(vec![(algorithm_name, verifier)], key_material.as_ref())
+    }
+
+    fn new(verifiers: Vec<(&'static str, Verifier)>, key_material: &[u8]) -> Self {
+        let mut fingerprint = Digest::hash(b"mosaik.jwt.key");
+        for (name, _) in &verifiers {
+            fingerprint = fingerprint.derive(name);
+        }
         Self {
-            key: Arc::new(algo),
-            algorithm: algorithm_name,
+            algorithm: verifiers[0].0,
+            verifiers,
             id: None,
             fingerprint: fingerprint.derive(key_material),
         }
     }
 
-    /// Restricts the key to tokens with this key id (`kid`).
+    /// Restricts the key to tokens that have this key id (`kid`), or none.
     #[must_use]
     pub fn with_id(mut self, id: &str) -> Self {
         self.id = Some(id.into());
         self
     }
 
-    /// The algorithm's name.
+    /// The algorithm's name, or the first one if the key has several.
     pub const fn algorithm(&self) -> &'static str {
         self.algorithm
     }
@@ -127,13 +144,18 @@ impl VerifyingKey {
         self.id.as_deref()
     }
 
-    /// Returns a hash of the algorithm name and the key material.
+    /// Returns a hash of the algorithm names and the key material.
     pub(crate) const fn fingerprint(&self) -> &Digest {
         &self.fingerprint
     }
 
-    pub(crate) fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
-        self.key.verify(message, signature)
+    /// Returns the verifier for a token's `alg`, or `None` if the key is not for that algorithm.
+    pub(crate) fn verifier(&self, named: &str) -> Option<&Verifier> {
+        let found = self
+            .verifiers
+            .iter()
+            .find(|(name, _)| is_named(name, named));
+        found.map(|(_, verifier)| verifier)
     }
 }
 
@@ -145,6 +167,11 @@ impl fmt::Debug for VerifyingKey {
             .field("id", &self.id)
             .finish_non_exhaustive()
     }
+}
+
+/// Returns whether `named` is a name of `algorithm`. RFC 9864 adds `Ed25519` for `EdDSA`.
+fn is_named(algorithm: &str, named: &str) -> bool {
+    algorithm == named || (algorithm == "EdDSA" && named == "Ed25519")
 }
 
 /// Decodes a hexadecimal key, and panics on invalid input. Usable in constants.
@@ -166,6 +193,11 @@ const fn hex<const N: usize>(text: &str) -> [u8; N] {
         at += 1;
     }
     bytes
+}
+
+/// Strips a big-endian number's leading zeros. Some providers publish numbers with a sign byte.
+fn minimal(number: &[u8]) -> &[u8] {
+    &number[number.iter().take_while(|byte| **byte == 0).count()..]
 }
 
 /// Returns cryptographically secure random bytes.

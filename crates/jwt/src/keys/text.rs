@@ -1,73 +1,147 @@
-//! Parses key files in JWK, PEM or hexadecimal format.
+//! Recognizes the format of a key file. All functions that take keys as text go through here.
 
 use {
-    super::{
-        EdDsa, EdDsaSigningKey, Es256, Es256SigningKey, Es256k, Es256kSigningKey, Es384,
-        Es384SigningKey, Es512, Es512SigningKey, SigningKey, VerifyingKey, ecdsa,
-        hmac::signing_secret,
-    },
-    crate::{json, key_set},
-    data_encoding::{BASE64, BASE64URL_NOPAD, HEXLOWER_PERMISSIVE},
+    super::{EdDsa, EdDsaSigningKey, SigningKey, VerifyingKey, jwk::Jwk, pem},
+    crate::json,
+    data_encoding::{BASE64URL_NOPAD, HEXLOWER_PERMISSIVE},
     mosaik_primitives::text::strip_bom,
-    pkcs8::DecodePrivateKey,
-    serde_json::{Map, Value},
-    spki::DecodePublicKey,
+    serde_json::Value,
 };
 
 /// An error while parsing a key. The message never quotes the input, which may be secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid key: {0}")]
-pub struct KeyError(&'static str);
+pub struct KeyError(pub(crate) &'static str);
+
+impl KeyError {
+    pub(super) const MISMATCHED_PAIR: Self = Self("the secret and public parts do not match");
+    pub(super) const NOT_SECRET: Self = Self("found a public key, but a secret one is needed");
+    pub(super) const OTHER_ALGORITHM: Self = Self("the algorithm does not match the key type");
+}
 
 const NO_KEY: KeyError = KeyError("expected a JWK, PEM or 64 hexadecimal digits");
-const BAD_DER: KeyError =
-    KeyError("unsupported or malformed PEM key; only Ed25519 and ECDSA keys are supported");
-const BAD_FIELD: KeyError = KeyError("a field is missing or is not valid base64url");
-const OUT_OF_RANGE: KeyError = KeyError("the secret scalar is out of range for the curve");
-const MISMATCHED_PAIR: KeyError = KeyError("the secret and public parts do not match");
+const NO_OBJECT: KeyError = KeyError("not a JSON object");
 
 impl SigningKey {
-    /// Parses a secret key: a JWK of any supported algorithm, an Ed25519 or ECDSA key in PKCS #8
-    /// PEM (from `openssl genpkey`), or an Ed25519 key as 64 hexadecimal digits.
+    /// Parses a secret key: a JWK of any supported algorithm, an RSA, ECDSA or Ed25519 key in PEM
+    /// (PKCS #8, PKCS #1 or SEC 1), or an Ed25519 key as 64 hexadecimal digits.
+    ///
+    /// An RSA key signs with `RS256`, unless it is a JWK with another `alg` or an RSA-PSS key.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
         let text = strip_bom(text).trim();
         if let Some(key) = hex(text) {
             return Ok(EdDsaSigningKey::from_bytes(key).into());
         }
         if !text.starts_with('{') {
-            let der = pem(text, "PRIVATE KEY")?;
-            return match ed25519_dalek::SigningKey::from_pkcs8_der(&der) {
-                Ok(key) => Ok(EdDsaSigningKey::from_bytes(key.to_bytes()).into()),
-                Err(_) => ecdsa::from_pkcs8(&der).ok_or(BAD_DER),
-            };
+            let secret = pem::blocks(text).find(pem::Block::is_secret);
+            let block = secret.or_else(|| pem::blocks(text).next());
+            return block.ok_or(NO_KEY)?.secret_key();
         }
-        let fields = json::object(text.as_bytes()).map_err(|_| KeyError("not a JSON object"))?;
-        let key = secret(&fields)?;
-        let id = fields.get("kid").and_then(Value::as_str);
-        Ok(match id {
-            Some(id) => key.with_id(id),
-            None => key,
-        })
+        let fields = json::object(text.as_bytes()).map_err(|_| NO_OBJECT)?;
+        if fields.contains_key("keys") {
+            return Err(KeyError(
+                "found a key set for verifying tickets, but a secret key is needed",
+            ));
+        }
+        Jwk(&fields).secret_key()
     }
 }
 
 impl VerifyingKey {
-    /// Parses a verifying key: a JWK with a public key or an HMAC secret, an Ed25519 or ECDSA
-    /// public key in PEM, or an Ed25519 public key as 64 hexadecimal digits.
+    /// Parses a verifying key, in any format that [`KeySet::new`](crate::KeySet::new) accepts.
+    ///
+    /// A key set must have exactly one usable key. Of several PEM blocks, the first usable one is
+    /// taken. The key has no id, even if the text gives one.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
+        let file = PublicKeys::read(text).map_err(|why| match why {
+            Unrecognized::Json(_) => NO_OBJECT,
+            Unrecognized::Other(why) => why,
+        })?;
+        let mut usable = file
+            .entries
+            .iter()
+            .filter_map(|entry| entry.key.as_ref().ok());
+        match (usable.next(), file.entries.first()) {
+            (Some(_), _) if file.is_jwks && usable.next().is_some() => Err(KeyError(
+                "found several keys, but one is needed; use a `KeySet`",
+            )),
+            (Some(key), _) => Ok(key.clone()),
+            (None, Some(first)) => first.key.clone(),
+            (None, None) => Err(KeyError("the key set is empty")),
+        }
+    }
+}
+
+/// The contents of a file with verifying keys.
+pub(crate) struct PublicKeys {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) is_jwks: bool,
+}
+
+pub(crate) struct Entry {
+    /// The key's id in a key set. A key on its own needs none.
+    pub(crate) id: Option<String>,
+    pub(crate) key: Result<VerifyingKey, KeyError>,
+}
+
+/// The text is in none of the supported formats.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unrecognized {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("{}", .0.0)]
+    Other(KeyError),
+}
+
+impl PublicKeys {
+    pub(crate) fn read(text: &str) -> Result<Self, Unrecognized> {
         let text = strip_bom(text).trim();
-        if let Some(key) = hex(text) {
-            return Ok(EdDsa::new(key).into());
+        let keys = if let Some(key) = hex(text) {
+            vec![Ok(EdDsa::new(key).into())]
+        } else if text.starts_with('{') {
+            let fields = json::object(text.as_bytes())?;
+            match fields.get("keys") {
+                Some(Value::Array(all)) if all.is_empty() || all.iter().any(Value::is_object) => {
+                    return Ok(Self {
+                        entries: all.iter().map(Entry::of_set).collect(),
+                        is_jwks: true,
+                    });
+                }
+                None if fields.contains_key("kty") => vec![Jwk(&fields).public_key()],
+                None if fields.contains_key("jwks_uri") => {
+                    let why = "found a provider's configuration; the keys are at its `jwks_uri`";
+                    return Err(Unrecognized::Other(KeyError(why)));
+                }
+                _ => {
+                    let why = "missing key type (`kty`), or `keys` array of objects";
+                    return Err(Unrecognized::Other(KeyError(why)));
+                }
+            }
+        } else if let Some(key) = pem::unlabelled(text) {
+            vec![key]
+        } else {
+            pem::public_keys(text)
+        };
+        if keys.is_empty() {
+            return Err(Unrecognized::Other(NO_KEY));
         }
-        if !text.starts_with('{') {
-            let der = pem(text, "PUBLIC KEY")?;
-            return match ed25519_dalek::VerifyingKey::from_public_key_der(&der) {
-                Ok(key) => Ok(EdDsa::new(key.to_bytes()).into()),
-                Err(_) => ecdsa::from_spki(&der).ok_or(BAD_DER),
-            };
+        Ok(Self {
+            entries: keys
+                .into_iter()
+                .map(|key| Entry { id: None, key })
+                .collect(),
+            is_jwks: false,
+        })
+    }
+}
+
+impl Entry {
+    fn of_set(key: &Value) -> Self {
+        let key = key.as_object().map(Jwk);
+        Self {
+            id: key.and_then(Jwk::id).map(Into::into),
+            key: key.ok_or(NO_OBJECT).and_then(Jwk::public_key),
         }
-        let fields = json::object(text.as_bytes()).map_err(|_| KeyError("not a JSON object"))?;
-        key_set::one(&fields).map_err(|why| KeyError(why.text()))
     }
 }
 
@@ -84,78 +158,4 @@ impl EdDsaSigningKey {
 fn hex(text: &str) -> Option<[u8; 32]> {
     let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?;
     bytes.try_into().ok()
-}
-
-/// Decodes the first PEM block. Unlike the strict decoder in `pkcs8`, this accepts keys that were
-/// indented or rewrapped, as happens in configuration files.
-fn pem(text: &str, label: &str) -> Result<Vec<u8>, KeyError> {
-    let (_, rest) = text.split_once("-----BEGIN ").ok_or(NO_KEY)?;
-    let (found, rest) = rest.split_once("-----").ok_or(NO_KEY)?;
-    if found != label {
-        return Err(match found {
-            "PUBLIC KEY" => KeyError("found a public key, but a secret one is needed"),
-            "PRIVATE KEY" => KeyError("found a secret key, but the public one is needed"),
-            "ENCRYPTED PRIVATE KEY" => KeyError("encrypted keys are not supported"),
-            _ => {
-                KeyError("unsupported PEM label; convert the key with `openssl pkey`, or to a JWK")
-            }
-        });
-    }
-    let (body, _) = rest.split_once("-----END ").ok_or(NO_KEY)?;
-    let body: String = body.split_whitespace().collect();
-    BASE64.decode(body.as_bytes()).map_err(|_| NO_KEY)
-}
-
-/// Parses a secret JWK (RFC 7518, section 6; RFC 8037, section 2).
-fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
-    let text = |name: &str| fields.get(name).and_then(Value::as_str);
-    let bytes = |name: &str| {
-        let decoded = text(name).and_then(|text| BASE64URL_NOPAD.decode(text.as_bytes()).ok());
-        decoded.ok_or(BAD_FIELD)
-    };
-    if fields.contains_key("keys") {
-        return Err(KeyError(
-            "found a key set for verifying tickets, but a secret key is needed",
-        ));
-    }
-    let kind = text("kty").ok_or(KeyError("missing key type (`kty`)"))?;
-    if kind != "oct" && !fields.contains_key("d") {
-        return Err(KeyError("found a public key, but a secret one is needed"));
-    }
-    let is_for = |algorithm: &str| text("alg").is_none_or(|named| named == algorithm);
-    macro_rules! curve {
-        ($signing:ident, $public:ident, $name:literal) => {{
-            let key = $signing::from_secret(&bytes("d")?).ok_or(OUT_OF_RANGE)?;
-            let public = $public::from_coordinates(&bytes("x")?, &bytes("y")?);
-            if public != Some(key.verifying_key()) {
-                return Err(MISMATCHED_PAIR);
-            }
-            (key.into(), is_for($name))
-        }};
-    }
-    let (key, fits): (SigningKey, bool) = match (kind, text("crv")) {
-        ("oct", _) => {
-            let named = text("alg").ok_or(KeyError("a secret needs its algorithm (`alg`)"))?;
-            let key = signing_secret(named, &bytes("k")?);
-            let short = KeyError("the secret is too short for its algorithm, or `alg` is unknown");
-            (key.ok_or(short)?, true)
-        }
-        ("OKP", Some("Ed25519")) => {
-            let key = bytes("d")?.try_into().map_err(|_| BAD_FIELD)?;
-            let key = EdDsaSigningKey::from_bytes(key);
-            if bytes("x")? != key.verifying_key().to_bytes() {
-                return Err(MISMATCHED_PAIR);
-            }
-            (key.into(), is_for("EdDSA") || is_for("Ed25519"))
-        }
-        ("EC", Some("P-256")) => curve!(Es256SigningKey, Es256, "ES256"),
-        ("EC", Some("secp256k1")) => curve!(Es256kSigningKey, Es256k, "ES256K"),
-        ("EC", Some("P-384")) => curve!(Es384SigningKey, Es384, "ES384"),
-        ("EC", Some("P-521")) => curve!(Es512SigningKey, Es512, "ES512"),
-        _ => return Err(KeyError("the key type or curve is not supported")),
-    };
-    if !fits {
-        return Err(KeyError("the algorithm does not match the key type"));
-    }
-    Ok(key)
 }

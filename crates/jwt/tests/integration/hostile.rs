@@ -182,7 +182,7 @@ refused! {
     no_end: without("exp") => Refusal::Missing(_),
     end_in_the_past: saying("exp", json!(NOW - 200)) => Refusal::Expired { .. },
     end_that_is_negative: saying("exp", json!(-1)) => Refusal::Claim { .. },
-    end_with_a_fraction: saying("exp", json!(1_900_000_000.5)) => Refusal::Claim { .. },
+    end_that_is_a_negative_fraction: saying("exp", json!(-0.5)) => Refusal::Claim { .. },
     end_as_text: saying("exp", json!("1900000000")) => Refusal::Claim { .. },
     end_that_is_null: saying("exp", json!(null)) => Refusal::Claim { .. },
     end_beyond_all_calendars: saying("exp", json!(u64::MAX)) => Refusal::Claim { .. },

@@ -5,5 +5,6 @@ mod jsonwebtoken;
 mod keys;
 mod parsers;
 mod policy;
+mod providers;
 mod revocations;
 mod vectors;

@@ -239,10 +239,8 @@ fn key_sets_are_parsed_or_refused_with_a_reason() {
     let origin = "A".repeat(43);
     let nowhere = json!({ "kty": "EC", "crv": "P-256", "x": origin, "y": origin });
     assert!(why(&[nowhere]).contains("not on the curve"));
-    assert_eq!(
-        read(&[key.clone(), key.clone()]).err(),
-        Some(KeySetError::Twice("a".into()))
-    );
+    let twice = read(&[key.clone(), key.clone()]).expect("ids need not be unique");
+    assert_eq!(twice.ids(), ["a", "a"]);
     let many = vec![key; MAX_KEYS + 1];
     assert_eq!(read(&many).err(), Some(KeySetError::TooMany(MAX_KEYS + 1)));
     // A single public key, in the PEM format of `openssl pkey -pubout`.
