@@ -5,8 +5,11 @@ use {
         collections::Set,
         network::Network,
         tickets::{Revocation, Revocations},
+        util::{BlockingCalls, warn_while_slow},
     },
+    mosaik_primitives::text::decode,
     std::{
+        collections::BTreeSet,
         io::{self, Read},
         path::{Path, PathBuf},
         sync::Arc,
@@ -17,6 +20,8 @@ use {
 /// How often the revocation file is read. A change is applied only after two consecutive
 /// reads agree, because a single read may see a half-written file.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A file that takes longer to read, as on a network drive that is down, counts as unreadable.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Debounce interval for changes to the set.
 const DEBOUNCE: Duration = Duration::from_millis(100);
@@ -33,9 +38,10 @@ pub enum Unreadable {
 
 /// Reads revocations from a file, and again whenever it changes, as long as the network is open.
 ///
-/// Each line is one [`Revocation`]. Empty lines and lines that start with `#` are ignored. Changes
-/// take effect within two seconds. If the file is unreadable or has an invalid line, a warning is
-/// logged and `unreadable` applies.
+/// Each line is one [`Revocation`]. Empty lines and lines that start with `#` are ignored. The file
+/// is in UTF-8, or in UTF-16 with a byte order mark. Changes take effect within two seconds. If the
+/// file has an invalid line or cannot be read within 5 s, a warning is logged and `unreadable`
+/// applies.
 ///
 /// Fails if the initial load fails, unless `unreadable` is `RefuseAll`.
 pub fn revocations_from_file(
@@ -47,13 +53,17 @@ pub fn revocations_from_file(
         path: path.into().into(),
         list: Revocations::new(),
         unreadable,
+        reads: BlockingCalls::new(READ_TIMEOUT),
         seen: Err(String::new()),
         applied: None,
     };
     file.seen = read(&file.path);
-    if let (Err(why), Unreadable::KeepLast) = (file.apply(), unreadable) {
-        let path = file.path.display();
-        return Err(io::Error::other(format!("{path}: {why}")));
+    if let Err(why) = file.apply() {
+        if unreadable == Unreadable::KeepLast {
+            let path = file.path.display();
+            return Err(io::Error::other(format!("{path}: {why}")));
+        }
+        file.warn(&why);
     }
     let list = file.list.clone();
     network.discovery().tasks().spawn(async move {
@@ -71,6 +81,7 @@ struct File {
     path: Arc<Path>,
     list: Revocations,
     unreadable: Unreadable,
+    reads: BlockingCalls,
     applied: Option<Content>,
     seen: Content,
 }
@@ -78,7 +89,7 @@ struct File {
 impl File {
     async fn poll(&mut self) {
         let path = Arc::clone(&self.path);
-        let now = tokio::task::spawn_blocking(move || read(&path)).await;
+        let now = self.reads.run(move || read(&path)).await;
         let now = now.unwrap_or_else(|error| Err(error.to_string()));
         let is_settled = self.seen == now;
         self.seen = now;
@@ -86,9 +97,13 @@ impl File {
             return;
         }
         if let Err(why) = self.apply() {
-            let (path, counts) = (self.path.display(), self.unreadable);
-            tracing::warn!(%path, %why, ?counts, "the list of revocations cannot be read");
+            self.warn(&why);
         }
+    }
+
+    fn warn(&self, why: &str) {
+        let (path, counts) = (self.path.display(), self.unreadable);
+        tracing::warn!(%path, %why, ?counts, "the list of revocations cannot be read");
     }
 
     /// Updates the revocation list from the file content that was last read.
@@ -117,15 +132,16 @@ fn read(path: &Path) -> Content {
 }
 
 fn apply(list: &Revocations, content: &Content) -> Result<(), String> {
-    let text = str::from_utf8(content.as_ref()?).map_err(|error| error.to_string())?;
-    let read = Revocations::parse(text).map_err(|error| error.to_string())?;
+    let text = decode(content.as_ref()?).map_err(|error| error.to_string())?;
+    let read = Revocations::parse(&text).map_err(|error| error.to_string())?;
     list.replace(read).map_err(|error| error.to_string())
 }
 
 /// Follows a replicated set of revocations until the network closes.
 ///
-/// Each value is one [`Revocation`] as text. Invalid values are skipped with a warning. Any writer
-/// can revoke, so [restrict the writers](crate::collections::CollectionConfig). `unreadable`
+/// Each value is one [`Revocation`] as text. An invalid value logs a warning, and revokes [whatever
+/// it appears to name](Revocations::parse_lossy). Any writer can revoke,
+/// so [restrict the writers](crate::collections::CollectionConfig). `unreadable`
 /// decides how peers are treated until the set first syncs. After that, the local replica is used.
 pub fn revocations_from_set<const IS_WRITER: bool>(
     network: &Network,
@@ -138,14 +154,15 @@ pub fn revocations_from_set<const IS_WRITER: bool>(
     }
     let followed = list.clone();
     network.discovery().tasks().spawn(async move {
-        set.when().online().await;
-        let mut known = None;
+        warn_while_slow("loading the set of revocations", set.when().online()).await;
+        let mut known: Option<BTreeSet<String>> = None;
         loop {
             let updated = set.when().updated();
-            let mut now: Vec<String> = set.iter().collect();
-            now.sort_unstable();
+            let now: BTreeSet<String> = set.iter().collect();
             if known.as_ref() != Some(&now) {
-                if let Err(why) = followed.replace(now.iter().filter_map(revocation)) {
+                let is_new = |text| known.as_ref().is_none_or(|known| !known.contains(text));
+                let read = now.iter().flat_map(|text| revocations(text, is_new(text)));
+                if let Err(why) = followed.replace(read) {
                     tracing::warn!(%why, "the set of revocations is too large; keeping the last list");
                 }
                 known = Some(now);
@@ -157,8 +174,14 @@ pub fn revocations_from_set<const IS_WRITER: bool>(
     list
 }
 
-fn revocation(text: &String) -> Option<Revocation> {
-    let read = text.parse();
-    read.inspect_err(|why| tracing::warn!(text, why, "skipping an invalid revocation"))
-        .ok()
+/// Parses a value of the set. Its writer gets no error, so an invalid value must still revoke.
+fn revocations(text: &str, is_new: bool) -> Vec<Revocation> {
+    Revocations::parse(text).unwrap_or_else(|why| {
+        let read = Revocations::parse_lossy(text);
+        if is_new {
+            let instead: BTreeSet<_> = read.iter().map(ToString::to_string).collect();
+            tracing::warn!(text, %why, ?instead, "the set has an invalid revocation");
+        }
+        read
+    })
 }

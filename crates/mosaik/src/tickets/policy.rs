@@ -12,7 +12,7 @@ use {
     super::{Changes, Denial, Expiration, TicketValidator, ask, is_met, pool, validator},
     crate::{
         peer::{PeerEntryVersion, PeerInfo},
-        util::{ByReason, NetworkId, PeerId},
+        util::{ByReason, NetworkId, PeerId, SLOW_WARNING_INTERVAL},
     },
     metrics::Unit,
     mosaik_jwt::Listener,
@@ -87,6 +87,8 @@ struct State {
     order: VecDeque<PeerId>,
     has_worker: bool,
     busy_since: Option<Instant>,
+    /// When a timeout was last logged.
+    warned_at: Option<Instant>,
 }
 
 struct CachedVerdict {
@@ -100,13 +102,6 @@ struct CachedVerdict {
 struct Request {
     peer: PeerInfo,
     waiting: Vec<oneshot::Sender<Verdict>>,
-}
-
-impl State {
-    fn is_stalled(&self) -> bool {
-        self.busy_since
-            .is_some_and(|since| since.elapsed() >= VERDICT_TIMEOUT)
-    }
 }
 
 impl Policy {
@@ -187,7 +182,7 @@ impl Policy {
                 Ok(Ok(verdict)) => return verdict,
                 // No validator thread is available.
                 Ok(Err(_)) => return Err(STALLED),
-                Err(_) if self.0.state.lock().is_stalled() => return Err(STALLED),
+                Err(_) if self.0.is_stalled(&mut self.0.state.lock()) => return Err(STALLED),
                 Err(_) => {}
             }
         }
@@ -232,7 +227,8 @@ impl Policy {
         if let Some(answer) = known.filter(|answer| self.0.is_fresh(answer, peer)) {
             return Some(answer.verdict.clone());
         }
-        if state.is_stalled() {
+        if self.0.is_stalled(&mut state) {
+            let known = state.verdicts.get(peer.id());
             // The validator is stuck, so reject the peer unless its earlier admission is still
             // valid. This way, a peer that stalls the validator cannot get others evicted.
             let admitted = known.filter(|answer| self.0.still_admits(answer, peer));
@@ -263,6 +259,27 @@ impl Policy {
 }
 
 impl Inner {
+    /// Returns whether the running validation is overdue, and reports that at intervals.
+    fn is_stalled(&self, state: &mut State) -> bool {
+        let elapsed = state.busy_since.map(|since| since.elapsed());
+        let Some(elapsed) = elapsed.filter(|elapsed| *elapsed >= VERDICT_TIMEOUT) else {
+            return false;
+        };
+        if state
+            .warned_at
+            .is_none_or(|at| at.elapsed() >= SLOW_WARNING_INTERVAL)
+        {
+            state.warned_at = Some(Instant::now());
+            self.refused.count(STALLED.label());
+            let (elapsed_s, owner) = (elapsed.as_secs(), self.owner);
+            tracing::warn!(
+                elapsed_s,
+                "the ticket validator of {owner} timed out; rejecting peers until it returns"
+            );
+        }
+        true
+    }
+
     /// Returns whether a cached verdict can be used without revalidating.
     fn is_fresh(&self, answer: &CachedVerdict, peer: &PeerInfo) -> bool {
         let may_last = !self.needs_polling && self.still_admits(answer, peer);

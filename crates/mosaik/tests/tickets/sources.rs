@@ -39,6 +39,12 @@ async fn revocations_follow_their_file_and_apply_the_unreadable_policy() {
     until("the list is there", || !is_revoked(&strict, "2")).await;
     assert!(is_revoked(&strict, "1"));
 
+    let utf16 = "\u{feff}# Lost\rtoken \"5\"\r"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes);
+    fs::write(&file, utf16.collect::<Vec<_>>()).expect("written");
+    until("a list in UTF-16", || is_revoked(&lenient, "5")).await;
+
     fs::write(&file, "token 2").expect("written");
     until("another list", || {
         is_revoked(&lenient, "2") && !is_revoked(&lenient, "1")
@@ -81,6 +87,9 @@ async fn a_shared_set_revokes_tickets_of_any_validator() {
     for revocation in [
         format!("token {}", ticket.id()),
         format!("peer {}", network.local().id()),
+        // Invalid values, whose writer gets no error.
+        format!("token 1, '{}'", ticket.id()),
+        format!("peer {} issued before 1 Jan 2099", network.local().id()),
     ] {
         for text in ["no revocation", &revocation] {
             succeeds("a write", set.insert(text.to_owned())).await;
@@ -127,4 +136,37 @@ async fn a_ticket_is_renewed_before_expiry_despite_failed_attempts() {
         "with time for other attempts: {early:?}"
     );
     drop(renewal);
+}
+
+// Guarantees: T1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewal_continues_after_a_callback_hangs_or_panics() {
+    let network = node(network_id()).await;
+    let issuer = |class: &'static str, panics: bool| {
+        let mut calls = 0;
+        move || {
+            calls += 1;
+            let nth = calls;
+            assert!(nth != 2 || !panics, "simulated panic of the issuer");
+            async move {
+                if nth == 2 {
+                    std::future::pending::<()>().await;
+                }
+                let until = Expiration::after(chrono::Duration::seconds(1));
+                Ok::<_, io::Error>((Ticket::new(class.into(), vec![nth].into()), until))
+            }
+        }
+    };
+    let timeout = std::time::Duration::from_millis(100);
+    let _hangs = Renewal::start_with_timeout(&network, timeout, issuer("hangs", false));
+    let _panics = Renewal::start(&network, issuer("panics", true));
+    until("both are renewed", || {
+        let me = network.discovery().me();
+        me.tickets()
+            .values()
+            .filter(|one| one.data()[0] > 2)
+            .count()
+            == 2
+    })
+    .await;
 }

@@ -228,6 +228,7 @@ async fn stalled_validator_rejects_its_peers_without_blocking_others() {
     );
     let (policy, release) = &stalled[0];
     assert_eq!(label(policy.admit(&peer).await), "stalled");
+    assert!(policy.0.state.lock().warned_at.is_some());
     assert_eq!(label(policy.admit_now(&peer)), "stalled");
     let newcomer = info(&entry().add_ticket(ticket(b"two")));
     assert_eq!(policy.known(&newcomer).map(label), Some("stalled"));
