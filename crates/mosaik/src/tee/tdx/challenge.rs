@@ -21,7 +21,7 @@ use {
             close::{Cancelled, NotAllowed},
             links::{Hold, Incoming, LinkUse, Links, Protocol, Watcher},
         },
-        util::{NetworkId, PeerId},
+        util::{BlockingCalls, NetworkId, PeerId},
     },
     bytes::Bytes,
     chrono::Utc,
@@ -44,6 +44,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings that a peer's key may be stolen.
 const WARN_INTERVAL: Duration = Duration::from_mins(1);
+/// Time limit for generating a quote, which normally takes about a second.
+pub(super) const QUOTE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of quotes cached for repeated challenges on the same connection.
 const CACHED_QUOTES: usize = 256;
 /// Table size above which disconnected peers are evicted.
@@ -419,6 +421,7 @@ pub(super) fn answer(links: &Links, source: Arc<dyn Source>) {
         me: links.local_id(),
         network: *links.network_id(),
         source,
+        calls: BlockingCalls::new(QUOTE_TIMEOUT),
         cache: tokio::sync::Mutex::default(),
     });
     links.serve(Protocol::Attestation, move |incoming| {
@@ -437,6 +440,7 @@ struct Quotes {
     me: PeerId,
     network: NetworkId,
     source: Arc<dyn Source>,
+    calls: BlockingCalls,
     /// Cached quotes. The lock serializes quote generation, which can take a second.
     cache: tokio::sync::Mutex<VecDeque<(Secret, Bytes)>>,
 }
@@ -451,9 +455,9 @@ impl Quotes {
         }
         let channel = channel(self.network, self.me, incoming.peer, secret);
         let source = Arc::clone(&self.source);
-        let made = tokio::task::spawn_blocking(move || {
-            source.evidence(&channel.report_data(Platform::Tdx))
-        });
+        let made = self
+            .calls
+            .run(move || source.evidence(&channel.report_data(Platform::Tdx)));
         let quote: Bytes = match made.await {
             Ok(Ok(quote)) => quote.into(),
             Ok(Err(why)) => {

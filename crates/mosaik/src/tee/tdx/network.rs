@@ -10,6 +10,7 @@ use {
         network::Network,
         peer::Ticket,
         tickets::{Expiration, Renewal},
+        util::BlockingCalls,
     },
     chrono::{DateTime, TimeDelta, Utc},
     core::fmt,
@@ -128,14 +129,19 @@ impl NetworkTdxOps<'_> {
         discovery.replace_ticket(first.0.clone());
         challenge::answer(discovery.links(), Arc::clone(&self.issuer.source));
         let (issuer, mut first) = (self.issuer.clone(), Some(first));
-        let renewal = Renewal::start(self.network, move || {
+        let (timeout, calls) = (
+            challenge::QUOTE_TIMEOUT,
+            BlockingCalls::new(challenge::QUOTE_TIMEOUT),
+        );
+        let renewal = Renewal::start_with_timeout(self.network, timeout, move || {
+            let calls = calls.clone();
             let (issuer, discovery, first) = (issuer.clone(), discovery.clone(), first.take());
             async move {
                 if let Some(first) = first {
                     return Ok(first);
                 }
                 // Generating a quote can block for a second.
-                let next = tokio::task::spawn_blocking(move || issuer.ticket(&discovery, None));
+                let next = calls.run(move || issuer.ticket(&discovery, None));
                 let next = next.await.map_err(|error| error.to_string())?;
                 next.map_err(|why| why.to_string())
             }
