@@ -16,6 +16,7 @@ use {
         },
         Applied, Applier, MAX_QUERIES, PendingQuery, Work,
     },
+    crate::util::warn_while_slow,
     core::{future::poll_fn, task::Poll},
     mosaik_protocol::consensus::{CommittedEntry, Outcome, ReadOutcome},
     std::{
@@ -315,7 +316,7 @@ impl<M: StateMachine> Runner<M> {
     async fn saved(&mut self) {
         if let Some(end) = self.saving.take() {
             // The save signals completion by dropping the sender.
-            drop(end.await);
+            drop(warn_while_slow("saving a group's state", end).await);
         }
     }
 
@@ -349,6 +350,7 @@ impl<M: StateMachine> Runner<M> {
             // The receiver is gone if the group has ended.
             drop(done.send((replica, result)));
         });
+        let end = warn_while_slow("saving or restoring a group's state", end);
         let Ok((replica, result)) = end.await else {
             // The blocking task did not finish because the runtime is shutting down, so stop here.
             return std::future::pending().await;

@@ -17,10 +17,19 @@ use {
         Replica, guarded,
         parts::Kind,
     },
-    crate::{primitives::Datum, transport::close::ProtocolViolation, util::PeerId},
-    core::task::{Context, Poll},
+    crate::{
+        primitives::Datum,
+        transport::close::ProtocolViolation,
+        util::{PeerId, warn_while_slow},
+    },
+    core::{
+        future::pending,
+        task::{Context, Poll},
+    },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Member, Position, SnapshotMeta},
+    tokio::runtime::Handle,
+    tokio_util::task::AbortOnDropHandle,
 };
 
 /// A running sync session and the position that it must reach.
@@ -29,6 +38,8 @@ pub(super) struct CatchingUp<M: StateMachine> {
     /// The log position of the snapshot that the consensus core asked this session to fetch.
     position: Position,
     target: Cursor,
+    /// Warns while the session is slow. It has no time limit, because the state can be of any size.
+    _warnings: Option<AbortOnDropHandle<()>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,10 +74,15 @@ impl<M: StateMachine> Replica<M> {
             sync.create_session(parts, target, target.index(), Vec::new())
         })?;
         self.is_partial = true;
+        let warnings = Handle::try_current().ok().map(|runtime| {
+            let warnings = warn_while_slow("a group's state synchronisation", pending());
+            AbortOnDropHandle::new(runtime.spawn(warnings))
+        });
         self.catching_up = Some(CatchingUp {
             session,
             position,
             target,
+            _warnings: warnings,
         });
         Ok(())
     }
