@@ -2,32 +2,24 @@
 
 use {
     crate::{
-        commands::ticket::read,
+        commands::ticket::Trust,
         failure::Failure,
         session::{interrupted, say},
     },
     clap::{Args, ValueHint},
-    core::{
-        num::{NonZeroU32, NonZeroUsize},
-        time::Duration,
-    },
-    mosaik::{
-        NetworkId,
-        tickets::{Jwt, KeySet, Revocations},
-    },
+    core::num::{NonZeroU32, NonZeroUsize},
+    mosaik::NetworkId,
     mosaik_relay::{Access, Config, Limits, Relay, TlsFiles},
     std::{
         io::{self, Write},
         net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-        path::{Path, PathBuf},
+        path::PathBuf,
     },
 };
 
 const PLAIN_PORT: u16 = 3340;
 /// The default UDP port on which nodes discover their public address.
 const ADDRESS_PORT: u16 = 7842;
-/// How often the key and revocation files are checked for changes.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) const HELP: &str = "\
 On this machine, to try it:
@@ -59,13 +51,16 @@ pub(crate) struct RelayArgs {
     /// A network to serve: its name, or its id as 64 hex digits. Repeatable [default: all]
     #[arg(short, long = "network", value_name = "NAME", value_parser = crate::names::parse)]
     networks: Vec<String>,
-    /// Require a ticket signed by a key in this file, which holds a key set (JWKS) or a single key.
-    /// With --network, the ticket's audience must be the network.
+    /// Require a ticket signed by a key in this file: a key set (JWKS), a JWK, or keys or
+    /// certificates in PEM. With --network, the ticket's audience must be the network.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     tickets: Option<PathBuf>,
     /// A file that lists revoked tickets, as for `mosaik ticket verify`.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tickets")]
     revocations: Option<PathBuf>,
+    /// The claim of a ticket that holds the client's id [default: `cnf`, or else `sub`]
+    #[arg(long, value_name = "NAME", requires = "tickets")]
+    peer_claim: Option<String>,
     /// Maximum number of concurrent connections.
     #[arg(long, value_name = "N", default_value_t = Limits::default().connections, value_parser = at_least_one)]
     connections: usize,
@@ -96,7 +91,7 @@ fn at_least_one(text: &str) -> Result<usize, String> {
 }
 
 pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
-    let tickets = Tickets::read(&args)?;
+    let tickets = read_trust(&args)?;
     let mut config = Config::default();
     let files = args.cert.clone().zip(args.key.clone());
     config.tls = files.map(|(certificates, key)| TlsFiles { certificates, key });
@@ -124,7 +119,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
         .collect();
     config.access = match &tickets {
         Some(tickets) => Access::Tickets {
-            policy: Box::new(tickets.policy()),
+            policy: Box::new(tickets.policy(args.peer_claim.as_deref())),
             networks,
         },
         None if networks.is_empty() => Access::Everyone,
@@ -146,84 +141,26 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
         return Err(error.into());
     }
     tokio::select! {
-        () = renew(tickets) => {}
+        () = renew(tickets.as_ref(), &args) => {}
         () = interrupted() => {}
     }
     relay.close().await;
     Ok(())
 }
 
-/// Reloads the key and revocation files when they change.
-async fn renew(tickets: Option<Tickets>) {
-    let Some(mut tickets) = tickets else {
-        return std::future::pending().await;
+/// Reloads the key and revocation files when they change. Never returns.
+async fn renew(trust: Option<&Trust>, args: &RelayArgs) {
+    match trust.zip(args.tickets.as_deref()) {
+        Some((trust, keys)) => trust.follow(keys, args.revocations.as_deref()).await,
+        None => std::future::pending().await,
+    }
+}
+
+fn read_trust(args: &RelayArgs) -> Result<Option<Trust>, Failure> {
+    let Some(keys) = &args.tickets else {
+        return Ok(None);
     };
-    loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
-        if let Err(why) = tickets.read_again() {
-            say!("{why}; keeping the previous version");
-        }
-    }
-}
-
-struct Tickets {
-    keys: KeySet,
-    revocations: Revocations,
-    /// The key file's path and its last known content.
-    files: (PathBuf, String),
-    revoked: Option<(PathBuf, String)>,
-}
-
-impl Tickets {
-    fn read(args: &RelayArgs) -> Result<Option<Self>, Failure> {
-        let Some(file) = args.tickets.clone() else {
-            return Ok(None);
-        };
-        let text = read(&file)?;
-        let keys = KeySet::new("relay", &text).map_err(|why| in_file(&file, &why))?;
-        let mut tickets = Self {
-            keys,
-            revocations: Revocations::new(),
-            files: (file, text),
-            revoked: None,
-        };
-        if let Some(file) = args.revocations.clone() {
-            let text = read(&file)?;
-            tickets.revoke(&file, &text)?;
-            tickets.revoked = Some((file, text));
-        }
-        Ok(Some(tickets))
-    }
-
-    fn policy(&self) -> Jwt {
-        Jwt::with_jwks(self.keys.clone()).with_revocations(self.revocations.clone())
-    }
-
-    fn revoke(&self, file: &Path, text: &str) -> Result<(), Failure> {
-        let read = Revocations::parse(text).and_then(|read| self.revocations.replace(read));
-        read.map_err(|why| in_file(file, &why))
-    }
-
-    fn read_again(&mut self) -> Result<(), Failure> {
-        let now = read(&self.files.0)?;
-        if now != self.files.1 {
-            let replaced = self.keys.replace(&now);
-            self.files.1 = now;
-            replaced.map_err(|why| in_file(&self.files.0, &why))?;
-        }
-        let Some((file, before)) = &self.revoked else {
-            return Ok(());
-        };
-        let (file, now) = (file.clone(), read(file)?);
-        if now != *before {
-            let revoked = self.revoke(&file, &now);
-            self.revoked = Some((file, now));
-            revoked?;
-        }
-        Ok(())
-    }
-}
-
-fn in_file(file: &Path, why: &dyn std::fmt::Display) -> Failure {
-    Failure::new(format!("{}: {why}", file.display()))
+    let trust = Trust::read(keys, args.revocations.as_deref())?;
+    trust.report_skipped(keys);
+    Ok(Some(trust))
 }

@@ -98,3 +98,60 @@ fn a_ticket_is_issued_shown_and_checked() {
         "{said}"
     );
 }
+
+/// Returns a key from the fixtures of `mosaik-jwt`.
+fn fixture(path: &str) -> serde_json::Value {
+    let all = include_str!("../../../jwt/tests/key_formats.json");
+    let all: serde_json::Value = serde_json::from_str(all).expect("JSON");
+    all.pointer(path).expect("a key").clone()
+}
+
+#[test]
+fn a_token_of_a_provider_is_verified_with_its_rsa_key() {
+    let place = Place::new();
+    let file = |name: &str, text: &str| {
+        fs::write(place.file(name), text).expect("written");
+        place.file(name).to_string_lossy().into_owned()
+    };
+    let mut secret = fixture("/rsa/secret/jwk");
+    secret["kid"] = "1".into();
+    let key = file("key", &secret.to_string());
+    let (_, set) = run(&place, &["ticket", "key", "--id", "1", &key]);
+    for name in ["d", "p", "q", "dp", "dq", "qi"] {
+        assert!(
+            !set.contains(secret[name].as_str().expect("a number")),
+            "{name}"
+        );
+    }
+    let claim = format!("node={PEER}");
+    let issue = [
+        "ticket", "issue", "--key", &key, "--peer", PEER, "--claim", &claim,
+    ];
+    let (_, token) = run(&place, &issue);
+    let verify = |keys: &str, claim| {
+        let keys = file("keys", keys);
+        run(
+            &place,
+            &[
+                "ticket",
+                "verify",
+                "--keys",
+                &keys,
+                "--peer-claim",
+                claim,
+                &token,
+            ],
+        )
+    };
+    let pem = |path| fixture(path).as_str().expect("PEM").to_owned();
+    for (keys, claim, expected) in [
+        (set.clone(), "node", "good until"),
+        (pem("/rsa/public/chain"), "node", "good until"),
+        (set, "nonce", "`nonce` names no peer"),
+        (pem("/short/spki"), "node", "at least 2048 bits"),
+    ] {
+        let (is_ok, said) = verify(&keys, claim);
+        assert!(said.contains(expected), "{said}");
+        assert_eq!(is_ok, expected == "good until");
+    }
+}

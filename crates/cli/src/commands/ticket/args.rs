@@ -34,7 +34,7 @@ const ISSUE_HELP: &str = "\
 Everybody in the network can read a ticket, and only the peer can use it. Its program shows it with
 `discovery().add_ticket(Ticket::new(Jwt::CLASS, text.into()))`.
 
-FILE is a JWK, an Ed25519 or ECDSA key in PEM (`openssl genpkey`), or an Ed25519 key as 64 hex digits.";
+FILE is a JWK, an RSA, ECDSA or Ed25519 key in PEM, or an Ed25519 key as 64 hex digits.";
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {
@@ -84,12 +84,15 @@ pub(crate) struct InspectArgs {
 pub(crate) struct VerifyArgs {
     /// The ticket [default: from standard input]
     pub(crate) token: Option<String>,
-    /// The file with the public keys: a key set (JWKS), or a single key.
+    /// The file with the public keys: a key set (JWKS), a JWK, or keys or certificates in PEM.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) keys: PathBuf,
     /// The peer that presents the ticket [default: the peer named in the ticket]
     #[arg(long, value_name = "ID")]
     pub(crate) peer: Option<PeerId>,
+    /// The claim that holds the peer's id [default: `cnf`, or else `sub`]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) peer_claim: Option<String>,
     /// An issuer that is allowed. Repeatable [default: all]
     #[arg(long, value_name = "NAME")]
     pub(crate) issuer: Vec<String>,
@@ -100,7 +103,7 @@ pub(crate) struct VerifyArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) subject: Option<String>,
     /// A file with revocations: `token ID`, `peer ID` or `issuer NAME` on each line. Append `issued
-    /// before TIME` to keep newer tickets valid.
+    /// before TIME` to keep newer tickets valid. Put a name with punctuation in double quotes.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) revocations: Option<PathBuf>,
     /// Accept a ticket that never expires.

@@ -3,30 +3,31 @@
 //! Keys are read only from files, because arguments show up in process lists and shell history.
 
 mod args;
+mod files;
+#[cfg(feature = "relay")]
+mod reload;
 
-pub(crate) use args::TicketCommand;
+pub(crate) use {
+    args::TicketCommand,
+    files::{Trust, read},
+};
 
 use {
-    crate::{failure::Failure, io::text::Decoder},
+    crate::failure::Failure,
     args::{InspectArgs, IssueArgs, KeyArgs, Lifetime, VerifyArgs},
     mosaik::{
         Digest,
         tickets::{
-            ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder, KeySet, Refusal, Revocations,
-            SigningKey, Subject, Unproven, VerifyingKey,
+            ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder, Refusal, SigningKey, Unproven,
         },
     },
     serde_json::Value,
     std::{
-        fs::{File, OpenOptions},
-        io::{self, Read, Write},
-        path::Path,
+        fs::OpenOptions,
+        io::{self, Write},
         time::SystemTime,
     },
 };
-
-/// The maximum number of bytes read from a file or standard input.
-const MAX_TEXT: u64 = 16 << 20;
 
 pub(crate) fn run(command: &TicketCommand) -> Result<(), Failure> {
     match command {
@@ -69,26 +70,30 @@ fn known_key(args: &KeyArgs) -> Result<(), Failure> {
     };
     let text = read(&args.file)?;
     let key = SigningKey::from_text(&text).map_err(|why| failed(&why.to_string()))?;
+    let Ok(Value::Object(mut fields)) = serde_json::from_str(&text) else {
+        return Err(failed(
+            "its key is not a JWK; for a key in PEM, `openssl pkey -pubout` prints the public key",
+        ));
+    };
     if key.id() != Some(&args.id) {
         let id = key.id().unwrap_or_default();
         return Err(failed(&format!(
             "its key has the id {id:?}, which differs from --id"
         )));
     }
-    let fields = serde_json::from_str(mosaik::primitives::text::strip_bom(&text));
-    let Ok(Value::Object(mut fields)) = fields else {
-        return Err(failed("its key is not in JSON"));
-    };
-    if fields.remove("d").is_none() {
+    if !fields.contains_key("d") {
         return Err(failed("its key has no public part"));
     }
+    // Keep only what is known to be public, because an RSA key has several secret fields.
+    let public = ["kty", "kid", "alg", "crv", "x", "y", "n", "e"];
+    fields.retain(|name, _| public.contains(&name.as_str()));
     fields.insert("use".into(), "sig".into());
     write(&format!("{{\"keys\": [{}]}}\n", Value::Object(fields)))
 }
 
 fn issue(args: &IssueArgs) -> Result<(), Failure> {
     let key = SigningKey::from_text(&read(&args.key)?);
-    let key = key.map_err(|why| Failure::new(format!("{}: {why}", args.key.display())))?;
+    let key = key.map_err(|why| files::in_file(&args.key, why))?;
     let mut tickets = JwtTicketBuilder::new(key);
     if let Lifetime(Some(lifetime)) = args.expires_in {
         let lifetime = ChronoDuration::from_std(lifetime);
@@ -122,22 +127,8 @@ fn inspect(args: &InspectArgs) -> Result<(), Failure> {
 }
 
 fn verify(args: &VerifyArgs) -> Result<(), Failure> {
-    let in_file = |why: String| Failure::new(format!("{}: {why}", args.keys.display()));
-    let text = read(&args.keys)?;
-    // The file holds either a key set or a single key.
-    let set = KeySet::new("keys", &text);
-    let mut policy = match (set, VerifyingKey::from_text(&text)) {
-        (Ok(keys), _) => Jwt::with_jwks(keys),
-        (Err(_), Ok(key)) => Jwt::with_key(key),
-        (Err(why), Err(_)) if text.contains("\"keys\"") => return Err(in_file(why.to_string())),
-        (Err(_), Err(why)) => return Err(in_file(why.to_string())),
-    };
-    if let Some(path) = &args.revocations {
-        let list = Revocations::new();
-        let read = Revocations::parse(&read(path)?).and_then(|read| list.replace(read));
-        read.map_err(|why| Failure::new(format!("{}: {why}", path.display())))?;
-        policy = policy.with_revocations(list);
-    }
+    let trust = Trust::read(&args.keys, args.revocations.as_deref())?;
+    let mut policy = trust.policy(args.peer_claim.as_deref());
     if args.allow_non_expiring {
         policy = policy.allow_non_expiring();
     }
@@ -145,11 +136,18 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     policy = args.audience.iter().fold(policy, Jwt::allow_audience);
     policy = args.subject.iter().fold(policy, Jwt::require_subject);
     let token = token(args.token.as_deref())?;
-    let peer = match (&args.peer, policy.read(token.as_bytes())?.admits) {
-        (Some(peer), _) => *peer.as_bytes(),
-        (None, Subject::Peer(peer)) => peer,
-        (None, Subject::Bearer) => {
-            let why = "the token names no peer, so anyone who reads it can use it";
+    // A skipped key may be why the signature cannot be verified.
+    let claims = policy.read(token.as_bytes());
+    let claims = claims.inspect_err(|_| trust.report_skipped(&args.keys))?;
+    let peer = match (&args.peer, policy.peers(&claims).first(), &args.peer_claim) {
+        (Some(peer), ..) => *peer.as_bytes(),
+        (None, Some(peer), _) => *peer,
+        (None, None, Some(name)) => {
+            return Err(Failure::new(format!("the claim `{name}` names no peer")));
+        }
+        (None, None, None) => {
+            let why = "the token names no peer, so anyone who reads it can use it; if a claim \
+                       other than `sub` or `cnf` has the peer's id, name it with --peer-claim";
             return Err(Failure::new(why));
         }
     };
@@ -165,34 +163,15 @@ impl From<Refusal> for Failure {
     }
 }
 
-/// Reads a text file in UTF-8, or in UTF-16 with a byte-order mark.
-pub(crate) fn read(path: &Path) -> Result<String, Failure> {
-    let text = File::open(path).and_then(text);
-    text.map_err(|error| Failure::new(format!("{}: {error}", path.display())))
-}
-
 /// Returns the `given` token, or reads one from standard input.
 fn token(given: Option<&str>) -> Result<String, Failure> {
     let token = match given {
         Some(token) => token.to_owned(),
-        None => text(io::stdin())?,
+        None => files::text(io::stdin())?,
     };
     // Remove all whitespace, because mail programs and terminals wrap long tokens.
     let parts = mosaik::primitives::text::strip_bom(&token).split_whitespace();
     Ok(parts.collect())
-}
-
-fn text(from: impl Read) -> io::Result<String> {
-    let mut text = String::new();
-    let read = Decoder::new(from)
-        .take(MAX_TEXT + 1)
-        .read_to_string(&mut text)?;
-    if read as u64 > MAX_TEXT {
-        return Err(io::Error::other(format!(
-            "it has more than {MAX_TEXT} bytes"
-        )));
-    }
-    Ok(text)
 }
 
 fn write(text: &str) -> Result<(), Failure> {
