@@ -74,6 +74,36 @@ fn relay_runs_until_terminated_and_reports_invalid_options() {
 }
 
 #[test]
+fn relay_reports_an_invalid_revocation_even_while_its_keys_are_unreadable() {
+    let place = Place::new();
+    let (keys, list) = (place.file("keys"), place.file("revoked"));
+    let key = mosaik::tickets::EdDsaSigningKey::random().verifying_key();
+    fs::write(&keys, key.to_jwk("1")).expect("a file");
+    fs::write(&list, "token 1\rtoken 2, 3\r").expect("a file");
+    let args = [
+        "relay",
+        "--listen",
+        "127.0.0.1:0",
+        "--tickets",
+        path(&keys),
+        "--revocations",
+        path(&list),
+    ];
+    let mut failed = place.run(&args);
+    assert_eq!(failed.wait(seconds(10)).code(), Some(1));
+    assert!(failed.said().join("\n").contains("revoked: line 2"));
+
+    fs::write(&list, "token 1").expect("a file");
+    let relay = place.run(&args);
+    relay.wait_lines(1);
+    fs::remove_file(&keys).expect("removed");
+    fs::write(&list, "token 1\n\ntoken '2'").expect("a file");
+    for part in ["keys: ", "revoked: line 3"] {
+        relay.wait_said(part, |line| line.contains(part).then_some(()));
+    }
+}
+
+#[test]
 fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
     let place = Place::new();
     let key = place.file("office.key");
