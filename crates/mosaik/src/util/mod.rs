@@ -4,18 +4,18 @@ pub mod backoff;
 mod ids;
 pub(crate) mod late;
 mod log_once;
-mod patience;
 mod quota;
 mod short;
+mod timeouts;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use {
     late::{ByReason, metrics},
     log_once::LogOnce,
     mosaik_primitives::backoff::Backoff,
-    patience::{BlockingCalls, SLOW_WARNING_INTERVAL, warn_while_slow},
     quota::{Permit, Quota},
     short::show_short,
+    timeouts::{BlockingCalls, SLOW_WARNING_INTERVAL, warn_while_slow},
 };
 
 /// The name of the file in a data directory that holds the node's key.
