@@ -90,7 +90,7 @@ impl Incoming {
     pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
         let Self {
             greeting,
-            send,
+            mut send,
             recv,
             link,
             max_wait,
@@ -99,7 +99,7 @@ impl Incoming {
         } = self;
         // Release the permit and discard incoming data before waiting.
         drop((greeting, permit, recv));
-        refuse(send, reason.into(), max_wait).await;
+        refuse(&mut send, reason.into(), max_wait).await;
         drop(link);
     }
 }
@@ -126,7 +126,9 @@ impl Begun {
     }
 
     /// Reads the next request's greeting (at most `max` bytes). Returns `None` on close or timeout.
-    pub(crate) async fn next(mut self, max: usize) -> Option<(Self, Bytes)> {
+    ///
+    /// Not cancel safe: after dropping the future, only [`Begun::finish`] may follow.
+    pub(crate) async fn next(&mut self, max: usize) -> Option<Bytes> {
         let len = match timeout(IDLE_TIMEOUT, self.recv.take(4)).await {
             Ok(Ok(len)) => len.as_ref().get_u32() as usize,
             Ok(Err(_)) => return None,
@@ -136,7 +138,7 @@ impl Begun {
             }
         };
         if len > max {
-            self.refuse(ProtocolViolation).await;
+            refuse(&mut self.send, ProtocolViolation::REASON, self.max_wait).await;
             return None;
         }
         let greeting = timeout(self.max_wait, self.recv.take(len)).await;
@@ -145,21 +147,29 @@ impl Begun {
             return None;
         };
         self.requests = self.requests.saturating_add(1);
-        Some((self, greeting))
+        Some(greeting)
+    }
+
+    /// Refuses the next request in advance, and resolves when the peer has received all responses
+    /// or has stopped reading. Unlike [`Begun::refuse`], this has no timeout and never resets the
+    /// sub-stream, which would discard a response that is still being delivered.
+    pub(crate) async fn finish(mut self, reason: Reason) {
+        drop(self.recv);
+        deliver_refusal(&mut self.send, reason).await;
     }
 
     /// Resets an idle sub-stream. The reset code carries the number of requests started, so that
     /// the peer can tell whether a request that it has just sent was started.
-    fn reset_idle(mut self) {
+    fn reset_idle(&mut self) {
         let unused = Ended::new(Success::REASON, self.requests);
         // Fails only if the stream has already ended.
         let _ = self.send.reset(unused.to_code());
     }
 
     /// Refuses the request like [`Incoming::refuse`]. Call this only before writing a response.
-    pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
+    pub(crate) async fn refuse(mut self, reason: impl Into<Reason>) {
         drop(self.recv);
-        refuse(self.send, reason.into(), self.max_wait).await;
+        refuse(&mut self.send, reason.into(), self.max_wait).await;
     }
 }
 
@@ -170,20 +180,18 @@ pub(crate) fn accepted(reply: Bytes) -> Bytes {
 }
 
 /// Sends a refusal and waits up to `max_wait` for the peer to receive it.
-async fn refuse(mut send: SendStream, reason: Reason, max_wait: Duration) {
-    let delivered = async {
-        if send
-            .write_chunk(Answer::Refused(reason).encode())
-            .await
-            .is_ok()
-            && send.finish().is_ok()
-        {
-            // An error only means that the peer has stopped listening.
-            let _ = send.stopped().await;
-        }
-    };
+async fn refuse(send: &mut SendStream, reason: Reason, max_wait: Duration) {
+    let delivered = deliver_refusal(send, reason);
     if timeout(max_wait, delivered).await.is_err() {
-        give_up(&mut send);
+        give_up(send);
+    }
+}
+
+async fn deliver_refusal(send: &mut SendStream, reason: Reason) {
+    let refusal = Answer::Refused(reason).encode();
+    if send.write_chunk(refusal).await.is_ok() && send.finish().is_ok() {
+        // An error only means that the peer has stopped listening.
+        let _ = send.stopped().await;
     }
 }
 
@@ -346,7 +354,7 @@ impl Links {
     }
 
     /// Reads the header of one sub-stream and hands it to its protocol's server.
-    async fn substream(self, link: LinkUse, send: SendStream, mut recv: RecvStream) {
+    async fn substream(self, link: LinkUse, mut send: SendStream, mut recv: RecvStream) {
         let max_wait = self.0.limits.handshake_timeout;
         let header = timeout(max_wait, self.header(&link, &mut recv)).await;
         let late = Err(Unserved::Refused(HandshakeTimeout::REASON));
@@ -370,7 +378,7 @@ impl Links {
             Err(Unserved::Refused(reason)) => {
                 self.0.meter.refused_substream(reason.text);
                 drop(recv);
-                refuse(send, reason, max_wait).await;
+                refuse(&mut send, reason, max_wait).await;
             }
             Err(Unserved::Ended) => {}
         }
