@@ -90,7 +90,7 @@ impl Catalog {
         self.signed.get(peer_id).map(AsRef::as_ref)
     }
 
-    /// The local peer's own entry, as it was last published.
+    /// The local peer's own entry.
     pub fn local(&self) -> &SignedPeerEntry {
         &self.local
     }

@@ -218,11 +218,19 @@ impl Discovery {
     }
 
     /// Returns a snapshot of the known peers.
+    ///
+    /// Like [`Discovery::me`], its local entry includes all changes made so far: a tag, ticket,
+    /// handler or producer is listed when the call that adds it returns. A group is listed once it
+    /// has started, which happens in the background.
     pub fn catalog(&self) -> Catalog {
-        self.0.state.snapshot()
+        let mut catalog = self.0.state.snapshot();
+        // Changes are signed on demand and published in batches, so the snapshot may lack some.
+        catalog.set_local(self.0.state.me());
+        catalog
     }
 
-    /// Watches the known peers. The receiver's value is the current catalog.
+    /// Watches the known peers. The receiver's value is the current catalog, except that changes to
+    /// the local entry appear when they are published, some milliseconds after they were made.
     pub fn catalog_watch(&self) -> watch::Receiver<Catalog> {
         self.0.state.watch()
     }
@@ -324,11 +332,14 @@ impl Discovery {
 
     /// Adds tags to the local peer.
     pub fn add_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
+        // The program's iterator may read the catalog, so it must not run during the update.
+        let tags: Vec<Tag> = tags.iterator().collect();
         self.update_local(|entry| entry.add_tags(tags));
     }
 
     /// Removes tags from the local peer.
     pub fn remove_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
+        let tags: Vec<Tag> = tags.iterator().collect();
         self.update_local(|entry| entry.remove_tags(tags));
     }
 
