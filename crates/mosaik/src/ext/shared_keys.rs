@@ -8,13 +8,15 @@ use {
     crate::{
         collections::{Error, Map},
         discovery::Discovery,
-        functions::handler::{
-            Builder, Outcome,
-            keys::{ClaimedCall, Claiming, Kept, SharedClaim, SharedKeys},
+        functions::{
+            CallContext,
+            handler::{
+                Builder, Outcome,
+                keys::{ClaimedCall, Claiming, Kept, SharedClaim, SharedKeys},
+            },
         },
         primitives::{Datum, Digest, UniqueId},
         transport::close::{Cancelled, functions::AnswerTooLarge},
-        util::PeerId,
     },
     core::time::Duration,
     futures::future::BoxFuture,
@@ -58,12 +60,12 @@ impl MapKeys {
     async fn claim_in_map(
         &self,
         discovery: &Discovery,
-        caller: &PeerId,
+        context: &CallContext,
         key: &UniqueId,
         request: &[u8],
     ) -> Claiming<'_> {
         // Mix in the caller's id, so that different callers can use the same idempotency key.
-        let key = key.derive(caller.as_bytes());
+        let key = key.derive(context.caller().id().as_bytes());
         let me = discovery.catalog().local_id();
         let claim = ClaimedCall {
             id: Digest::random(),
@@ -85,7 +87,9 @@ impl MapKeys {
                 Some(existing) => {
                     let is_alive =
                         existing.handler == me || discovery.entry(&existing.handler).is_some();
-                    if !is_alive {
+                    // Without the deadline, each duplicate of a call that hangs would occupy one
+                    // of this handler's permits for as long as the key is kept.
+                    if !is_alive || context.remaining() == Some(Duration::ZERO) {
                         return Claiming::Known(Outcome::Failure(Cancelled::REASON));
                     }
                     tokio::select! {
@@ -153,11 +157,11 @@ impl SharedKeys for MapKeys {
     fn claim<'k: 'a, 'a>(
         &'k self,
         discovery: &'a Discovery,
-        caller: &'a PeerId,
+        context: &'a CallContext,
         key: &'a UniqueId,
         request: &'a [u8],
     ) -> BoxFuture<'a, Claiming<'k>> {
-        Box::pin(self.claim_in_map(discovery, caller, key, request))
+        Box::pin(self.claim_in_map(discovery, context, key, request))
     }
 }
 

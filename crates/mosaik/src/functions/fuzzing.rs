@@ -2,6 +2,7 @@
 
 use {
     super::{
+        requirements::Variants,
         types::Types,
         wire::{Ask, Head, Reply},
     },
@@ -15,8 +16,10 @@ pub(crate) fn ask(bytes: &[u8]) -> bool {
 
 pub(crate) fn reply(bytes: &[u8]) -> bool {
     let own = Types::of::<(u8, String), Vec<u32>, ()>();
+    let is_inquiry_reply = Variants::decode(bytes).is_ok();
     Reply::decode(Bytes::copy_from_slice(bytes))
         .is_some_and(|reply| own.readings(&reply.described).is_ok())
+        || is_inquiry_reply
 }
 
 pub(crate) fn frame(bytes: &[u8]) -> bool {

@@ -3,18 +3,29 @@
 use {
     super::{
         config::Config,
-        handler::{BuilderError, CallQuota, Serving, server},
+        handler::{BuilderError, CallQuota, Serving, Shutdown, server},
         metrics::Meter,
+        requirements::{INQUIRY, Variants},
     },
     crate::{
         discovery::Discovery,
         transport::links::{Links, Protocol},
         util::FunctionId,
     },
-    core::fmt,
+    core::{fmt, time::Duration},
     parking_lot::RwLock,
     std::{collections::HashMap, sync::Arc},
+    tokio::time::timeout,
 };
+
+/// How long running calls may continue once the network closes. It leaves time for the rest of the
+/// shutdown within the 5 s for which dropping a network blocks.
+const CLOSE_GRACE: Duration = Duration::from_secs(3);
+/// How long a closing network waits for callers to receive their answers.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A node that has had calls closes its links only after no call has arrived for this long. A call
+/// that crosses with the closing gets no refusal, so its caller could not safely retry it.
+const QUIET_PERIOD: Duration = Duration::from_millis(100);
 
 /// Creates the handlers and callers of one node. Cheap to clone.
 #[derive(Clone)]
@@ -26,14 +37,8 @@ pub(super) struct Inner {
     pub(super) config: Config,
     pub(super) quota: CallQuota,
     pub(super) meter: Meter,
-    handlers: RwLock<Handlers>,
-}
-
-#[derive(Default)]
-struct Handlers {
-    serving: HashMap<FunctionId, Arc<Serving>>,
-    /// Set when the network shuts down.
-    closed: bool,
+    pub(super) shutdown: Shutdown,
+    handlers: RwLock<HashMap<FunctionId, Arc<Serving>>>,
 }
 
 impl fmt::Debug for Functions {
@@ -50,6 +55,7 @@ impl Functions {
             config,
             quota: CallQuota::new(links.limits()),
             meter: Meter::new(links.network_id()),
+            shutdown: Shutdown::default(),
             handlers: RwLock::default(),
         }));
         // `Functions` owns `links`, so a strong reference in this callback would form a cycle.
@@ -57,8 +63,12 @@ impl Functions {
         links.serve(Protocol::Function, move |incoming| {
             let functions = weak.upgrade().map(Self);
             async move {
-                if let Some(functions) = functions {
-                    server::answer(functions, incoming).await;
+                match functions {
+                    Some(functions) if incoming.resource == INQUIRY => {
+                        server::answer_inquiry(functions, incoming).await;
+                    }
+                    Some(functions) => server::answer(functions, incoming).await,
+                    None => {}
                 }
             }
         });
@@ -66,22 +76,28 @@ impl Functions {
     }
 
     pub(super) fn serving(&self, id: &FunctionId) -> Option<Arc<Serving>> {
-        self.0.handlers.read().serving.get(id).cloned()
+        self.0.handlers.read().get(id).cloned()
+    }
+
+    /// Describes this node's handlers of the function whose id without validators is `base_id`.
+    pub(super) fn variants(&self, base_id: &FunctionId) -> Variants {
+        let handlers = self.0.handlers.read();
+        let same = handlers.values().filter(|one| one.base_id == *base_id);
+        Variants::new(same.map(|one| (*one.id(), one.requirements.clone())))
     }
 
     /// Registers and advertises a handler.
     pub(super) fn offer(&self, serving: &Arc<Serving>) -> Result<(), BuilderError> {
         let mut handlers = self.0.handlers.write();
         self.0.meter.handlers.increment(1.0);
-        if handlers.closed {
-            serving.end();
+        if self.0.shutdown.has_begun() {
             return Ok(());
         }
-        if handlers.serving.contains_key(serving.id()) {
+        if handlers.contains_key(serving.id()) {
             self.0.meter.handlers.decrement(1.0);
             return Err(BuilderError::AlreadyExists);
         }
-        handlers.serving.insert(*serving.id(), Arc::clone(serving));
+        handlers.insert(*serving.id(), Arc::clone(serving));
         // Hold the lock while advertising, so that discovery sees concurrent registrations and
         // removals in the order in which they happened.
         let id = *serving.id();
@@ -96,24 +112,55 @@ impl Functions {
     pub(super) fn withdraw(&self, serving: &Arc<Serving>) {
         let mut handlers = self.0.handlers.write();
         let id = *serving.id();
-        let is_served = handlers.serving.get(&id);
+        serving.shutdown.begin();
+        let is_served = handlers.get(&id);
         if is_served.is_some_and(|served| Arc::ptr_eq(served, serving)) {
-            handlers.serving.remove(&id);
+            handlers.remove(&id);
             self.0
                 .discovery
                 .update_local(|entry| entry.remove_functions(id));
         }
     }
 
-    /// Stops accepting calls and cancels the running ones.
-    pub(crate) fn close(&self) {
-        let serving = {
+    /// Stops accepting calls, lets the running ones finish, and cancels those that take too long.
+    pub(crate) async fn close(&self) {
+        let shutdown = &self.0.shutdown;
+        let withdrawn = {
             let mut handlers = self.0.handlers.write();
-            handlers.closed = true;
-            std::mem::take(&mut handlers.serving)
+            shutdown.begin();
+            std::mem::take(&mut *handlers)
         };
-        for serving in serving.values() {
-            serving.end();
+        let ids: Vec<FunctionId> = withdrawn.into_keys().collect();
+        self.0
+            .discovery
+            .update_local(|entry| entry.remove_functions(ids));
+        if timeout(CLOSE_GRACE, shutdown.answered()).await.is_err() {
+            tracing::warn!(
+                calls = shutdown.unanswered(),
+                "the network is closing, and cancels calls that have not finished within \
+                 {CLOSE_GRACE:?}; `Handler::drain` can wait longer"
+            );
         }
+        shutdown.end();
+    }
+
+    /// Waits for callers to receive their answers after [`Functions::close`], with a timeout.
+    pub(crate) async fn delivered(&self) {
+        let shutdown = &self.0.shutdown;
+        let delivered = async {
+            shutdown.delivered().await;
+            while shutdown.take_was_called() {
+                tokio::time::sleep(QUIET_PERIOD).await;
+                shutdown.delivered().await;
+            }
+        };
+        if timeout(DELIVERY_TIMEOUT, delivered).await.is_err() {
+            tracing::warn!("some callers did not confirm their answers before the network closed");
+        }
+    }
+
+    /// Returns the number of calls that are running, or whose answer is still being sent.
+    pub(crate) fn unanswered(&self) -> usize {
+        self.0.shutdown.unanswered()
     }
 }

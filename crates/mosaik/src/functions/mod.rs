@@ -35,8 +35,9 @@
 //! # How it is built
 //!
 //! `wire` defines the protocol and `types` checks compatibility. In `handler`, `server` admits
-//! calls and `run` executes them. In `caller`, `coordinator` tracks handlers, `pool` picks one, and
-//! `engine` retries.
+//! calls, `run` executes them and `shutdown` waits for their answers. In `caller`, `coordinator`
+//! tracks handlers, `pool` picks one, `health` avoids those that fail, and `engine` retries.
+//! `requirements` and `caller::mismatch` explain why required tickets keep the two sides apart.
 
 mod admission;
 pub mod caller;
@@ -48,6 +49,7 @@ pub(crate) mod fuzzing;
 mod handle;
 pub mod handler;
 mod metrics;
+mod requirements;
 pub mod status;
 mod trace;
 mod types;

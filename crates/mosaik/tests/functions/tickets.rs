@@ -85,3 +85,92 @@ async fn callers_and_handlers_without_tickets_are_refused() {
     within("the bank is trusted no more", caller.when().offline()).await;
     assert_eq!((fake.stats().served(), fake.stats().failed()), (0, 0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_is_told_how_its_ticket_requirements_differ() {
+    /// The issuers of the callers' and of the handlers' tickets.
+    type Required = (&'static [&'static str], &'static [&'static str]);
+    const NONE: Required = (&[], &[]);
+    // The handler's requirements, the caller's, and the message without its fingerprints.
+    let cases: [(Required, Required, &str); 6] = [
+        (
+            (&["a"], &[]),
+            NONE,
+            "of callers, the handler requires a ticket for validator # and this caller no ticket",
+        ),
+        (
+            NONE,
+            (&[], &["a"]),
+            "of handlers, the handler requires no ticket and this caller a ticket for validator #",
+        ),
+        (
+            (&["a"], &["a"]),
+            (&["a"], &[]),
+            "of handlers, the handler requires a ticket for validator # and this caller no ticket",
+        ),
+        (
+            (&["a"], &[]),
+            (&["b"], &[]),
+            "of callers, the handler requires a ticket for validator # and this caller a ticket for \
+             validator # (compare the validators' keys, rules and order)",
+        ),
+        (
+            (&["a", "b"], &[]),
+            (&["b", "a"], &[]),
+            "of callers, the handler requires tickets for validators # # and this caller tickets \
+             for validators # # (compare the validators' keys, rules and order)",
+        ),
+        // These two have the same function id.
+        (
+            (&["a"], &[]),
+            (&[], &["a"]),
+            "of callers, the handler requires a ticket for validator # and this caller no ticket; \
+             of handlers, the handler requires no ticket and this caller a ticket for validator #",
+        ),
+    ];
+    let nodes = nodes(network_id(), 2).await;
+    let timeout = std::time::Duration::from_millis(100);
+    let unrelated: Caller<u8, u8> = nodes[1].functions().caller().build();
+    let mut handlers = Vec::new();
+    for (served, called, expected) in cases {
+        let id = mosaik::Digest::random();
+        let mut handler = nodes[0].functions().handler_of(VAULT).with_function_id(id);
+        let mut caller = nodes[1].functions().caller_of(VAULT).with_function_id(id);
+        handler = (served.0.iter()).fold(handler, |all, of| all.require_caller_ticket(issuer(of)));
+        handler = (served.1.iter()).fold(handler, |all, of| all.require_handler_ticket(issuer(of)));
+        caller = (called.0.iter()).fold(caller, |all, of| all.require_caller_ticket(issuer(of)));
+        caller = (called.1.iter()).fold(caller, |all, of| all.require_handler_ticket(issuer(of)));
+        let caller = caller.with_call_timeout(timeout).build();
+        handlers.push(handler.serve(|request, _| async move { Ok(request) }));
+        let error = within(expected, async {
+            loop {
+                match caller.call(1).await.unwrap_err() {
+                    CallError::Unavailable => {}
+                    error => break error,
+                }
+            }
+        })
+        .await;
+        assert!(error.is_ticket_mismatch() && error.has_run() == Some(false));
+        let text = error.to_string();
+        let is_hex =
+            |word: &str| u32::from_str_radix(word.trim_end_matches([',', ';']), 16).is_ok();
+        let words = text.split(' ').map(|word| match word {
+            word if word.len() >= 8 && is_hex(word) => {
+                if word.ends_with(';') {
+                    "#;"
+                } else {
+                    "#"
+                }
+            }
+            word => word,
+        });
+        let masked = words.collect::<Vec<_>>().join(" ");
+        assert!(
+            masked.contains(&format!("requirements: {expected} (code")),
+            "{text}"
+        );
+    }
+    let nobody = unrelated.call_with_timeout(1, timeout).await;
+    assert!(matches!(nobody, Err(CallError::Unavailable)), "{nobody:?}");
+}

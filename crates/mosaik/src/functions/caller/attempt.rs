@@ -4,7 +4,7 @@ use {
     super::{
         engine::{Answered, EncodedCall, Failure},
         pool::Pool,
-        record::Slot,
+        record::{Pending, Slot},
     },
     crate::{
         functions::{
@@ -15,7 +15,9 @@ use {
         transport::{
             close::{
                 self, Reason,
-                functions::{AnswerTooLarge, HandlerFailure, NoCapacity, UnknownType},
+                functions::{
+                    AnswerTooLarge, FunctionNotFound, HandlerFailure, NoCapacity, UnknownType,
+                },
             },
             links::{Answering, LinkError, Protocol, Request, RequestStream, Unanswered},
         },
@@ -51,8 +53,8 @@ impl Pool {
         encoded_call: &EncodedCall,
         is_sent: &AtomicBool,
     ) -> Ended {
-        let begun = Instant::now();
-        let ended = loop {
+        let pending = Pending::new(slot, encoded_call.deadline);
+        let mut ended = loop {
             match self.ask(to, slot, encoded_call, is_sent).await {
                 // The handler does not recognise this caller's types. Retry with their descriptions
                 // attached, and attach them to later calls too.
@@ -64,18 +66,24 @@ impl Pool {
                 ended => break ended,
             }
         };
-        match &ended {
-            Ended::Settled(Ok(_)) => {
+        match &mut ended {
+            Ended::Settled(Ok(answered)) => {
                 if self.settings.config.hedge_at.is_some() {
-                    self.latencies.add(begun.elapsed());
+                    self.latencies.add(pending.elapsed());
+                }
+                match answered {
+                    Answered::One(..) => pending.answered(),
+                    Answered::Many { pending: first, .. } => *first = Some(pending),
                 }
             }
-            Ended::NotRun(Refusal::Rejected(reason)) if *reason == NoCapacity::REASON => {
-                slot.record.full();
+            Ended::NotRun(Refusal::Rejected(reason)) => {
+                if *reason == NoCapacity::REASON {
+                    slot.record.full();
+                }
+                pending.refused();
             }
-            Ended::NotRun(Refusal::Rejected(_)) => {}
             Ended::Settled(Err(_)) | Ended::NotRun(Refusal::Unreachable(_)) | Ended::Unknown(_) => {
-                slot.record.failed(begun);
+                pending.failed();
             }
         }
         ended
@@ -120,8 +128,9 @@ impl Pool {
         settings.functions.0.meter.attempts.increment(1);
         let answering = match slot.record.line() {
             Some(line) => match links.ask_again(line, &request).await {
-                // The handler closed the pooled sub-stream, so open a new one below.
-                Err(Unanswered::NotSent(_)) => None,
+                // The handler closed the pooled sub-stream, so open a new one below. A handler that
+                // stops does so with a refusal, and the node may have a new handler by now.
+                Err(Unanswered::NotSent(_) | Unanswered::Refused(FunctionNotFound::REASON)) => None,
                 other => Some(other),
             },
             None => None,
@@ -169,6 +178,7 @@ impl Pool {
                 frames,
                 link,
                 slot: slot.clone(),
+                pending: None,
             }));
         }
         match wire::next(answering.rest(), &mut None, max).await {

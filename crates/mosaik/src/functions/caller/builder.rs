@@ -13,6 +13,7 @@ use {
             Functions,
             admission::{self, Require, Validators},
             handler::by_types,
+            requirements::Requirements,
             status::{HandlerConditions, When},
             types::Types,
         },
@@ -121,8 +122,12 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// Requires both callers and handlers to have a ticket that this validator accepts. If you add
     /// several validators, all of them must be satisfied.
     ///
-    /// Callers and handlers find each other only if they ask for the same tickets: the function's id
-    /// depends on them.
+    /// This node needs such a ticket too, or handlers refuse its calls. To check only the handlers,
+    /// use [`Builder::require_handler_ticket`].
+    ///
+    /// Handlers must state the same requirements in the same order, because the function's id
+    /// depends on them. If none does, calls fail with the difference; see
+    /// [`CallError::is_ticket_mismatch`](super::CallError::is_ticket_mismatch).
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         let validator: Arc<dyn TicketValidator> = Arc::new(validator);
         self.config.caller_auth.push(Arc::clone(&validator));
@@ -203,6 +208,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
             functions: functions.clone(),
             policy,
             types: Types::of::<Req, Res, E>(),
+            requirements: Requirements::of(&config.caller_auth, &config.handler_auth),
             config: self.config,
         }));
         let when = When::new(pool.online.subscribe(), pool.candidates.subscribe());

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        mismatch,
         pool::Pool,
         record::{IDLE_TIMEOUT, Record},
     },
@@ -22,6 +23,7 @@ const RTT_DEBOUNCE: Duration = Duration::from_millis(250);
 pub(super) async fn run(pool: Arc<Pool>) {
     tokio::select! {
         () = watch(&pool) => {}
+        () = mismatch::watch(&pool) => {}
         never = release_idle(&pool) => match never {},
     }
 }

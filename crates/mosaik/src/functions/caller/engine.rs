@@ -8,7 +8,7 @@ use {
         attempt::{Ended, Refusal},
         pool::{Choice, Pool, Tried},
         prefer::Preference,
-        record::Slot,
+        record::{Pending, Slot},
     },
     crate::{
         functions::{status::CandidateInfo, trace::TraceContext, types::Readings, wire::Frames},
@@ -69,6 +69,8 @@ pub(super) enum Answered {
         frames: Frames,
         link: LinkUse,
         slot: Slot,
+        /// Set when the attempt returns, and settled by the first frame.
+        pending: Option<Pending>,
     },
 }
 
@@ -76,6 +78,8 @@ pub(super) enum Answered {
 pub(super) enum Failure {
     Timeout,
     Unavailable,
+    /// No handler was found, but one has other ticket requirements. Holds the difference.
+    DifferentTickets(String),
     Rejected(Reason),
     Transport(LinkError),
     Encode(EncodeError),
@@ -156,7 +160,10 @@ impl Pool {
         match tokio::time::timeout_at(encoded_call.deadline, settled).await {
             Ok(settled) => settled,
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
-            Err(_) => Err(progress.failure()),
+            Err(_) => Err(match (progress.failure(), self.mismatch.lock().clone()) {
+                (Failure::Unavailable, Some(difference)) => Failure::DifferentTickets(difference),
+                (failure, _) => failure,
+            }),
         }
     }
 
@@ -207,7 +214,7 @@ impl Pool {
             let next = if attempts.is_empty() {
                 Some(self.next(encoded_call, progress).await?)
             } else if should_start {
-                match self.choose(&encoded_call.preference, &progress.tried) {
+                match self.choose(encoded_call, &progress.tried) {
                     Choice::Handler(candidate, slot) => Some((candidate, slot)),
                     _ => None,
                 }
@@ -287,9 +294,7 @@ impl Pool {
         let is_late = |candidate: &CandidateInfo, progress: &Progress| {
             progress.is_late(candidate.entry().id(), encoded_call.deadline)
         };
-        if let Choice::Handler(candidate, slot) =
-            self.choose(&encoded_call.preference, &progress.tried)
-        {
+        if let Choice::Handler(candidate, slot) = self.choose(encoded_call, &progress.tried) {
             if is_late(&candidate, progress) {
                 return Err(progress.failure());
             }
@@ -306,7 +311,7 @@ impl Pool {
             tokio::pin!(slot_freed);
             slot_freed.as_mut().enable();
             candidates.mark_unchanged();
-            let later = match self.choose(&encoded_call.preference, &progress.tried) {
+            let later = match self.choose(encoded_call, &progress.tried) {
                 Choice::Handler(candidate, _) if is_late(&candidate, progress) => {
                     return Err(progress.failure());
                 }

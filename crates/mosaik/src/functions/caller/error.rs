@@ -4,8 +4,12 @@ use {
     super::engine::Failure,
     crate::transport::close::{Reason, functions::HandlerFailure},
     core::error::Error,
-    iroh::endpoint::ApplicationClose,
+    iroh::endpoint::{ApplicationClose, VarInt},
 };
+
+/// The code of the rejection for different ticket requirements. The caller creates this rejection
+/// itself, so unlike the codes in `transport::close`, it is never sent.
+const DIFFERENT_TICKETS: VarInt = VarInt::from_u32(11_412);
 
 /// Why a call failed. [`CallError::has_run`] tells whether the request was executed.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +64,12 @@ impl<E> CallError<E> {
             }
         }
     }
+
+    /// Returns whether the call found no handler in time, while one with other ticket requirements
+    /// was running. The error is then [`CallError::Rejected`], and its text gives the difference.
+    pub fn is_ticket_mismatch(&self) -> bool {
+        matches!(self, Self::Rejected(close) if close.error_code == DIFFERENT_TICKETS)
+    }
 }
 
 impl<E> From<Failure> for CallError<E> {
@@ -67,6 +77,10 @@ impl<E> From<Failure> for CallError<E> {
         match failure {
             Failure::Timeout => Self::Timeout,
             Failure::Unavailable => Self::Unavailable,
+            Failure::DifferentTickets(difference) => Self::Rejected(ApplicationClose {
+                error_code: DIFFERENT_TICKETS,
+                reason: difference.into(),
+            }),
             Failure::Rejected(reason) => Self::Rejected(Reason::into(reason)),
             Failure::Transport(error) => Self::Transport(error.into()),
             Failure::Encode(error) => Self::Encode(error.into()),

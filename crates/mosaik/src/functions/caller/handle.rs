@@ -193,7 +193,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
                 frames,
                 link,
                 slot,
-            } => Ok(Answers::new(frames, readings, (link, slot), timeout)),
+                pending,
+            } => Ok(Answers::new(
+                frames,
+                readings,
+                (link, slot),
+                pending,
+                timeout,
+            )),
             Answered::One(..) => unreachable!("the call requested a stream"),
         }
     }

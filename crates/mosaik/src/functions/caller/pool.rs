@@ -4,6 +4,7 @@ use {
     super::{
         budget::Budget,
         builder::Config,
+        engine::EncodedCall,
         latency::Latencies,
         prefer::Preference,
         record::{FullUntil, Slot},
@@ -11,6 +12,7 @@ use {
     crate::{
         functions::{
             Functions,
+            requirements::Requirements,
             status::{CandidateInfo, CandidatesMap, HandlerConditions},
             types::Types,
         },
@@ -18,6 +20,7 @@ use {
         util::{FunctionId, PeerId},
     },
     core::sync::atomic::{AtomicU64, Ordering},
+    parking_lot::Mutex,
     std::sync::Arc,
     tokio::{
         sync::{Notify, watch},
@@ -31,6 +34,7 @@ pub(super) struct Settings {
     pub(super) functions: Functions,
     pub(super) policy: Policy,
     pub(super) types: Types,
+    pub(super) requirements: Requirements,
     pub(super) config: Config,
 }
 
@@ -40,6 +44,8 @@ pub(super) struct Pool {
     pub(super) candidates: watch::Sender<Arc<CandidatesMap>>,
     pub(super) online: watch::Sender<bool>,
     conditions: HandlerConditions,
+    /// While there are no candidates: how a handler's ticket requirements differ, if one's do.
+    pub(super) mismatch: Mutex<Option<String>>,
     pub(super) budget: Budget,
     pub(super) latencies: Latencies,
     /// Notified when a call ends and frees capacity.
@@ -94,6 +100,7 @@ impl Pool {
             settings,
             candidates,
             conditions,
+            mismatch: Mutex::default(),
             budget: Budget::new(),
             latencies: Latencies::new(),
             slot_freed: Arc::new(Notify::new()),
@@ -109,7 +116,11 @@ impl Pool {
     }
 
     /// Chooses a handler for a call, and reserves capacity for the call on that handler.
-    pub(super) fn choose(&self, preference: &Preference, tried: &Tried) -> Choice {
+    pub(super) fn choose(&self, call: &EncodedCall, tried: &Tried) -> Choice {
+        let preference = &call.preference;
+        // Only the handler that got a keyed request knows the key. If a retry after a timeout went
+        // to another handler, the request would run twice.
+        let is_pinned = call.key.is_some() && matches!(preference, Preference::Sticky(_));
         let candidates = Arc::clone(&self.candidates.borrow());
         let now = Instant::now();
         let mut best: Option<(_, &CandidateInfo)> = None;
@@ -136,7 +147,7 @@ impl Pool {
             } else {
                 preference.rank(candidate)
             };
-            let rank = (is_broken, rank, turn);
+            let rank = (is_broken && !is_pinned, rank, turn);
             if best.as_ref().is_none_or(|(best, _)| rank < *best) {
                 best = Some((rank, candidate));
             }

@@ -14,7 +14,8 @@ type Ranking = Arc<dyn Fn(&CandidateInfo) -> u64 + Send + Sync>;
 
 /// The strategy for choosing among eligible handlers.
 ///
-/// Every strategy skips full handlers, and temporarily ranks repeatedly failing ones last.
+/// Every strategy skips full handlers. A handler whose last five calls failed or timed out is
+/// ranked last until it answers again, and gets one call every 1 to 30 s to find out.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub enum Preference {
@@ -28,6 +29,9 @@ pub enum Preference {
     RoundRobin,
     /// Calls with the same key go to the same handler. When a handler joins or leaves, only the
     /// keys that it gains or loses are reassigned.
+    ///
+    /// A call with an [idempotency key](super::Call::key) stays with its handler even if that one
+    /// keeps timing out, because another handler would execute the request again.
     Sticky(UniqueId),
     /// The handler with the lowest rank. See [`Preference::ranked_by`].
     #[doc(hidden)]

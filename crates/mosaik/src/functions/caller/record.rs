@@ -1,6 +1,7 @@
 //! [`Record`]: a caller's load and failure tracking for one handler.
 
 use {
+    super::health::Health,
     crate::{transport::links::RequestStream, util::Backoff},
     core::time::Duration,
     mosaik_primitives::Digest,
@@ -10,11 +11,6 @@ use {
 };
 
 const LOAD_TTL: Duration = Duration::from_secs(2);
-/// Consecutive failures after which a handler is chosen only as a last resort.
-const FAILURE_THRESHOLD: u32 = 5;
-/// Initial and maximum time for which a failing handler is chosen only as a last resort.
-const BROKEN_MIN: Duration = Duration::from_secs(1);
-const BROKEN_MAX: Duration = Duration::from_secs(30);
 /// Initial and maximum delay before retrying a handler that is at capacity.
 const FULL_MIN: Duration = Duration::from_millis(10);
 const FULL_MAX: Duration = Duration::from_millis(500);
@@ -39,11 +35,7 @@ struct State {
     pause: Backoff,
     /// When the handler last reported its load, and how much of it came from other callers.
     others: Option<(Instant, usize)>,
-    failures: u32,
-    /// When the last failure was counted. Failures of calls that began earlier are ignored, so
-    /// that one outage does not count once per concurrent call.
-    failed_at: Instant,
-    broken_until: Instant,
+    health: Health,
     /// The sequence number of the caller's most recent choice of this handler. Among equally
     /// ranked handlers, the one chosen least recently goes first.
     turn: u64,
@@ -63,6 +55,15 @@ pub(super) struct Slot {
     slot_freed: Arc<Notify>,
 }
 
+/// An attempt whose outcome has not been added to the handler's [`Health`] yet. Dropping it records
+/// that the caller stopped waiting, because both timeouts and cancellation drop the attempt.
+pub(super) struct Pending {
+    /// `None` once the outcome is recorded.
+    record: Option<Arc<Record>>,
+    begun: Instant,
+    deadline: Instant,
+}
+
 impl Record {
     pub(super) fn new() -> Arc<Self> {
         let now = Instant::now();
@@ -73,9 +74,7 @@ impl Record {
             next_probe: now,
             pause: Backoff::new(FULL_MIN, FULL_MAX),
             others: None,
-            failures: 0,
-            failed_at: now,
-            broken_until: now,
+            health: Health::new(now),
             turn: 0,
             needs_types: false,
             idle_streams: Vec::new(),
@@ -103,7 +102,7 @@ impl Record {
         if is_full && now < state.next_probe {
             return Err(FullUntil(state.next_probe));
         }
-        Ok((now < state.broken_until, state.turn))
+        Ok((state.health.is_broken(now), state.turn))
     }
 
     pub(super) fn take(
@@ -120,6 +119,7 @@ impl Record {
         }
         state.open += 1;
         state.turn = turn;
+        state.health.chosen(now);
         drop(state);
         Slot {
             record: Arc::clone(self),
@@ -139,8 +139,6 @@ impl Record {
 
     pub(super) fn answered(&self, load: usize) {
         let mut state = self.0.lock();
-        state.failures = 0;
-        state.broken_until = Instant::now();
         state.pause.reset();
         // `load` counts all calls at the handler except the one just answered. Subtract our other
         // open calls to get the load from other callers.
@@ -155,19 +153,6 @@ impl Record {
                 state.answered = 0;
                 state.window = Some(window + 1);
             }
-        }
-    }
-
-    pub(super) fn failed(&self, begun: Instant) {
-        let mut state = self.0.lock();
-        if begun < state.failed_at {
-            return;
-        }
-        state.failed_at = Instant::now();
-        state.failures = state.failures.saturating_add(1);
-        if let Some(more) = state.failures.checked_sub(FAILURE_THRESHOLD) {
-            let pause = Backoff::new(BROKEN_MIN, BROKEN_MAX).after(more);
-            state.broken_until = Instant::now() + pause;
         }
     }
 
@@ -209,6 +194,47 @@ impl Record {
 
     pub(super) fn needs_types(&self) -> bool {
         self.0.lock().needs_types
+    }
+}
+
+impl Pending {
+    pub(super) fn new(slot: &Slot, deadline: Instant) -> Self {
+        Self {
+            record: Some(Arc::clone(&slot.record)),
+            begun: Instant::now(),
+            deadline,
+        }
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        self.begun.elapsed()
+    }
+
+    /// Records that the function returned a value or an error.
+    pub(super) fn answered(mut self) {
+        self.settle(Health::answered);
+    }
+
+    pub(super) fn failed(mut self) {
+        self.settle(Health::failed);
+    }
+
+    /// Records nothing, because a refusal does not show whether the function works.
+    pub(super) fn refused(mut self) {
+        self.record = None;
+    }
+
+    fn settle(&mut self, outcome: impl FnOnce(&mut Health, Instant, Instant)) {
+        if let Some(record) = self.record.take() {
+            outcome(&mut record.0.lock().health, self.begun, Instant::now());
+        }
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let deadline = self.deadline;
+        self.settle(|health, begun, now| health.abandoned(begun, deadline, now));
     }
 }
 
@@ -268,26 +294,6 @@ mod tests {
         drop(slot);
         assert_eq!(record.0.lock().window, Some(1));
         assert_eq!(is_full(), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn failing_handler_is_temporarily_ranked_last() {
-        let record = Record::new();
-        let before = Instant::now();
-        tokio::time::sleep(BROKEN_MIN).await;
-        let fail = || record.failed(Instant::now());
-        let is_broken = || record.standing(Instant::now()).unwrap().0;
-        (1..FAILURE_THRESHOLD).for_each(|_| fail());
-        // Calls that started before the last failure do not count again.
-        (0..50).for_each(|_| record.failed(before));
-        assert!(!is_broken());
-        fail();
-        assert!(is_broken());
-        tokio::time::sleep(BROKEN_MIN).await;
-        assert!(!is_broken());
-        (0..50).for_each(|_| fail());
-        tokio::time::sleep(BROKEN_MAX).await;
-        assert!(!is_broken());
     }
 
     #[tokio::test(start_paused = true)]

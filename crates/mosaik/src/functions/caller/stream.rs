@@ -3,7 +3,7 @@
 use {
     super::{
         error::{AnswerTooLarge, CallError},
-        record::Slot,
+        record::{Pending, Slot},
     },
     crate::{
         functions::{
@@ -40,6 +40,8 @@ struct Reading {
     frames: Frames,
     readings: Readings,
     timeout: Duration,
+    /// Present until the first frame arrives, because a hung handler still accepts the call.
+    pending: Option<Pending>,
     _held: Held,
 }
 
@@ -48,11 +50,18 @@ struct Reading {
 type Held = (LinkUse, Slot);
 
 impl<Res: Datum, E: Datum> Answers<Res, E> {
-    pub(super) fn new(frames: Frames, readings: Readings, held: Held, timeout: Duration) -> Self {
+    pub(super) fn new(
+        frames: Frames,
+        readings: Readings,
+        held: Held,
+        pending: Option<Pending>,
+        timeout: Duration,
+    ) -> Self {
         let reading = Reading {
             frames,
             readings,
             timeout,
+            pending,
             _held: held,
         };
         let answers = futures::stream::unfold(Some(reading), |reading| async {
@@ -72,6 +81,14 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
 impl Reading {
     async fn next<Res: Datum, E: Datum>(&mut self) -> Option<Result<Res, CallError<E>>> {
         let frame = tokio::time::timeout(self.timeout, self.frames.next()).await;
+        if let Some(pending) = self.pending.take() {
+            match &frame {
+                Ok(Ok(Frame::Failure(_)) | Err(_)) => pending.failed(),
+                Ok(Ok(_)) => pending.answered(),
+                // Dropping it records the timeout.
+                Err(_) => drop(pending),
+            }
+        }
         Some(match frame {
             Err(_) => Err(CallError::Timeout),
             Ok(Ok(Frame::End)) => return None,

@@ -11,6 +11,7 @@ use {
         functions::{
             CallContext, Function, Functions,
             admission::{self, Require, Validators},
+            requirements::Requirements,
             types::Types,
         },
         peer::PeerInfo,
@@ -21,8 +22,6 @@ use {
     core::{any::type_name, fmt, future::Future, marker::PhantomData},
     futures::Stream,
     std::sync::Arc,
-    tokio::sync::Notify,
-    tokio_util::sync::CancellationToken,
 };
 
 /// The settings of a handler.
@@ -118,8 +117,12 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// Requires both callers and handlers to have a ticket that this validator accepts. If you add
     /// several validators, all of them must be satisfied.
     ///
-    /// Callers and handlers find each other only if they ask for the same tickets: the function's id
-    /// depends on them.
+    /// This node needs such a ticket too, or callers ignore it. To check only the callers, use
+    /// [`Builder::require_caller_ticket`].
+    ///
+    /// Callers must state the same requirements in the same order, because the function's id
+    /// depends on them. A caller that does not is told the difference; see
+    /// [`CallError::is_ticket_mismatch`](crate::functions::CallError::is_ticket_mismatch).
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         let validator: Arc<dyn TicketValidator> = Arc::new(validator);
         self.config.caller_auth.push(Arc::clone(&validator));
@@ -221,6 +224,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         let id = admission::effective_id(base, &config.caller_auth, &config.handler_auth);
         let serving = Arc::new(Serving {
             id,
+            base_id: base,
+            requirements: Requirements::of(&config.caller_auth, &config.handler_auth),
             config: self.config,
             policy,
             types: Types::of::<Req, Res, E>(),
@@ -230,8 +235,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
             stats: Stats::default(),
             answers: Arc::default(),
             keys: self.keys,
-            ended: CancellationToken::new(),
-            idle: Notify::new(),
+            shutdown: self.functions.0.shutdown.child(),
         });
         self.functions.offer(&serving)?;
         Ok(Handler::new(self.functions.clone(), serving))

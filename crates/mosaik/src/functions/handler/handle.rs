@@ -12,8 +12,8 @@ use {
 
 /// Answers the calls of one function that other nodes make.
 ///
-/// Dropping the handler cancels its calls and stops advertising the function. Use
-/// [`Handler::drain`] to let calls finish first.
+/// Dropping the handler cancels its running calls and stops advertising the function. Calls that
+/// have finished still deliver their answers. Use [`Handler::drain`] to let all calls finish first.
 #[must_use = "dropping the handler stops it"]
 pub struct Handler<Req: Datum, Res: Datum, E: Datum = ()> {
     functions: Functions,
@@ -45,23 +45,18 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
         &self.serving.stats
     }
 
-    /// Stops accepting calls and waits for the running ones. Callers fail over to other handlers.
-    /// Returns the number of calls that were cancelled because they outlasted `timeout`.
+    /// Stops accepting calls, and waits until the running ones have finished and their callers have
+    /// received the answers. The process can then exit. New calls go to other handlers.
+    ///
+    /// Returns the number of calls that outlasted `timeout`. Those that were still running are
+    /// cancelled. The others have a caller that has not received the whole answer, and delivery to
+    /// it continues until the network closes.
     pub async fn drain(self, timeout: Duration) -> usize {
         self.functions.withdraw(&self.serving);
-        let stats = &self.serving.stats;
-        let ended = async {
-            loop {
-                let idle = self.serving.idle.notified();
-                if stats.inflight() == 0 {
-                    return;
-                }
-                idle.await;
-            }
-        };
-        // Calls still running after the timeout are counted below.
-        drop(tokio::time::timeout(timeout, ended).await);
-        stats.inflight()
+        let shutdown = &self.serving.shutdown;
+        // Calls that outlast the timeout are counted below.
+        drop(tokio::time::timeout(timeout, shutdown.delivered()).await);
+        shutdown.unanswered()
     }
 }
 
@@ -77,7 +72,7 @@ impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for Handler<Req, Res, E> {
 impl<Req: Datum, Res: Datum, E: Datum> Drop for Handler<Req, Res, E> {
     fn drop(&mut self) {
         self.functions.withdraw(&self.serving);
-        self.serving.end();
+        self.serving.shutdown.end();
         self.functions.0.meter.handlers.decrement(1.0);
     }
 }

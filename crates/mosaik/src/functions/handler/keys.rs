@@ -2,7 +2,10 @@
 
 use {
     super::run::Outcome,
-    crate::{discovery::Discovery, primitives::UniqueId, transport::close, util::PeerId},
+    crate::{
+        discovery::Discovery, functions::CallContext, primitives::UniqueId, transport::close,
+        util::PeerId,
+    },
     bytes::Bytes,
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
@@ -62,10 +65,11 @@ pub(crate) enum Claiming<'k> {
 /// Shared storage for idempotency keys, in which a handler reserves a request before executing it.
 pub(crate) trait SharedKeys: Send + Sync {
     /// Claims a request, or waits until the handler that holds the claim finishes or disappears.
+    /// The wait ends at the call's deadline.
     fn claim<'k: 'a, 'a>(
         &'k self,
         discovery: &'a Discovery,
-        caller: &'a PeerId,
+        context: &'a CallContext,
         key: &'a UniqueId,
         request: &'a [u8],
     ) -> BoxFuture<'a, Claiming<'k>>;

@@ -8,6 +8,7 @@ mod quota;
 mod run;
 pub(super) mod server;
 mod serving;
+mod shutdown;
 
 pub(crate) use run::Outcome;
 pub use {
@@ -17,4 +18,4 @@ pub use {
     keys::ClaimedCall,
     serving::Stats,
 };
-pub(super) use {builder::by_types, quota::CallQuota, serving::Serving};
+pub(super) use {builder::by_types, quota::CallQuota, serving::Serving, shutdown::Shutdown};

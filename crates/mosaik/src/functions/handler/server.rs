@@ -11,6 +11,7 @@ use {
         quota::QuotaPermit,
         run::{Outcome, Work},
         serving::{CallPermit, Serving},
+        shutdown::{OpenCall, Shutdown},
     },
     crate::{
         discovery::Discovery,
@@ -36,12 +37,13 @@ use {
     bytes::{Bytes, BytesMut},
     core::{
         future::{Future, pending},
+        pin::pin,
         task::Poll,
         time::Duration,
     },
     futures::{StreamExt, future::BoxFuture, stream::BoxStream},
     iroh::endpoint::{VarInt, WriteError},
-    mosaik_primitives::{ShortFmtExt, shape::Reading},
+    mosaik_primitives::{ShortFmtExt, codec::Versioned, shape::Reading},
     std::sync::Arc,
     tokio::{sync::watch, time::Instant},
 };
@@ -75,34 +77,74 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
         function: incoming.resource,
         known: None,
     };
-    let mut call = match admit(&functions, &mut caller, &incoming.greeting).await {
-        Ok(call) => call,
+    let _at_node = functions.0.shutdown.open_substream();
+    let (mut call, mut open) = match admit(&functions, &mut caller, &incoming.greeting).await {
+        Ok(admitted) => admitted,
         Err(reason) => {
             meter.rejected.count(reason.text);
             return incoming.refuse(reason).await;
         }
     };
+    let shutdown = call.serving.shutdown.clone();
+    let _at_handler = shutdown.open_substream();
+    let mut shutdown_begun = pin!(shutdown.begun.cancelled());
     let mut begun = incoming.begin();
-    loop {
-        let (refused, reason) = match execute(&functions, begun, call).await {
+    let (refused, reason) = loop {
+        begun = match execute(&functions, begun, call).await {
+            Ok(Some(answered)) => answered,
             Ok(None) => return,
-            Ok(Some(answered)) => {
-                let Some((next, greeting)) = answered.next(max).await else {
-                    return;
-                };
-                match admit(&functions, &mut caller, &greeting).await {
-                    Ok(next_call) => {
-                        (begun, call) = (next, next_call);
-                        continue;
-                    }
-                    Err(reason) => (next, reason),
-                }
+            Err(refused) => {
+                drop(open);
+                break refused;
             }
-            Err(refused) => refused,
         };
-        meter.rejected.count(reason.text);
-        return refused.refuse(reason).await;
+        if shutdown.has_begun() {
+            return finish(begun, &shutdown).await;
+        }
+        drop(open);
+        let greeting = tokio::select! {
+            biased;
+            greeting = begun.next(max) => greeting,
+            () = &mut shutdown_begun => return finish(begun, &shutdown).await,
+        };
+        let Some(greeting) = greeting else {
+            return;
+        };
+        match admit(&functions, &mut caller, &greeting).await {
+            // A new handler may have taken the id over, and it does not track this sub-stream.
+            Ok(_) if shutdown.has_begun() => break (begun, FunctionNotFound::REASON),
+            Ok(admitted) => (call, open) = admitted,
+            Err(reason) => break (begun, reason),
+        }
+    };
+    meter.rejected.count(reason.text);
+    refused.refuse(reason).await;
+}
+
+/// Ends a sub-stream of a handler that is shutting down, and waits until the caller has received
+/// the last answer. A request that crosses with this is refused, so the caller retries it elsewhere.
+async fn finish(begun: Begun, shutdown: &Shutdown) {
+    let timeout = async {
+        shutdown.ended.cancelled().await;
+        tokio::time::sleep(ACK_TIMEOUT).await;
+    };
+    tokio::select! {
+        () = begun.finish(FunctionNotFound::REASON) => {}
+        () = timeout => tracing::debug!("the caller did not acknowledge the response"),
     }
+}
+
+/// Tells a caller which tickets this node's handlers of a function require.
+pub(in crate::functions) async fn answer_inquiry(functions: Functions, incoming: Incoming) {
+    let Ok(base_id) = incoming.greeting[..].try_into().map(FunctionId::from_bytes) else {
+        return incoming.refuse(ProtocolViolation).await;
+    };
+    if functions.0.discovery.resolve(incoming.peer).await.is_none() {
+        return incoming.refuse(UnknownPeer).await;
+    }
+    let reply = functions.variants(&base_id).to_versioned();
+    // The reply is complete, so the sub-stream has no further use.
+    drop(incoming.accept(reply.expect("ids always encode")).await);
 }
 
 struct Caller {
@@ -130,7 +172,7 @@ async fn admit(
     functions: &Functions,
     caller: &mut Caller,
     greeting: &Bytes,
-) -> Result<Call, Reason> {
+) -> Result<(Call, OpenCall), Reason> {
     let peer = caller.peer;
     let serving = functions.serving(&caller.function);
     let serving = serving.ok_or(FunctionNotFound::REASON)?;
@@ -158,12 +200,14 @@ async fn admit(
     if serving.many && !ask.many {
         return Err(DifferentType::REASON);
     }
+    let open = serving.shutdown.open_call(&functions.0.shutdown);
+    let open = open.ok_or(FunctionNotFound::REASON)?;
     let quota_permit = functions
         .0
         .quota
         .try_acquire(peer, ask.request_bytes as usize);
     let quota_permit = quota_permit.filter(|_| serving.has_capacity());
-    Ok(Call {
+    let call = Call {
         serving,
         caller,
         ask,
@@ -171,7 +215,8 @@ async fn admit(
         reading,
         deadline,
         quota_permit: quota_permit.ok_or(NoCapacity::REASON)?,
-    })
+    };
+    Ok((call, open))
 }
 
 /// Checks the caller's types and returns how to decode its requests.
@@ -288,7 +333,7 @@ async fn begin<'s>(
         return Ok((permit, claims));
     };
     let discovery = &functions.0.discovery;
-    match keys.claim(discovery, caller, key, request).await {
+    match keys.claim(discovery, context, key, request).await {
         Claiming::Mine(shared) => claims.shared = Some(shared),
         Claiming::Known(outcome) => {
             let is_known = !matches!(outcome, Outcome::Failure(Cancelled::REASON));
@@ -369,7 +414,7 @@ impl<'f> RunningCall<'f> {
         let outcome = match futures::poll!(&mut work) {
             Poll::Ready(outcome) => outcome,
             Poll::Pending => {
-                let ended = &self.permit.0.ended;
+                let ended = &self.permit.0.shutdown.ended;
                 let admission_lost = self.admission_lost();
                 let keeps_running = self.permit.0.config.run_to_completion || claims.own.is_some();
                 let abandoned = async {
@@ -426,7 +471,7 @@ impl<'f> RunningCall<'f> {
             responder.write(Frame::End).await?;
             Ok::<bool, WriteError>(true)
         };
-        let ended = &self.permit.0.ended;
+        let ended = &self.permit.0.shutdown.ended;
         let is_complete = tokio::select! {
             biased;
             () = ended.cancelled() => None,

@@ -1,17 +1,18 @@
 //! [`Serving`]: a type-erased local handler.
 
 use {
-    super::{answers::OutcomeCache, builder::HandlerConfig, keys::SharedKeys, run::Work},
+    super::{
+        answers::OutcomeCache, builder::HandlerConfig, keys::SharedKeys, run::Work,
+        shutdown::Shutdown,
+    },
     crate::{
-        functions::{context::CallContext, types::Types},
+        functions::{context::CallContext, requirements::Requirements, types::Types},
         tickets::Policy,
         util::{FunctionId, LogOnce},
     },
     core::sync::atomic::{AtomicUsize, Ordering},
     mosaik_primitives::{Unreadable, shape::Reading},
     std::sync::Arc,
-    tokio::sync::Notify,
-    tokio_util::sync::CancellationToken,
 };
 
 /// A handler's call counts.
@@ -58,6 +59,9 @@ pub(super) trait Serve: Send + Sync {
 /// The handler state shared by its calls.
 pub(in crate::functions) struct Serving {
     pub(super) id: FunctionId,
+    /// The function's id without validators.
+    pub(in crate::functions) base_id: FunctionId,
+    pub(in crate::functions) requirements: Requirements,
     pub(super) config: HandlerConfig,
     pub(super) policy: Policy,
     pub(super) types: Types,
@@ -70,8 +74,7 @@ pub(in crate::functions) struct Serving {
     pub(super) answers: Arc<OutcomeCache>,
     /// Idempotency keys shared with other handlers.
     pub(super) keys: Option<Box<dyn SharedKeys>>,
-    pub(super) ended: CancellationToken,
-    pub(super) idle: Notify,
+    pub(in crate::functions) shutdown: Shutdown,
 }
 
 pub(super) struct CallPermit(pub(super) Arc<Serving>);
@@ -81,17 +84,12 @@ impl Serving {
         &self.id
     }
 
-    /// Cancels running calls and refuses new ones.
-    pub(in crate::functions) fn end(&self) {
-        self.ended.cancel();
-    }
-
     pub(super) fn has_capacity(&self) -> bool {
-        !self.ended.is_cancelled() && self.stats.inflight() < self.config.max_concurrent
+        self.stats.inflight() < self.config.max_concurrent
     }
 
     pub(super) fn try_acquire(self: &Arc<Self>) -> Option<CallPermit> {
-        if self.ended.is_cancelled() {
+        if self.shutdown.ended.is_cancelled() {
             return None;
         }
         let max = self.config.max_concurrent;
@@ -106,8 +104,6 @@ impl Serving {
 
 impl Drop for CallPermit {
     fn drop(&mut self) {
-        if self.0.stats.inflight.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.idle.notify_waiters();
-        }
+        self.0.stats.inflight.fetch_sub(1, Ordering::AcqRel);
     }
 }
