@@ -55,7 +55,7 @@ const ENDPOINT_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// On a single-threaded runtime (`#[tokio::main(flavor = "current_thread")]`, and `#[tokio::test]`)
 /// the drop does not wait, because the network's tasks could not run meanwhile, and the runtime
 /// ends with `main`. There, call `network.close().await` before you return; otherwise items that
-/// are not delivered yet are lost.
+/// and answers that are not delivered yet are lost.
 #[derive(Debug)]
 pub struct Network {
     local: LocalNode,
@@ -271,12 +271,13 @@ impl Network {
     /// Leaves the network. To do so on SIGTERM, SIGINT and SIGHUP, wait for
     /// [`shutdown_signal`](crate::shutdown_signal) first.
     ///
-    /// Consumers stop immediately, and running calls are cancelled (use
-    /// [`Handler::drain`](crate::functions::Handler::drain) to finish them first). Producers, even
-    /// dropped ones, deliver their accepted items to every consumer that makes progress at least
-    /// every 5 s. Meanwhile the node leaves its groups and announces its departure. Then it closes
-    /// every link. Resolves when all tasks have ended and all sockets are closed. Handles that
-    /// outlive the network return errors.
+    /// Handlers refuse new calls, and running calls get 3 s to finish before they are cancelled
+    /// (use [`Handler::drain`](crate::functions::Handler::drain) to wait longer). Then consumers
+    /// stop. Producers, even dropped ones, deliver their accepted items to every consumer that
+    /// makes progress at least every 5 s. Meanwhile the node leaves its groups, announces its
+    /// departure, and waits up to 5 s for callers to receive their answers. Then it closes every
+    /// link. Resolves when all tasks have ended and all sockets are closed. Handles that outlive
+    /// the network return errors.
     pub async fn close(mut self) {
         let Some(running) = self.running.take() else {
             return;
@@ -291,15 +292,19 @@ impl Network {
 impl Running {
     /// Shuts everything down and returns the addresses that iroh is about to release.
     async fn close(&self) -> Vec<SocketAddr> {
+        // Calls finish first, because they may use streams and groups.
+        self.functions.close().await;
         // Deliver the remaining stream items while we announce our departure. The two can overlap
         // because the announcement does not end existing subscriptions. It does stop consumers from
         // finding this node, so first wait until the expected consumers have subscribed.
-        self.functions.close();
         let drain = self.streams.close();
         let leave = async {
             self.streams.opened().await;
             self.groups.close().await;
             self.discovery.leave().await;
+            // This comes last because calls keep arriving until callers know of the departure, and
+            // a caller that misses the refusal cannot tell that its call did not run.
+            self.functions.delivered().await;
         };
         tokio::join!(drain, leave);
         self.discovery.close().await;
@@ -355,6 +360,7 @@ impl Drop for Network {
             return;
         };
         let streams = running.streams.clone();
+        let functions = running.functions.clone();
         let waits = running.can_be_waited_for();
         let one_thread = running.runtime.runtime_flavor() == RuntimeFlavor::CurrentThread;
         let runtime = running.runtime.clone();
@@ -373,6 +379,14 @@ impl Drop for Network {
                 items,
                 "the network was dropped before its consumers had everything; items that are not \
                  delivered when the program ends are lost. `network.close().await` waits for them"
+            );
+        }
+        let calls = functions.unanswered();
+        if (late || one_thread) && calls > 0 {
+            tracing::warn!(
+                calls,
+                "the network was dropped before its callers had their answers; answers that are \
+                 not delivered when the program ends are lost. `network.close().await` waits for them"
             );
         }
     }
