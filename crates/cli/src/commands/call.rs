@@ -20,7 +20,9 @@ const NO_TIMEOUT: Duration = Duration::from_secs(1 << 30);
 pub(crate) const HELP: &str = "\
 The answer goes to standard output. If the function returns an error, it goes to standard error, and the
 exit code is 1. Programs answer such calls as a function `String -> Result<String, String>`:
-  mosaik::function!(Upper = String -> Result<String, String>, \"upper\");";
+  mosaik::function!(Upper = String -> Result<String, String>, \"upper\");
+This command cannot call a handler that requires tickets. If it finds only such handlers, it says so
+and keeps waiting for another one until --timeout.";
 
 #[derive(Debug, Args)]
 pub(crate) struct CallArgs {
@@ -69,6 +71,9 @@ pub(crate) async fn run(args: CallArgs) -> Result<(), Failure> {
         // `Transport` also mean that the call timed out.
         CallError::Timeout | CallError::Unavailable | CallError::Transport(_) => {
             Failure::timeout(error.to_string())
+        }
+        CallError::Rejected(ref close) if error.is_ticket_mismatch() => {
+            Failure::timeout(String::from_utf8_lossy(&close.reason))
         }
         other => Failure::new(other.to_string()),
     })?;

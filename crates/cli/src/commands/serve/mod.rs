@@ -1,5 +1,9 @@
 //! `mosaik serve`: serves a function by running a command for each call.
 
+mod job;
+mod program;
+
+pub(crate) use job::kill_all;
 use {
     crate::{
         args::NetworkArgs,
@@ -9,16 +13,13 @@ use {
     },
     clap::{Args, ValueHint},
     core::time::Duration,
+    job::Job,
     mosaik::{CallContext, FunctionId, functions::FunctionDef},
-    std::{
-        ffi::OsString,
-        process::{Output, Stdio},
-        sync::Arc,
-    },
-    tokio::{io::AsyncWriteExt, process::Command},
+    std::{ffi::OsString, process::Output, sync::Arc},
+    tokio::process::Command,
 };
 
-/// How long calls in progress may take to finish at shutdown.
+/// How long calls in progress may take at shutdown to finish and deliver their answers.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const HELP: &str = "\
@@ -27,7 +28,9 @@ writes to its standard output is the answer. If it fails, the caller gets what i
 standard error.
   mosaik serve -n office upper -- tr a-z A-Z
   mosaik call -n office upper 'hello'
-The command runs directly, without a shell. Anyone who knows the network's name can call it.";
+The command runs directly, without a shell. Anyone who knows the network's name can call it.
+If a caller gives up, the command and its child processes are killed. On SIGTERM, SIGINT or SIGHUP,
+running commands get 10 s to finish and deliver their answers; a second signal kills them at once.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ServeArgs {
@@ -52,6 +55,9 @@ pub(crate) fn definition(function: &str) -> FunctionDef<String, String, String> 
 /// Serves calls until interrupted.
 pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     session::warn_odd_names([args.function.as_str()]);
+    if let Some(program) = args.command.first() {
+        program::check(program).map_err(|why| Failure::usage(format!("cannot run {why}")))?;
+    }
     let network = args.network.join().await?;
     let command = Arc::new(args.command);
     let handler = network
@@ -78,7 +84,7 @@ pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     }
 }
 
-/// Runs the command for one call. Dropping the future kills the child process.
+/// Runs the command for one call. Dropping the future kills the command and its children.
 async fn answer(
     command: &[OsString],
     request: String,
@@ -88,28 +94,16 @@ async fn answer(
         return Err("no command given".to_owned());
     };
     let failed = |error| format!("{}: {error}", program.display());
-    let mut child = Command::new(program)
+    let mut command = Command::new(program);
+    command
         .args(args)
-        .env("MOSAIK_CALLER", context.caller().id().to_string())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(failed)?;
-    let input = child.stdin.take();
-    let write = async {
-        if let Some(mut input) = input {
-            // The command may exit without reading its input.
-            let _ = input.write_all(request.as_bytes()).await;
-        }
-    };
-    let ((), output) = tokio::join!(write, child.wait_with_output());
+        .env("MOSAIK_CALLER", context.caller().id().to_string());
+    let job = Job::start(&mut command).map_err(failed)?;
     let Output {
         status,
         stdout,
         stderr,
-    } = output.map_err(failed)?;
+    } = job.finish(request.as_bytes()).await.map_err(failed)?;
     if status.success() {
         return String::from_utf8(stdout).map_err(|_| "the answer is not text".to_owned());
     }
