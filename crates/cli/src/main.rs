@@ -24,7 +24,10 @@ fn main() -> ExitCode {
         }
     };
     let outcome = runtime.block_on(async {
-        session::watch_signals(demo::restore_terminal);
+        session::watch_signals(|| {
+            demo::restore_terminal();
+            commands::serve::kill_all();
+        });
         commands::run(cli.command).await
     });
     // Do not wait for threads that are blocked on standard input: they cannot be interrupted.
