@@ -8,7 +8,7 @@ const FAILURE_THRESHOLD: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A call that is dropped sooner than this says nothing about its handler.
-const MIN_PATIENCE: Duration = Duration::from_millis(10);
+const MIN_WAIT: Duration = Duration::from_millis(10);
 
 /// The recent outcomes of one caller's calls to one handler.
 pub(super) struct Health {
@@ -73,7 +73,7 @@ impl Health {
     /// that counts too if an answer was due. Concurrent calls count separately, because five
     /// timeouts one after another take minutes. Nothing counts if the handler answered meanwhile.
     pub(super) fn abandoned(&mut self, begun: Instant, deadline: Instant, now: Instant) {
-        let due = begun + self.latency.unwrap_or_default().max(MIN_PATIENCE);
+        let due = begun + self.latency.unwrap_or_default().max(MIN_WAIT);
         if now >= due.min(deadline) && begun >= self.answered_at {
             self.count_failure(now);
         }
