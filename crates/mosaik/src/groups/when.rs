@@ -102,6 +102,14 @@ impl When {
         self.leader_is(self.local)
     }
 
+    /// Resolves when this member's term is later than `term`.
+    pub(crate) fn term_exceeds(
+        &self,
+        term: Term,
+    ) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+        self.until(move |state| state.term > term)
+    }
+
     /// Resolves when another node leads.
     pub fn is_follower(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let local = self.local;
@@ -142,8 +150,8 @@ impl When {
         }
     }
 
-    /// Resolves when the group cannot continue because too many voters are missing. The [`Stall`]
-    /// names them and the remedy. An ordinary election is not a stall.
+    /// Resolves when the group cannot continue because too many voters are missing, or this node's
+    /// disk is full. The [`Stall`] names the cause and the remedy. An ordinary election is not a stall.
     pub fn stalled(&self) -> impl Future<Output = Stall> + Send + Sync + 'static + use<> {
         self.blocked(|blocked| blocked.stall.clone())
     }

@@ -131,3 +131,25 @@ async fn a_short_ttl_expires_before_an_earlier_long_one() {
     until("the second is gone", || map.len() == 1).await;
     assert!(map.ttl(&1) > Some(Duration::from_mins(55)));
 }
+
+// Guarantees: G7
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn time_counts_under_leaders_that_change_long_before_a_deadline() {
+    const TTL: Duration = Duration::from_hours(168);
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let begun = std::time::Instant::now();
+    for round in 0..3 {
+        let node = on_disk(network, directory.path(), None).await;
+        let map = Map::<u8, char>::writer_with_config(&node, "map", alone());
+        within("online", map.when().online()).await;
+        if round == 0 {
+            succeeds("a write", map.insert_with_ttl(1, 'a', TTL)).await;
+        }
+        let counted = || TTL.saturating_sub(map.ttl(&1).expect("it has not expired"));
+        let wanted = Duration::from_millis(300) * round;
+        until("the time has counted", || counted() >= wanted).await;
+        assert!(counted() <= begun.elapsed(), "and no more than has passed");
+        drop(map);
+        within("closed", node.close()).await;
+    }
+}
