@@ -6,6 +6,7 @@ use {
         disposal::Disposal,
         replicated::Replicated,
         state::{Lease, LeaseOperation, Leases},
+        turns::View,
     },
     crate::transport::tasks::Tasks,
     futures::future::Either,
@@ -35,10 +36,25 @@ impl Target {
         }
     }
 
-    pub(super) fn is_free(&self) -> bool {
+    /// Returns the lock as the acquisition attempt with id `attempt` sees it.
+    pub(super) fn view(&self, attempt: &[u8]) -> View {
         match self {
-            Self::Single(shared, _) => shared.len() == 0,
-            Self::Named(shared, id) => shared.store.read().state.holder(id.as_bytes()).is_none(),
+            Self::Single(shared, _) => {
+                let content = shared.store.read();
+                View {
+                    is_free: content.state.held.is_none(),
+                    turn: content.state.turn(attempt),
+                    version: content.version,
+                }
+            }
+            Self::Named(shared, id) => {
+                let content = shared.store.read();
+                View {
+                    is_free: content.state.holder(id.as_bytes()).is_none(),
+                    turn: content.state.turn(id.as_bytes(), attempt),
+                    version: content.version,
+                }
+            }
         }
     }
 

@@ -2,8 +2,9 @@
 
 use {
     super::{
-        Cx, ItemChange, Notes, State,
+        Cx, ItemChange, Notes, State, Turn, Waiters,
         item::{Item, Raw},
+        leases::Name,
         timers::{Timer, Timers},
     },
     serde::{Deserialize, Serialize},
@@ -11,6 +12,8 @@ use {
 
 pub(super) const ATTEMPT_ID_BYTES: usize = 16;
 pub(super) const HOLDER_ID_BYTES: usize = 32;
+/// The name under which a standalone lock lists its waiters.
+const UNNAMED: Name = [0; 32];
 
 /// An operation on a lock. Add new variants at the end, to keep the encoding stable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,8 +30,19 @@ pub(crate) enum LeaseOperation<'a> {
     },
     /// Renews the lease for the given milliseconds, if the lock is held under the given attempt id.
     Renew(#[serde(borrow)] Raw<'a>, u64),
-    /// Releases the lock, if it is held under the given attempt id.
+    /// Releases the lock, if it is held under the given attempt id. Also ends the attempt's wait.
     Release(#[serde(borrow)] Raw<'a>),
+    /// Lists `attempt` among the [`Waiters`]. This always counts as having no effect, as it does on
+    /// older versions of mosaik, which cannot decode it.
+    Wait {
+        #[serde(borrow)]
+        attempt: Raw<'a>,
+        /// The log index of the attempt's first `Wait`, by which waiters are ordered. `None` in
+        /// that first one.
+        place: Option<u64>,
+        /// First removes the lock's waiters whose latest `Wait` is at or before this log index.
+        evict_upto: Option<u64>,
+    },
 }
 
 /// The state of a lock. While the lock is held, `held` is an item whose key is the id of
@@ -37,6 +51,7 @@ pub(crate) enum LeaseOperation<'a> {
 pub(crate) struct Lease {
     pub(crate) held: Option<Item>,
     timers: Timers,
+    waiters: Waiters,
 }
 
 impl Lease {
@@ -45,9 +60,21 @@ impl Lease {
         self.given(attempt).map(|given| self.timers.token(given))
     }
 
+    pub(crate) fn turn(&self, attempt: &[u8]) -> Turn {
+        self.waiters.turn(&UNNAMED, attempt)
+    }
+
     /// Returns the index of the command that granted the lock, if `attempt` holds it.
     fn given(&self, attempt: &[u8]) -> Option<u64> {
         self.timers.get(attempt).map(|timer| timer.given)
+    }
+
+    fn renew(&mut self, attempt: &[u8], lease: u64) -> bool {
+        let given = self.given(attempt);
+        if let Some(given) = given {
+            self.timers.set(attempt, lease, given);
+        }
+        given.is_some()
     }
 
     fn acquire(&mut self, attempt: &[u8], holder: &[u8], lease: u64, cx: Cx, notes: &mut Notes) {
@@ -67,18 +94,16 @@ impl State for Lease {
     type Merge = Self;
 
     fn apply(&mut self, operation: LeaseOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
-        match operation {
+        let has_effect = match operation {
+            LeaseOperation::Acquire { attempt, lease, .. } if self.held.is_some() => {
+                self.renew(attempt.0, lease)
+            }
             LeaseOperation::Acquire {
                 attempt,
                 holder,
                 lease,
             } => {
-                if let Some(given) = self.given(attempt.0) {
-                    self.timers.set(attempt.0, lease, given);
-                    return true;
-                }
-                let is_free = self.held.is_none()
-                    && self.timers.waiting_since(lease).is_none()
+                let is_free = self.timers.waiting_since(lease).is_none()
                     && attempt.0.len() == ATTEMPT_ID_BYTES
                     && holder.0.len() == HOLDER_ID_BYTES;
                 if is_free {
@@ -86,13 +111,7 @@ impl State for Lease {
                 }
                 is_free
             }
-            LeaseOperation::Renew(attempt, lease) => {
-                let given = self.given(attempt.0);
-                if let Some(given) = given {
-                    self.timers.set(attempt.0, lease, given);
-                }
-                given.is_some()
-            }
+            LeaseOperation::Renew(attempt, lease) => self.renew(attempt.0, lease),
             LeaseOperation::Release(attempt) => {
                 let had_it = self.timers.remove(attempt.0).is_some();
                 if had_it && let Some(item) = self.held.take() {
@@ -100,7 +119,10 @@ impl State for Lease {
                 }
                 had_it
             }
-        }
+            LeaseOperation::Wait { .. } => false,
+        };
+        self.waiters.note(&UNNAMED, &operation, has_effect, cx);
+        has_effect
     }
 
     fn len(&self) -> usize {

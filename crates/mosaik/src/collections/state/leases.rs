@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Cx, Item, ItemChange, Lease, LeaseOperation, Notes, State, Timer, Timers,
+        Cx, Item, ItemChange, Lease, LeaseOperation, Notes, State, Timer, Timers, Turn, Waiters,
         lease::{ATTEMPT_ID_BYTES, HOLDER_ID_BYTES},
     },
     imbl::OrdMap,
@@ -18,6 +18,7 @@ pub(crate) type Name = [u8; 32];
 pub(crate) struct Leases {
     held: OrdMap<Name, Item>,
     timers: Timers,
+    waiters: Waiters,
 }
 
 impl Leases {
@@ -28,6 +29,10 @@ impl Leases {
     /// Returns the lock's fencing token, if the lock is held by the given acquisition attempt.
     pub(crate) fn token(&self, name: &Name, attempt: &[u8]) -> Option<u64> {
         Some(self.timers.token(self.given(name, attempt)?))
+    }
+
+    pub(crate) fn turn(&self, name: &Name, attempt: &[u8]) -> Turn {
+        self.waiters.turn(name, attempt)
     }
 
     /// Returns the index of the command that granted the lock, if `attempt` holds it.
@@ -54,7 +59,7 @@ impl State for Leases {
     type Merge = Self;
 
     fn apply(&mut self, (name, operation): Self::Operation<'_>, cx: Cx, notes: &mut Notes) -> bool {
-        match operation {
+        let has_effect = match operation {
             LeaseOperation::Acquire { attempt, lease, .. } if self.held.contains_key(&name) => {
                 self.renew(&name, attempt.0, lease)
             }
@@ -65,14 +70,14 @@ impl State for Leases {
             } => {
                 let is_valid =
                     attempt.0.len() == ATTEMPT_ID_BYTES && holder.0.len() == HOLDER_ID_BYTES;
-                if !is_valid || self.timers.waiting_since(lease).is_some() {
-                    return false;
+                let is_granted = is_valid && self.timers.waiting_since(lease).is_none();
+                if is_granted {
+                    let item = Item::of_parts(cx.schema, &name, &[attempt.0, holder.0]);
+                    notes.put(0, None, notes.keep(&item));
+                    self.held.insert(name, item);
+                    self.timers.set(&name, lease, cx.index);
                 }
-                let item = Item::of_parts(cx.schema, &name, &[attempt.0, holder.0]);
-                notes.put(0, None, notes.keep(&item));
-                self.held.insert(name, item);
-                self.timers.set(&name, lease, cx.index);
-                true
+                is_granted
             }
             LeaseOperation::Renew(attempt, lease) => self.renew(&name, attempt.0, lease),
             LeaseOperation::Release(attempt) => {
@@ -83,7 +88,10 @@ impl State for Leases {
                 }
                 holds
             }
-        }
+            LeaseOperation::Wait { .. } => false,
+        };
+        self.waiters.note(&name, &operation, has_effect, cx);
+        has_effect
     }
 
     fn len(&self) -> usize {

@@ -11,6 +11,7 @@ use {
             release::{release_in_background, release_with_retry},
             replicated::{Opening, Replicated, Role},
             state::{Lease, LeaseOperation, Raw, Schema, State, timers},
+            turns::{Step, View, Waiter},
         },
         groups::GroupStatus,
         network::Network,
@@ -59,7 +60,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// If the group recovers from a lost majority, it may have lost the record of the current holder.
 /// In that case nobody can acquire the lock for one lease period.
 ///
-/// Nodes that wait for the lock get it in no particular order.
+/// Calls of [`Lock::acquire`] get the lock in the order in which they began to wait. A cancelled call
+/// gives up its place at once. If the next waiter leaves the lock free for one to two seconds, as
+/// when its node has died, it is passed over. Up to 16,384 waiters have a place; others wait for one.
 ///
 /// **With the default settings, two partitioned nodes can both hold the lock.** Set `min_voters` to
 /// more than half of all nodes that open it, see [`CollectionConfig::with_consensus`]. A group
@@ -119,7 +122,7 @@ impl Lock {
         self
     }
 
-    /// Waits until this node has the lock.
+    /// Waits for its turn, and then acquires the lock.
     ///
     /// Keeps waiting while there is no quorum, and logs why; select on [`When::stalled`] to give
     /// up. Dropping the future cancels the attempt. Fails if the network closes, the lock has
@@ -130,7 +133,7 @@ impl Lock {
             .await
     }
 
-    /// Acquires the lock if it is free.
+    /// Acquires the lock if it is free, even if others are waiting for it.
     pub async fn try_acquire(&self) -> Result<Option<Guard>, Error<()>> {
         self.attempt().once().await
     }
@@ -171,8 +174,8 @@ pub(in crate::collections) struct Attempt {
     name: Digest,
     holder: PeerId,
     lease: Duration,
-    /// Whether this attempt holds the lock or may still acquire it.
-    may_hold: bool,
+    /// Whether this attempt may hold the lock or a place among its waiters, now or later.
+    is_pending: bool,
 }
 
 type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
@@ -187,7 +190,7 @@ impl Attempt {
             name: Digest::random(),
             holder,
             lease,
-            may_hold: false,
+            is_pending: false,
         }
     }
 
@@ -196,32 +199,62 @@ impl Attempt {
         mut self,
         shared: &Replicated<S>,
     ) -> Result<Guard, Error<()>> {
+        let mut waiter = Waiter::default();
         loop {
             let updated = shared.when.updated();
-            if self.target.is_free() || self.target.token(self.name().0).is_some() {
-                match self.acquire().await {
+            // An earlier request whose outcome was unknown may have won the lock.
+            let step = match self.target.token(self.name().0) {
+                Some(_) => Step::Acquire,
+                None => waiter.next(self.view(), Instant::now()),
+            };
+            let outcome = match step {
+                Step::Acquire => match self.acquire().await {
                     Ok(Some(held)) => return Ok(Guard::new(self, held)),
-                    // The lock looks free, but recovering from a lost majority may have erased the
-                    // record of its holder. Retry until that holder's lease must have expired.
-                    Ok(None) if shared.is_waiting_out(self.lease) => {
-                        tokio::time::sleep(RETRY_DELAY).await;
-                        continue;
+                    Ok(None) => {
+                        waiter.note_lost();
+                        // The lock looks free, but recovering from a lost majority may have erased
+                        // the record of its holder. Retry until that holder's lease must have expired.
+                        if shared.is_waiting_out(self.lease) {
+                            tokio::time::sleep(RETRY_DELAY).await;
+                        }
+                        Ok(())
                     }
-                    Ok(None) => {}
-                    Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
-                        tokio::time::sleep(RETRY_DELAY).await;
-                        continue;
-                    }
-                    Err(error) => return Err(error),
+                    Err(error) => Err(error),
+                },
+                Step::Wait { place, evict_upto } => {
+                    self.is_pending = true;
+                    let waited = self.target.submit(LeaseOperation::Wait {
+                        attempt: self.name(),
+                        place,
+                        evict_upto,
+                    });
+                    waited.await.map(|version| {
+                        waiter.note_waited(version.as_u64(), self.view(), Instant::now());
+                    })
                 }
+                Step::Sleep(until) => {
+                    // The next step is decided in the same way after a change and after a timeout.
+                    let _ = tokio::time::timeout_at(until, updated).await;
+                    Ok(())
+                }
+            };
+            match outcome {
+                Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                outcome => outcome?,
             }
-            updated.await;
         }
     }
 
     pub(in crate::collections) async fn once(mut self) -> Result<Option<Guard>, Error<()>> {
         let held = self.acquire().await?;
+        self.is_pending = held.is_some();
         Ok(held.map(|held| Guard::new(self, held)))
+    }
+
+    fn view(&self) -> View {
+        self.target.view(self.name().0)
     }
 
     fn name(&self) -> Raw<'_> {
@@ -250,7 +283,7 @@ impl Attempt {
 
     async fn request(&mut self) -> Result<Option<Held>, Error<()>> {
         let asked = Instant::now();
-        self.may_hold = true;
+        self.is_pending = true;
         let acquired = self.target.submit(LeaseOperation::Acquire {
             attempt: self.name(),
             holder: Raw(self.holder.as_bytes()),
@@ -259,7 +292,6 @@ impl Attempt {
         acquired.await?;
         // There is no fencing token if someone else has the lock or our lease already expired.
         let token = self.target.token(self.name().0);
-        self.may_hold = token.is_some();
         if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
             disposal.cover(token).await;
         }
@@ -308,9 +340,9 @@ impl Attempt {
 
 impl Drop for Attempt {
     fn drop(&mut self) {
-        if self.may_hold {
-            // The release is applied after any acquire request that is still in flight, so the lock
-            // is freed even if that request succeeds.
+        if self.is_pending {
+            // The release is applied after any request that is still in flight, so it frees the
+            // lock or the place even if that request succeeds.
             release_in_background(self.target.tasks(), self.release());
         }
     }
@@ -362,7 +394,7 @@ impl Guard {
     /// Releases the lock, unless it was already lost. On failure, the lease is left to expire.
     pub async fn release(mut self) -> Result<(), Error<()>> {
         let released = release_with_retry(self.attempt.release()).await;
-        self.attempt.may_hold = false;
+        self.attempt.is_pending = false;
         released.map(drop)
     }
 }

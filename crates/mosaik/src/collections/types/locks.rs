@@ -20,8 +20,9 @@ use {
 
 /// A set of named locks that share one group, for example one lock per customer order.
 ///
-/// Each name behaves like a [`Lock`](crate::collections::Lock), including its leases, tokens and
-/// need for `min_voters`. Acquiring a lock takes a single commit, and a free lock takes no space.
+/// Each name behaves like a [`Lock`](crate::collections::Lock), including its leases, tokens, order
+/// of waiters and need for `min_voters`. The limit on waiters applies to all names together.
+/// Acquiring a free lock takes a single commit, and a free lock takes no space.
 ///
 /// ```no_run
 /// use mosaik::collections::Locks;
@@ -79,7 +80,7 @@ impl Locks {
             .await
     }
 
-    /// Takes the named lock if it is free.
+    /// Takes the named lock if it is free, even if others are waiting for it.
     pub async fn try_acquire(&self, name: impl AsRef<[u8]>) -> Result<Option<Guard>, Error<()>> {
         Attempt::new(self.target(name), self.local, self.lease)
             .once()
