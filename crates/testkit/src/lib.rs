@@ -10,6 +10,7 @@ pub mod guest;
 mod namespace;
 mod process;
 pub mod router;
+pub mod small_disk;
 pub mod vectors;
 
 pub use {
