@@ -20,7 +20,7 @@ pub use disk::fuzzing;
 pub use {
     disk::{
         BackUp, BackUpError, BackUpFailure, DiskOptions, DiskStore, FileMedium, Media, Medium,
-        OpenError, SyncObserver, create_private, sync_file,
+        OpenError, Shortage, SyncObserver, create_private, sync_file,
     },
     faulty::FaultyStore,
     memory::MemoryStore,

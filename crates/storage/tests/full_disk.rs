@@ -9,13 +9,17 @@ use {
     std::{
         env,
         fs::{self, File, OpenOptions},
-        io::{BufRead, BufReader, Write},
+        io::{BufRead, BufReader},
         path::Path,
-        process::{Command, Stdio},
+        process::Stdio,
         thread,
         time::{Duration, Instant},
     },
-    testkit::{ChildGuard, TempDir, test_command},
+    testkit::{
+        ChildGuard,
+        small_disk::{self, fill, free},
+        test_command,
+    },
 };
 
 const TEST: &str = "full_disk_allows_reads_and_reopening_and_writes_resume_with_space";
@@ -157,13 +161,6 @@ fn write_and_kill(load: usize, what: &str, enough: usize, acknowledged: &mut [u6
     assert!(heard >= enough, "the writer ended by itself");
 }
 
-fn fill(filler: &Path) -> u64 {
-    let file = OpenOptions::new().append(true).create(true).open(filler);
-    let mut file = file.expect("opened");
-    while file.write_all(&[1; 4_096]).is_ok() {}
-    file.metadata().expect("known").len()
-}
-
 fn on_full_disk(disk: &Path, number: usize, load: Load) {
     let [store, filler] = ["store", "filler"].map(|name| disk.join(name));
     let mut acknowledged = vec![0; load.groups as usize];
@@ -191,10 +188,8 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     let room = 4 * load.journal_bytes + (7 << 20);
     file.set_len(0).expect("emptied");
     drop(file);
-    let free = fill(&filler);
-    let file = OpenOptions::new().write(true).open(&filler);
-    file.and_then(|file| file.set_len(free.saturating_sub(room)))
-        .expect("cut");
+    fill(&filler);
+    free(&filler, room);
     write_and_kill(number, "full", 20, &mut acknowledged);
     fill(&filler);
     let mut opened = load.open(&store).expect("the reserve lets the store open");
@@ -232,29 +227,54 @@ fn full_disk_allows_reads_and_reopening_and_writes_resume_with_space() {
             }
         }
         Ok(load) => LOADS[load.parse::<usize>().expect("a load")].write(&disk.join("store")),
-        Err(_) => {
-            let own = TempDir::new("full");
-            let script = "mount -t tmpfs -o size=96m none \"$TMPDIR\" && exec \"$@\"";
-            let unshare = || {
-                let mut command = Command::new("unshare");
-                command
-                    .args(["--user", "--map-root-user", "--mount"])
-                    .args(["sh", "-c", script, "sh"])
-                    .env("TMPDIR", own.path());
-                command
-            };
-            let mounted = match unshare().arg("true").output() {
-                Ok(output) if output.status.success() => Ok(()),
-                Ok(output) => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-                Err(error) => Err(error.to_string()),
-            };
-            if testkit::or_skip("user and mount namespaces", mounted).is_none() {
-                return;
-            }
-            let status = test_command(Some(unshare()), TEST)
-                .env(ROLE, "disk")
-                .status();
-            assert!(status.expect("unshare runs").success());
-        }
+        Err(_) => small_disk::run_test(TEST, 96, (ROLE, "disk")),
     }
+}
+
+// Guarantees: G6
+#[test]
+fn essential_batches_use_the_reserve_and_then_wait_in_order() {
+    const TEST: &str = "essential_batches_use_the_reserve_and_then_wait_in_order";
+    if env::var(ROLE).is_err() {
+        return small_disk::run_test(TEST, 32, (ROLE, "disk"));
+    }
+    let [directory, filler] = ["store", "filler"].map(|name| env::temp_dir().join(name));
+    let load = Load::new(1, 300_000, 1 << 20);
+    let mut ordinary = load.open(&directory).expect("opens");
+    let mut store = ordinary.clone().essential();
+    fill(&filler);
+    let deadline = Instant::now() + testkit::seconds(60);
+    let (mut submitted, mut done) = (0, Vec::new());
+    let mut written_while_short = 0;
+    let shortage = loop {
+        assert!(Instant::now() < deadline, "the store never blocked");
+        store.completed(&mut done);
+        let shortage = store.shortage();
+        if let Some(shortage) = shortage.filter(|shortage| shortage.is_blocked) {
+            break shortage;
+        }
+        if done.len() as u64 == submitted {
+            submitted += 1;
+            written_while_short += u32::from(shortage.is_some());
+            store.submit(load.batch(0, submitted)).expect("queued");
+        }
+        thread::yield_now();
+    };
+    assert!(written_while_short > 1, "the reserve was used");
+    let refused = ordinary.write(load.batch(1, 1));
+    assert!(matches!(refused, Err(StoreError::NoSpace { .. })));
+    let small = WriteBatch::new(GroupId::from_u64(0)).hard_state(b"later".to_vec());
+    store.submit(small).expect("queued");
+    load.check(&mut ordinary, &[done.len() as u64]);
+
+    free(&filler, shortage.needed_bytes);
+    while done.len() as u64 <= submitted || store.shortage().is_some() {
+        assert!(Instant::now() < deadline, "{shortage:?} was not enough");
+        store.completed(&mut done);
+        thread::yield_now();
+    }
+    assert!(done.iter().all(|one| one.result.is_ok()));
+    assert!(done.is_sorted_by_key(|one| one.token.0));
+    assert_eq!(load.read(&mut ordinary, 0), Ok(submitted));
+    ordinary.write(load.batch(1, 1)).expect("there is room");
 }

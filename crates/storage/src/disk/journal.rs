@@ -195,6 +195,11 @@ impl Journal {
         }
     }
 
+    /// Returns the sequence number of the last commit.
+    pub(super) const fn last(&self) -> u64 {
+        self.next - 1
+    }
+
     /// Returns the sequence number of the last commit in the inactive file. Checkpointing up to
     /// that commit early avoids a wait when the journal switches to that file and overwrites it.
     pub(super) fn idle_file_last(&self) -> u64 {

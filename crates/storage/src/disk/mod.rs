@@ -29,6 +29,7 @@ mod read;
 mod record;
 mod reserve;
 mod shared;
+mod shortage;
 mod store;
 mod sync;
 mod view;
@@ -38,6 +39,7 @@ pub use {
     copy::{BackUp, BackUpError, BackUpFailure},
     lock::{OpenError, create_private},
     medium::{FileMedium, Media, Medium, SyncObserver},
+    shortage::Shortage,
     store::{DiskOptions, DiskStore},
     sync::sync_file,
 };

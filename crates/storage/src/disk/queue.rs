@@ -46,16 +46,30 @@ impl Reply {
 pub(super) struct Pending {
     pub(super) batch: WriteBatch,
     pub(super) bytes: usize,
+    /// See [`DiskStore::essential`](super::DiskStore::essential).
+    pub(super) is_essential: bool,
     reply: Option<Reply>,
 }
 
 impl Pending {
-    pub(super) const fn new(batch: WriteBatch, bytes: usize, reply: Reply) -> Self {
+    pub(super) const fn new(
+        batch: WriteBatch,
+        bytes: usize,
+        is_essential: bool,
+        reply: Reply,
+    ) -> Self {
         Self {
             batch,
             bytes,
+            is_essential,
             reply: Some(reply),
         }
+    }
+
+    /// Returns whether the batch waits for disk space instead of failing. One that blocks a thread
+    /// never does, because that thread's handle would keep the store from closing.
+    pub(super) const fn waits_for_space(&self) -> bool {
+        self.is_essential && matches!(self.reply, Some(Reply::Later { .. }))
     }
 
     fn answer(&mut self, result: Result<(), StoreError>) -> Option<Arc<Mailbox>> {
@@ -165,6 +179,8 @@ struct QueueState {
     batches: usize,
     bytes: usize,
     closed: bool,
+    /// While batches wait for disk space, how much they need beyond a whole reserve.
+    blocked_bytes: Option<u64>,
 }
 
 pub(super) enum Taken {
@@ -198,26 +214,41 @@ impl Queue {
         &self,
         batch: WriteBatch,
         bytes: usize,
+        is_essential: bool,
         reply: Reply,
     ) -> Result<(), Box<WriteBatch>> {
         let state = lock(&self.state);
         if !self.has_capacity(&state, bytes) {
             return Err(Box::new(batch));
         }
-        self.push_into(state, Pending::new(batch, bytes, reply));
+        self.push_into(state, Pending::new(batch, bytes, is_essential, reply));
         Ok(())
     }
 
-    /// Queues a batch, blocking while the queue is full.
-    pub(super) fn push(&self, pending: Pending) {
+    /// Queues a batch, blocking while the queue is full. Returns `false` instead if the queue is
+    /// full of batches that wait for disk space.
+    pub(super) fn push(&self, pending: Pending) -> bool {
         let mut state = lock(&self.state);
         while !state.closed && !self.has_capacity(&state, pending.bytes) {
+            if state.blocked_bytes.is_some() {
+                return false;
+            }
             state = self
                 .freed
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
         self.push_into(state, pending);
+        true
+    }
+
+    pub(super) fn blocked_bytes(&self) -> Option<u64> {
+        lock(&self.state).blocked_bytes
+    }
+
+    pub(super) fn set_blocked_bytes(&self, bytes: Option<u64>) {
+        lock(&self.state).blocked_bytes = bytes;
+        self.freed.notify_all();
     }
 
     fn push_into(&self, mut state: MutexGuard<'_, QueueState>, pending: Pending) {
@@ -234,12 +265,15 @@ impl Queue {
     }
 
     /// Takes all queued batches, in order. Blocks for the first batch, then waits up to `linger`
-    /// for the queue to reach `wanted` batches.
-    pub(super) fn take(&self, wanted: usize, linger: Duration) -> Taken {
+    /// for the queue to reach `wanted` batches. With `may_be_empty`, the first wait is skipped.
+    pub(super) fn take(&self, wanted: usize, linger: Duration, may_be_empty: bool) -> Taken {
         let mut state = lock(&self.state);
         while state.waiting.is_empty() {
             if state.closed {
                 return Taken::Closed;
+            }
+            if may_be_empty {
+                break;
             }
             state = self
                 .arrived

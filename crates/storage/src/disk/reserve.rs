@@ -4,7 +4,8 @@
 //! needs space but must work on a full disk. The store therefore accepts batches only while a
 //! reserve file holds enough space to apply the whole journal. When the disk fills up, that file is
 //! truncated so that the tables can catch up. Until the reserve is refilled, the store serves reads
-//! and rejects batches.
+//! and rejects batches. The exception is essential batches, which it applies one frame at a time,
+//! for as long as the rest of the reserve covers that frame.
 
 use {
     super::{lock::failed, queue::lock},
@@ -13,7 +14,10 @@ use {
         fs::{File, Metadata, OpenOptions},
         io,
         path::{Path, PathBuf},
-        sync::Mutex,
+        sync::{
+            Mutex,
+            atomic::{AtomicU64, Ordering},
+        },
     },
 };
 
@@ -31,6 +35,8 @@ const STEP_BYTES: u64 = 1 << 20;
 pub(super) struct Reserve {
     path: PathBuf,
     state: Mutex<State>,
+    /// What the latest refill could not allocate. Readable while a slow refill holds `state`.
+    missing: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -50,15 +56,18 @@ impl Reserve {
             Err(error) => return Err(failed(&path, "find", &error)),
         };
         let state = Mutex::new(State { wanted: 0, held });
-        Ok(Self { path, state })
+        Ok(Self {
+            path,
+            state,
+            missing: AtomicU64::new(0),
+        })
     }
 
     /// Sizes the reserve for a journal of `journal_bytes`. On a full disk this fails, and
     /// [`Self::is_whole`] returns `false` until the reserve is refilled.
     pub(super) fn cover(&self, journal_bytes: u64) -> Result<(), StoreError> {
-        let mut state = lock(&self.state);
-        state.wanted = space_for(journal_bytes);
-        self.fill(&mut state)
+        lock(&self.state).wanted = space_for(journal_bytes);
+        self.refill()
     }
 
     /// Extends the reserve before the journal grows to `journal_bytes`. On a full disk this fails
@@ -81,6 +90,16 @@ impl Reserve {
         state.held >= state.wanted
     }
 
+    /// Returns `true` if the reserve holds enough space to apply `journal_bytes` of the journal.
+    pub(super) fn covers(&self, journal_bytes: u64) -> bool {
+        lock(&self.state).held >= space_for(journal_bytes)
+    }
+
+    /// Returns how many bytes the reserve lacked after the latest attempt to refill it.
+    pub(super) fn missing(&self) -> u64 {
+        self.missing.load(Ordering::Relaxed)
+    }
+
     /// Frees the reserved disk space for the database. Returns `false` if there was none.
     pub(super) fn release(&self) -> Result<bool, StoreError> {
         let mut state = lock(&self.state);
@@ -99,7 +118,11 @@ impl Reserve {
     }
 
     pub(super) fn refill(&self) -> Result<(), StoreError> {
-        self.fill(&mut lock(&self.state))
+        let mut state = lock(&self.state);
+        let filled = self.fill(&mut state);
+        let missing = state.wanted.saturating_sub(state.held);
+        self.missing.store(missing, Ordering::Relaxed);
+        filled
     }
 
     fn fill(&self, state: &mut State) -> Result<(), StoreError> {
@@ -126,6 +149,11 @@ impl Reserve {
 /// Returns the disk space needed to apply a journal of `journal_bytes`.
 pub(super) const fn space_for(journal_bytes: u64) -> u64 {
     TABLES_PER_JOURNAL * journal_bytes + REPLACED_BYTES
+}
+
+/// Returns the disk space needed to extend the journal by `bytes`, including the reserve for them.
+pub(super) const fn space_to_grow(bytes: u64) -> u64 {
+    bytes + TABLES_PER_JOURNAL * bytes
 }
 
 /// Returns `true` if the file is sparse, which can happen when the directory is copied.

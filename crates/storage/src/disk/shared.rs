@@ -83,9 +83,12 @@ impl Shared {
             return Err(error.clone());
         }
         let database = lock(&self.database).clone();
-        database.ok_or_else(|| StoreError::NoSpace {
-            file: self.file.clone(),
-        })
+        database.ok_or_else(|| self.no_space())
+    }
+
+    pub(super) fn no_space(&self) -> StoreError {
+        let file = self.file.clone();
+        StoreError::NoSpace { file }
     }
 
     /// Reads from the tables without waiting for them to catch up with the journal.

@@ -17,6 +17,7 @@ use {
         record::{NodeRecord, Origin},
         reserve::{Reserve, space_for},
         shared::{Home, Shared},
+        shortage::Shortage,
         view::View,
         writer::Writer,
     },
@@ -77,7 +78,8 @@ impl Default for DiskOptions {
 ///   [`StoreError::Stopped`] from then on. The store does not touch the file again.
 /// - If the disk is full, batches fail with [`StoreError::NoSpace`]. Everything stored can still be
 ///   read, and batches are accepted again once there is room. A store in a directory keeps some space
-///   in reserve, so that it can be opened again on a full disk.
+///   in reserve, so that it can be opened again on a full disk. See also [`Self::shortage`] and
+///   [`Self::essential`].
 /// - Opening a store discards a last commit that a crash interrupted. Any other damage is an error
 ///   that names the file and position. The store cannot tell damage to the very last commit from an
 ///   interrupted commit.
@@ -85,6 +87,7 @@ pub struct DiskStore {
     shared: Arc<Shared>,
     mailbox: Arc<Mailbox>,
     next_token: u64,
+    is_essential: bool,
     place: Arc<Place>,
     /// Stops the writer when the last handle is dropped.
     thread: Arc<Thread>,
@@ -140,6 +143,7 @@ impl Clone for DiskStore {
             shared: Arc::clone(&self.shared),
             mailbox: Arc::default(),
             next_token: 0,
+            is_essential: false,
             place: Arc::clone(&self.place),
             thread: Arc::clone(&self.thread),
         }
@@ -311,6 +315,25 @@ impl DiskStore {
         self.place.origin.copy
     }
 
+    /// Makes this handle's batches essential. Clones of the handle are ordinary ones.
+    ///
+    /// On a full disk, essential batches may use up the store's reserve. If that is not enough,
+    /// submitted ones wait for space, in order, and fail with [`StoreError::NoSpace`] only when the
+    /// store closes; [`write`](LogStore::write) never waits. The caller should watch
+    /// [`shortage`](Self::shortage), and write as little as it can meanwhile.
+    #[must_use]
+    pub const fn essential(mut self) -> Self {
+        self.is_essential = true;
+        self
+    }
+
+    /// Returns how much disk space the store lacks, or `None` if it accepts all batches.
+    pub fn shortage(&self) -> Option<Shortage> {
+        let reserve = self.shared.home.reserve.as_ref();
+        let missing = reserve.map_or(0, Reserve::missing);
+        Shortage::of(missing, self.shared.queue.blocked_bytes())
+    }
+
     /// The directory that holds the store.
     pub fn directory(&self) -> &Path {
         self.shared.directory()
@@ -443,6 +466,7 @@ impl DiskStore {
             shared,
             mailbox: Arc::default(),
             next_token: 0,
+            is_essential: false,
             place: Arc::new(Place::new(origin, None)),
             thread,
         })
@@ -591,7 +615,11 @@ impl LogStore for DiskStore {
             handle: Arc::clone(&self.mailbox),
             token,
         };
-        if let Err(batch) = self.shared.queue.try_push(batch, bytes, reply) {
+        if let Err(batch) = self
+            .shared
+            .queue
+            .try_push(batch, bytes, self.is_essential, reply)
+        {
             self.mailbox.release();
             return Err(SubmitError::Full(batch));
         }
@@ -611,7 +639,10 @@ impl LogStore for DiskStore {
         let bytes = self.check(&batch)?;
         let slot = Arc::new(Slot::default());
         let reply = Reply::Waiting(Arc::clone(&slot));
-        self.shared.queue.push(Pending::new(batch, bytes, reply));
+        let pending = Pending::new(batch, bytes, self.is_essential, reply);
+        if !self.shared.queue.push(pending) {
+            return Err(self.shared.no_space());
+        }
         slot.wait()
     }
 

@@ -10,6 +10,7 @@ use {
         pipeline::Frame,
         queue::{Pending, Taken},
         read,
+        reserve::space_to_grow,
         shared::Shared,
     },
     mosaik_protocol::store::{GroupId, GroupState, StoreError, WriteBatch},
@@ -26,8 +27,17 @@ const MAX_LINGER: Duration = Duration::from_millis(2);
 /// Before a commit, the writer waits for more batches for up to `1 / LINGER_DIVISOR` of the time
 /// that the previous commit took.
 const LINGER_DIVISOR: u32 = 8;
+/// How long batches that lack disk space wait before the next attempt.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How long batches must have waited before the store counts as blocked. Shorter waits are normal
+/// on a full disk, while the applier uses the reserve.
+const BLOCKED_AFTER: Duration = Duration::from_millis(500);
 
 type Results = Vec<Result<(), StoreError>>;
+
+const fn lacks_space(result: &Result<(), StoreError>) -> bool {
+    matches!(result, Err(StoreError::NoSpace { .. }))
+}
 
 pub(super) struct Writer {
     shared: Arc<Shared>,
@@ -53,37 +63,70 @@ impl Writer {
     pub(super) fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let (mut wanted, mut linger) = (1, Duration::ZERO);
-        while let Taken::Batches(mut batches) = shared.queue.take(wanted, linger) {
+        // Batches that wait for disk space, and since when some have been waiting.
+        let (mut held, mut held_since) = (Vec::new(), None);
+        let mut is_closed = false;
+        while !is_closed {
+            let mut batches = mem::take(&mut held);
+            match shared.queue.take(wanted, linger, !batches.is_empty()) {
+                Taken::Batches(taken) => batches.extend(taken),
+                Taken::Closed => is_closed = true,
+            }
             let began = Instant::now();
             let results = self.commit(&mut batches);
             linger = (began.elapsed() / LINGER_DIVISOR).min(MAX_LINGER);
             wanted = batches.len() + shared.queue.waiting();
-            shared
-                .queue
-                .answer(batches.into_iter().zip(results).collect());
+            let mut ended = Vec::with_capacity(batches.len());
+            for (pending, result) in batches.into_iter().zip(results) {
+                if lacks_space(&result) && pending.waits_for_space() && !is_closed {
+                    held.push(pending);
+                } else {
+                    ended.push((pending, result));
+                }
+            }
+            if !held.is_empty() {
+                (wanted, linger) = (1, RETRY_DELAY);
+                if held_since.get_or_insert(began).elapsed() >= BLOCKED_AFTER {
+                    let needed = space_to_grow(self.journal_growth());
+                    shared.queue.set_blocked_bytes(Some(needed));
+                }
+            } else if held_since.take().is_some() {
+                shared.queue.set_blocked_bytes(None);
+            }
+            shared.queue.answer(ended);
         }
         shared.pipeline.close();
     }
 
-    /// Writes the valid batches to the journal and moves them out of `batches`.
+    /// Writes the valid batches to the journal and, if that succeeds, moves them out of `batches`.
     fn commit(&mut self, batches: &mut [Pending]) -> Results {
         self.frame.clear();
         let mut before: BTreeMap<GroupId, Option<Ahead>> = BTreeMap::new();
         let mut accepted = Vec::with_capacity(batches.len());
         let mut results: Results = Vec::with_capacity(batches.len());
-        for Pending { batch, bytes, .. } in batches {
+        let reserve = self.shared.home.reserve.as_ref();
+        let is_short = reserve.is_some_and(|reserve| !reserve.is_whole());
+        // Once a batch has to wait, later ones must not overtake it.
+        let mut is_held_up = false;
+        for pending in batches {
+            let batch = &pending.batch;
             let known = before.contains_key(&batch.group);
             let undo = if known {
                 None
             } else {
                 self.groups.get(&batch.group).cloned()
             };
-            let result = self.validate(batch);
+            let has_space = !is_held_up && (pending.is_essential || !is_short);
+            let result = match self.shared.stopped(batch.group) {
+                Some(stopped) => Err(stopped),
+                None if has_space => self.validate(batch),
+                None => Err(self.shared.no_space()),
+            };
+            is_held_up |= lacks_space(&result) && pending.waits_for_space();
             if result.is_ok() {
                 before.entry(batch.group).or_insert(undo);
                 self.frame.push(batch);
-                let next = WriteBatch::new(batch.group);
-                accepted.push((mem::replace(batch, next), *bytes));
+                accepted.push(pending);
             }
             results.push(result);
         }
@@ -107,17 +150,33 @@ impl Writer {
         }
     }
 
-    fn journal_frame(&mut self, accepted: Vec<(WriteBatch, usize)>) -> Result<(), StoreError> {
-        let pipeline = &self.shared.pipeline;
-        let bytes = accepted.iter().map(|(_, bytes)| bytes).sum();
-        if let Some(reserve) = &self.shared.home.reserve {
-            // Reject writes until enough disk space is reserved to apply them to the tables.
-            if !reserve.is_whole() {
-                let file = self.shared.file.clone();
-                return Err(StoreError::NoSpace { file });
-            }
-            reserve.grow(self.journal.size_with(self.frame.len()))?;
+    /// Returns by how many bytes the current frame would extend the journal's files.
+    fn journal_growth(&self) -> u64 {
+        self.journal.size_with(self.frame.len()) - self.journal.size_with(0)
+    }
+
+    /// Fails unless enough disk space is reserved to apply the current frame to the tables.
+    fn reserve_space(&self, is_essential: bool) -> Result<(), StoreError> {
+        let Some(reserve) = &self.shared.home.reserve else {
+            return Ok(());
+        };
+        if reserve.is_whole() {
+            return reserve.grow(self.journal.size_with(self.frame.len()));
         }
+        if is_essential && self.journal_growth() == 0 {
+            // With all earlier frames in the tables, the reserve has to cover only this one.
+            self.shared.pipeline.wait_checkpoint(self.journal.last())?;
+            if reserve.covers(self.frame.len()) {
+                return Ok(());
+            }
+        }
+        Err(self.shared.no_space())
+    }
+
+    fn journal_frame(&mut self, accepted: Vec<&mut Pending>) -> Result<(), StoreError> {
+        self.reserve_space(accepted.iter().all(|pending| pending.is_essential))?;
+        let pipeline = &self.shared.pipeline;
+        let bytes = accepted.iter().map(|pending| pending.bytes).sum();
         let must_be_applied = self.journal.must_be_applied(self.frame.len());
         if must_be_applied > 0 {
             pipeline.wait_checkpoint(must_be_applied)?;
@@ -128,7 +187,11 @@ impl Writer {
                 self.shared.pipeline.set_blocked(error.stopped());
             }
         })?;
-        let batches = accepted.into_iter().map(|(batch, _)| batch).collect();
+        let take = |pending: &mut Pending| {
+            let empty = WriteBatch::new(pending.batch.group);
+            mem::replace(&mut pending.batch, empty)
+        };
+        let batches = accepted.into_iter().map(take).collect();
         pipeline.push(Frame {
             sequence,
             batches,
@@ -143,9 +206,6 @@ impl Writer {
     /// Checks whether a batch is valid, and if so, advances the state of its group.
     fn validate(&mut self, batch: &WriteBatch) -> Result<(), StoreError> {
         let group = batch.group;
-        if let Some(stopped) = self.shared.stopped(group) {
-            return Err(stopped);
-        }
         let shared = &self.shared;
         let validated = guard(&shared.file, || {
             let ahead = match self.groups.entry(group) {
