@@ -158,5 +158,10 @@ impl<M: StateMachine> Group<M> {
 
 fn obstacle(status: &GroupStatus) -> Option<ManageError> {
     let refused = status.refused_by.map(|_| ManageError::NotAllowed);
-    refused.or_else(|| status.stall.clone().map(Box::new).map(ManageError::Stalled))
+    // A full disk is no reason to recover the group, and must not keep a member from leaving it.
+    let stall = status
+        .stall
+        .clone()
+        .filter(|stall| stall.needed_bytes.is_none());
+    refused.or_else(|| stall.map(Box::new).map(ManageError::Stalled))
 }

@@ -83,6 +83,7 @@ pub(crate) trait Machine: Send + Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SaveError {
     Cannot,
+    NoSpace,
     Failed(String),
     /// Cancelled because the group is ending or the state is being replaced.
     Ended,

@@ -6,7 +6,7 @@ use {
     mosaik_primitives::ShortFmtExt,
 };
 
-/// Why a group cannot commit commands. Its `Display` names the missing voters and the remedy.
+/// Why a group cannot commit commands. Its `Display` names the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stall {
@@ -32,10 +32,21 @@ pub struct Stall {
     /// The id of a process on this machine that holds the group's state but does not answer. This
     /// member has no state yet, and waits for that process instead of starting the group empty.
     pub silent_process: Option<u32>,
+    /// Set if this node's disk is full: how much space must be freed. Until then this node refuses
+    /// commands but answers queries, and other members may continue without it.
+    pub needed_bytes: Option<u64>,
 }
 
 impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(bytes) = self.needed_bytes {
+            return write!(
+                f,
+                "the disk of this node's data directory is full: it serves reads, and accepts writes \
+                 again once at least {} MiB are freed",
+                bytes >> 20
+            );
+        }
         f.write_str("the group cannot continue: ")?;
         // Name the network too, because groups in different networks can have the same id.
         let (group, network) = (self.group.short(), self.network.short());

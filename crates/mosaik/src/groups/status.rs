@@ -109,7 +109,8 @@ pub struct GroupStatus {
     pub can_lose: Option<u32>,
     /// Whether the group is idle and has stopped sending heartbeats.
     pub quiet: bool,
-    /// Why the group cannot continue, if it has been without a majority for a few seconds.
+    /// Why the group cannot continue, if it has been without a majority for a few seconds or this
+    /// node's disk is full.
     pub stall: Option<Stall>,
     /// A member that rejected this node's tickets. Set only while no member admits this node. While
     /// it is set, commands and strong queries fail with `NotAllowed`.

@@ -307,12 +307,13 @@ impl Member {
     }
 
     fn not_saved(&mut self, snapshot: Stored, error: SaveError, io: &mut Io) {
-        if matches!(error, SaveError::Failed(_)) {
+        if matches!(error, SaveError::Failed(_) | SaveError::NoSpace) {
             self.shared.metrics.snapshots_failed.increment(1);
         }
         match (snapshot, error) {
-            (Stored::Own { .. }, SaveError::Ended) => {}
-            (Stored::Received { meta }, SaveError::Ended) => {
+            // A full disk is reported for the whole node.
+            (Stored::Own { .. }, SaveError::Ended | SaveError::NoSpace) => {}
+            (Stored::Received { meta }, SaveError::Ended | SaveError::NoSpace) => {
                 self.handle(Input::SnapshotFailed(meta.last), io);
             }
             (Stored::Own { .. }, SaveError::Cannot) => self.compaction.cannot_save = true,

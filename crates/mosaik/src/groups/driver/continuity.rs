@@ -13,9 +13,9 @@ use {
 };
 
 impl Member {
-    pub(super) fn on_stall(&self, stall: Option<&consensus::Stall>, io: &Io) -> Event {
+    pub(super) fn on_stall(&mut self, stall: Option<&consensus::Stall>, io: &Io) {
         let group = *self.config.group_id();
-        let stall = stall.map(|stall| Stall {
+        self.stall = stall.map(|stall| Stall {
             group,
             network: *io.links.network_id(),
             missing: stall.missing.iter().filter_map(peer_id).collect(),
@@ -31,14 +31,41 @@ impl Member {
                 .iter()
                 .find(|(peer, _)| stall.silent_holder == Some(peer_key(peer)))
                 .map(|(_, process)| *process),
+            needed_bytes: None,
         });
-        self.shared.status.lock().stall.clone_from(&stall);
-        let Some(stall) = stall else {
-            tracing::info!(?group, "the group has resumed");
-            return Event::Resumed;
+        if let Some(stall) = self.stall.as_ref().filter(|_| self.low_space.is_none()) {
+            tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
+        }
+        self.publish_stall(io);
+    }
+
+    /// Publishes why the group cannot continue, if that has changed. A full disk takes precedence:
+    /// it makes voters appear to be missing, and recovering the group would not help.
+    pub(super) fn publish_stall(&mut self, io: &Io) {
+        let group = *self.config.group_id();
+        let stall = match self.low_space {
+            None => self.stall.clone(),
+            Some(low) => Some(Stall {
+                group,
+                network: *io.links.network_id(),
+                missing: Vec::new(),
+                voters: self.core.status().membership.voters().len(),
+                writers_needed: 0,
+                restarted: 0,
+                restore_conflict: None,
+                silent_process: None,
+                needed_bytes: Some(low.shortage.needed_bytes),
+            }),
         };
-        tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
-        Event::Stalled(stall)
+        if std::mem::replace(&mut self.shared.status.lock().stall, stall.clone()) == stall {
+            return;
+        }
+        if stall.is_none() {
+            tracing::info!(?group, "the group has resumed");
+        }
+        self.events
+            .push(stall.map_or(Event::Resumed, Event::Stalled));
+        self.touched = true;
     }
 
     /// Switches from the Raft history `from` to its successor `into`, keeping the machine's state.

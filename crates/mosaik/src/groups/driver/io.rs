@@ -19,6 +19,7 @@ use {
         time::{Instant, UnixMillis},
     },
     mosaik_protocol::consensus::{Outputs, PeerKey, ProcessId},
+    mosaik_storage::Shortage,
     std::{sync::Arc, time::SystemTime},
 };
 
@@ -36,6 +37,9 @@ pub(super) struct Io {
     pub(super) peers: Peers,
     /// The node's store. `None` without a data directory.
     pub(super) disk: Option<Disk>,
+    /// The disk space that the store lacked at the start of this iteration.
+    pub(super) shortage: Option<Shortage>,
+    pub(super) space_timer: Option<Instant>,
     /// Scratch space for a core's outputs.
     pub(super) outputs: Outputs,
     /// This process's id, and the record by which other nodes on this machine can tell that the
@@ -65,6 +69,8 @@ impl Io {
             timers: Timers::default(),
             peers,
             disk,
+            shortage: None,
+            space_timer: None,
             outputs: Outputs::new(),
             presence: None,
             holders: Holders::default(),

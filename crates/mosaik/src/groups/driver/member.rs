@@ -12,6 +12,7 @@ use {
         linger::{Batch, Linger},
         pacing::Pacing,
         probe::Probing,
+        space::LowSpace,
         timers::Timer,
     },
     crate::{
@@ -23,6 +24,7 @@ use {
             event::Event,
             lanes::Hello,
             setup::{Join, Machine, SharedGuard, StoredState},
+            stall::Stall,
             status::{self, GroupStatus},
             store::{Done, Purpose, Store},
             when::Leadership,
@@ -108,7 +110,7 @@ pub(super) struct Member {
     pub(super) compaction: Compaction,
     pub(super) carrying: Carrying,
     /// Whether the core received input in this round.
-    touched: bool,
+    pub(super) touched: bool,
     /// This round's events, emitted after the published status reflects them.
     pub(super) events: Vec<Event>,
     timer: Option<Instant>,
@@ -119,6 +121,9 @@ pub(super) struct Member {
     leader: Option<(consensus::Member, PeerId)>,
     pub(super) probing: Probing,
     pub(super) pacing: Pacing,
+    /// The stall that the consensus core has reported.
+    pub(super) stall: Option<Stall>,
+    pub(super) low_space: Option<LowSpace>,
     /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
     /// This member's incarnation number when [`is_role_settled`] last returned `true`. The
@@ -197,6 +202,8 @@ impl Member {
             leader: None,
             probing: Probing::default(),
             pacing: Pacing::new(io.now),
+            stall: None,
+            low_space: None,
             stateless: false,
             settled,
             paced_as: None,
@@ -234,6 +241,10 @@ impl Member {
         if self.stateless {
             // Reject the proposal, because reporting its outcome needs a running state machine.
             propose.reply.send(Outcome::NotDone(NotDone::Stopped));
+            return;
+        }
+        if self.low_space.is_some() {
+            propose.reply.send(Outcome::NotDone(NotDone::Offline));
             return;
         }
         let id = self.proposals.insert(Waiting {
@@ -341,6 +352,8 @@ impl Member {
     pub(super) fn on_fetched(&mut self, from: LogIndex, entries: Result<Vec<Entry>, StoreError>) {
         match entries {
             Ok(entries) => self.inputs.push_back(Input::Fetched { from, entries }),
+            // The core fetches again after an empty result.
+            Err(StoreError::NoSpace { .. }) => self.on_fetched(from, Ok(Vec::new())),
             Err(error) => self.halt(Halted::Storage(error.to_string().into())),
         }
     }

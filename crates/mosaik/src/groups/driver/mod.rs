@@ -28,6 +28,7 @@ mod peers;
 mod probe;
 mod refusals;
 mod run;
+mod space;
 mod timers;
 
 pub(super) use {

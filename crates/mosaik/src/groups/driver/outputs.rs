@@ -34,7 +34,7 @@ impl Member {
         for output in outputs.drain(..) {
             match output {
                 Output::Send(mut message) => {
-                    if self.prepare(&mut message, io) {
+                    if !self.is_cut_off() && self.prepare(&mut message, io) {
                         self.send(message, io.now);
                     }
                 }
@@ -251,7 +251,7 @@ impl Member {
                 );
                 return;
             }
-            CoreEvent::Stalled(ref stall) => self.on_stall(stall.as_ref(), io),
+            CoreEvent::Stalled(ref stall) => return self.on_stall(stall.as_ref(), io),
             CoreEvent::LastCopy => {
                 tracing::warn!(
                     group = ?self.config.group_id(),
@@ -334,6 +334,10 @@ impl Member {
         let mut message = Message::decode(message).map_err(|_| "malformed consensus message")?;
         if message.from.peer != key {
             return Err("message with a forged sender");
+        }
+        if self.lacks_space_for(&message.body) {
+            metrics.messages_dropped.increment(1);
+            return Ok(());
         }
         if !self.may_send(key, peer, &mut message) {
             return Ok(());

@@ -167,6 +167,7 @@ impl Driver {
                 () = inbox.ready() => false,
             };
             self.io.update_now();
+            self.review_space();
             if catalog_changed {
                 self.catalog.mark_unchanged();
                 self.read_catalog();
@@ -188,6 +189,7 @@ impl Driver {
             }
             self.fire();
             self.finish_round();
+            self.watch_space();
             self.io.peers.flush();
         }
     }
@@ -316,7 +318,7 @@ impl Driver {
             self.settling.insert(join.slot, join);
             return;
         }
-        let mut reader = disk.reader();
+        let mut reader = disk.reader().essential();
         let inbox = Arc::clone(&self.io.inbox);
         self.io.spawn_blocking(move || {
             let (id, fresh) = (*join.config.group_id(), join.core.incarnation);
@@ -353,7 +355,14 @@ impl Driver {
             }
             Err(error) => {
                 self.opening.remove(&join.slot);
-                join.refuse(Some(Halted::Storage(error.to_string().into())));
+                let why = match (&error, self.io.shortage) {
+                    (StoreError::NoSpace { .. }, Some(shortage)) => format!(
+                        "{error}: free at least {} MiB, and join the group again",
+                        shortage.needed_bytes >> 20
+                    ),
+                    _ => error.to_string(),
+                };
+                join.refuse(Some(Halted::Storage(why.into())));
                 self.free(join.config.group_id());
             }
         }
@@ -412,7 +421,8 @@ impl Driver {
             }
         };
         match started {
-            Ok(member) => {
+            Ok(mut member) => {
+                member.on_shortage(&self.io);
                 self.io.list(id, member.observes);
                 self.members.insert(slot, member);
                 self.dirty.insert(slot);
@@ -468,6 +478,7 @@ impl Driver {
                 Timer::Probe(slot) => self.on_probe_timer(slot),
                 Timer::Pacing(slot) => self.with(slot, Member::on_pacing_timer),
                 Timer::Lane(peer) => self.io.peers.on_timer(peer),
+                Timer::Space => self.on_space_timer(),
             }
         }
     }

@@ -19,6 +19,8 @@ pub(super) enum Timer {
     Pacing(Slot),
     /// The next attempt to open a lane.
     Lane(PeerId),
+    /// The next review of the store's disk space.
+    Space,
 }
 
 /// An ordered set of deadlines. Idle groups have none.

@@ -15,7 +15,7 @@ use {
         Replica, guarded,
     },
     mosaik_primitives::Digest,
-    mosaik_storage::LogStore,
+    mosaik_storage::{LogStore, StoreError},
     std::io::{self, Write},
 };
 
@@ -141,17 +141,16 @@ fn save<M: StateMachine>(
     if is_cancelled() {
         return Ok(Err(SaveError::Ended));
     }
+    let not_stored = |error| match error {
+        StoreError::NoSpace { .. } => SaveError::NoSpace,
+        other => SaveError::Failed(other.to_string()),
+    };
     Ok(match saved {
-        Ok(true) => out
-            .finish()
-            .map_err(|error| SaveError::Failed(error.to_string())),
+        Ok(true) => out.finish().map_err(not_stored),
         Ok(false) => Err(SaveError::Cannot),
-        Err(error) => {
-            let why = out
-                .failure()
-                .map_or_else(|| error.to_string(), |why| why.to_string());
-            Err(SaveError::Failed(why))
-        }
+        Err(error) => Err(out
+            .failure()
+            .map_or_else(|| SaveError::Failed(error.to_string()), not_stored)),
     })
 }
 

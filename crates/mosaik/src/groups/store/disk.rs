@@ -8,10 +8,13 @@ use {
         self, Entry, HardState, LogIndex, Position, Restored, Term, Token, Write,
     },
     mosaik_storage::{
-        Completion, DiskStore, GroupState, Incarnation, LogStore, SnapshotMeta, StoreError,
-        SubmitError, WriteBatch,
+        Completion, DiskStore, GroupState, Incarnation, LogStore, Shortage, SnapshotMeta,
+        StoreError, SubmitError, WriteBatch,
     },
-    std::collections::{HashMap, VecDeque},
+    std::{
+        collections::{HashMap, VecDeque},
+        path::Path,
+    },
 };
 
 /// Bytes of a log read at a time when a member starts.
@@ -56,7 +59,7 @@ pub(crate) struct Disk {
 impl Disk {
     pub(crate) fn new(store: DiskStore) -> Self {
         Self {
-            store,
+            store: store.essential(),
             waiting: HashMap::new(),
             overflow: VecDeque::new(),
             refused: Vec::new(),
@@ -66,6 +69,18 @@ impl Disk {
 
     pub(crate) fn reader(&self) -> DiskStore {
         self.store.clone()
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        self.store.directory()
+    }
+
+    pub(crate) fn shortage(&self) -> Option<Shortage> {
+        self.store.shortage()
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        !self.waiting.is_empty() || !self.saving.is_empty()
     }
 
     /// Submits writes that the consensus core requested. [`Disk::done`] reports the result.
