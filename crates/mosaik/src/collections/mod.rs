@@ -92,6 +92,7 @@ mod state;
 mod ticking;
 mod token;
 mod transaction;
+mod turns;
 mod type_names;
 mod types;
 mod value;

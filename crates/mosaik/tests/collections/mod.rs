@@ -4,11 +4,14 @@ mod apart;
 mod content;
 mod durable;
 mod expiry;
+#[cfg(target_os = "linux")]
+mod full_disk;
 mod handles;
 mod kinds;
 mod lifecycle;
 #[cfg(target_os = "linux")]
 mod linearizable;
+mod lock_turns;
 mod locks;
 mod named_locks;
 mod outcomes;

@@ -26,6 +26,7 @@ mod tests;
 #[cfg(test)]
 mod timed_tests;
 pub(crate) mod timers;
+pub(crate) mod waiters;
 
 use serde::{Deserialize, Serialize};
 pub(crate) use {
@@ -42,6 +43,7 @@ pub(crate) use {
     single::{CellKind, OnceKind, Single, SingleOperation},
     table::{KeyHasher, PREFETCH_BATCH, Table, Tabled},
     timers::{Clock, Timer, Timers},
+    waiters::{Turn, Waiters},
 };
 
 /// The context of a command being applied. It is identical on every member.

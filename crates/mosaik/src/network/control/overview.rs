@@ -224,11 +224,11 @@ impl GroupOverview {
         let death = consensus
             .heartbeat_interval
             .saturating_mul(consensus.max_missed_heartbeats);
-        let conflict = status
-            .stall
-            .as_ref()
-            .filter(|stall| stall.restore_conflict.is_some() && stall.missing.is_empty());
-        shown.not_alone = conflict
+        let has_other_remedy = status.stall.as_ref().filter(|stall| {
+            stall.needed_bytes.is_some()
+                || stall.restore_conflict.is_some() && stall.missing.is_empty()
+        });
+        shown.not_alone = has_other_remedy
             .map(ToString::to_string)
             .or_else(|| shown.objection(death));
         shown
