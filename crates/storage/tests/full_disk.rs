@@ -236,10 +236,10 @@ fn full_disk_allows_reads_and_reopening_and_writes_resume_with_space() {
 fn essential_batches_use_the_reserve_and_then_wait_in_order() {
     const TEST: &str = "essential_batches_use_the_reserve_and_then_wait_in_order";
     if env::var(ROLE).is_err() {
-        return small_disk::run_test(TEST, 32, (ROLE, "disk"));
+        return small_disk::run_test(TEST, 48, (ROLE, "disk"));
     }
     let [directory, filler] = ["store", "filler"].map(|name| env::temp_dir().join(name));
-    let load = Load::new(1, 300_000, 1 << 20);
+    let load = Load::new(1, 300_000, 4 << 20);
     let mut ordinary = load.open(&directory).expect("opens");
     let mut store = ordinary.clone().essential();
     fill(&filler);
@@ -254,6 +254,8 @@ fn essential_batches_use_the_reserve_and_then_wait_in_order() {
             break shortage;
         }
         if done.len() as u64 == submitted {
+            // Reading waits for the tables, so the store notices the full disk before the next batch.
+            assert_eq!(load.read(&mut ordinary, 0), Ok(submitted));
             submitted += 1;
             written_while_short += u32::from(shortage.is_some());
             store.submit(load.batch(0, submitted)).expect("queued");
