@@ -65,8 +65,8 @@ impl Waiter {
         if is_free && turn.behind.is_none() && may_ask {
             return Step::Acquire;
         }
-        let patience = GRACE + STAGGER * turn.position as u32;
-        let evict_at = self.idle.map(|(_, since)| since + patience);
+        let grace = GRACE + STAGGER * turn.position as u32;
+        let evict_at = self.idle.map(|(_, since)| since + grace);
         let repeat_at = match self.waited {
             Some((at, _)) if turn.is_listed => at + REPEAT_INTERVAL,
             Some((at, false)) => at + FULL_DELAY,
