@@ -23,6 +23,16 @@ pub fn test_command(launcher: Option<Command>, test: &str) -> Command {
         None => Command::new(binary),
     };
     command.args(["--exact", test, "--nocapture"]);
+    without_proxies(&mut command);
+    command
+}
+
+/// Keeps a command from inheriting this machine's proxy settings, so that it contacts only proxies
+/// that the test has started.
+pub fn without_proxies(command: &mut Command) -> &mut Command {
+    for name in ["http_proxy", "https_proxy", "no_proxy"] {
+        command.env_remove(name).env_remove(name.to_uppercase());
+    }
     command
 }
 

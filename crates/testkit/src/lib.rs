@@ -14,7 +14,7 @@ pub mod small_disk;
 pub mod vectors;
 
 pub use {
-    child::{ChildGuard, for_each_line, piped, test_command},
+    child::{ChildGuard, for_each_line, piped, test_command, without_proxies},
     directory::TempDir,
     environment::{load, or_skip, seconds},
     namespace::Namespace,

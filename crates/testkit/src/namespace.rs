@@ -4,7 +4,7 @@
 //! test leaves nothing behind.
 
 use {
-    crate::ChildGuard,
+    crate::{ChildGuard, without_proxies},
     std::{
         io::{BufRead, BufReader, Write},
         process::{ChildStdin, Command, Stdio},
@@ -82,7 +82,7 @@ impl Namespace {
         if self.users {
             command.args(["--user", "--preserve-credentials"]);
         }
-        command.arg("--");
+        without_proxies(&mut command).arg("--");
         command
     }
 
