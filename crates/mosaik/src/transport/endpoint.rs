@@ -4,7 +4,6 @@ use {
     super::{
         ALPN,
         address_book::AddressBook,
-        handshake,
         links::Others,
         preset::Preset,
         relay::{Everywhere, Gate, Relays},
@@ -18,12 +17,10 @@ use {
         Endpoint, RelayMode, SecretKey,
         endpoint::{
             BindError, BindOpts, IdleTimeout, InvalidSocketAddr, MtuDiscoveryConfig,
-            PortmapperConfig, QuicTransportConfig, VarInt, presets,
+            PortmapperConfig, QuicTransportConfig, VarInt,
         },
-        tls::CaTlsConfig,
     },
     mosaik_primitives::Limits,
-    rustls_pki_types::CertificateDer,
     std::collections::BTreeSet,
 };
 
@@ -56,7 +53,6 @@ pub(crate) struct Settings<'w> {
     pub(crate) preset: Preset,
     pub(crate) addresses: &'w BTreeSet<SocketAddr>,
     pub(crate) limits: &'w Limits,
-    pub(crate) relay_roots: &'w [CertificateDer<'static>],
     pub(crate) mode: &'w RelayMode,
     pub(crate) relays: &'w Relays,
     pub(crate) gate: Option<&'w Gate>,
@@ -94,8 +90,10 @@ where
         RelayMode::Disabled => RelayMode::Disabled,
         _ => RelayMode::Custom(settings.relays.used().clone()),
     };
-    let mut builder = Endpoint::builder(presets::Minimal)
-        .crypto_provider(handshake::crypto())
+    let mut builder = settings
+        .relays
+        .outbound()
+        .endpoint()
         .secret_key(settings.secret_key.clone())
         .alpns(vec![ALPN.to_vec()])
         .relay_mode(relays)
@@ -108,10 +106,6 @@ where
     }
     if let Some(proxy) = settings.gate.and_then(|gate| gate.url().ok()) {
         builder = builder.proxy_url(proxy.into());
-    }
-    if !settings.relay_roots.is_empty() {
-        let roots = settings.relay_roots.iter().cloned();
-        builder = builder.ca_tls_config(CaTlsConfig::default().with_extra_roots(roots));
     }
     if !settings.addresses.is_empty() {
         builder = builder.clear_ip_transports();

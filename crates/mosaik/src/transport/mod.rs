@@ -5,11 +5,14 @@
 
 pub(crate) mod address_book;
 pub(crate) mod close;
+pub(crate) mod closer;
 pub(crate) mod endpoint;
-pub(crate) mod handshake;
+mod handshake;
 pub(crate) mod links;
+pub(crate) mod outbound;
 mod path;
 mod preset;
+mod proxy;
 pub(crate) mod relay;
 pub(crate) mod tasks;
 pub(crate) mod waking;

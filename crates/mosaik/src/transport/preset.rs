@@ -8,6 +8,9 @@ use core::{fmt, str::FromStr};
 /// `local`, `lan`, `internet`) changes the default, but does not override a preset that the program
 /// sets. [`with_addresses`] and [`with_relay_mode`] take precedence over the preset.
 ///
+/// Only [`Preset::Internet`] asks public DNS servers, when the system's do not answer. The other
+/// presets resolve a relay's name with the system's servers alone.
+///
 /// [`with_addresses`]: crate::network::NetworkBuilder::with_addresses
 /// [`with_relay_mode`]: crate::network::NetworkBuilder::with_relay_mode
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -60,6 +63,11 @@ impl Preset {
     /// Whether nodes of one local network find each other by multicast DNS.
     pub(crate) const fn has_mdns(self) -> bool {
         matches!(self, Self::Lan | Self::Internet)
+    }
+
+    /// Whether public name servers are asked when the system's do not answer.
+    pub(crate) const fn has_public_dns(self) -> bool {
+        matches!(self, Self::Internet)
     }
 
     /// Whether nodes find each other in the public DHT.

@@ -202,11 +202,11 @@ impl ConnectionHandler {
         if let Some(known) = known {
             known.forgets_ticket();
         }
-        if self.checker.reach(to).await.is_ok() {
+        let Err(error) = self.checker.reach(to).await else {
             return Ok(());
-        }
+        };
         if let Some(known) = known {
-            self.checker.lost(known);
+            self.checker.lost(known, &error);
         }
         let mut nowhere = tokio::io::sink();
         tokio::select! {

@@ -3,6 +3,7 @@
 use {
     super::{
         known::{Relay, Relays, port},
+        problem::{self, Problem},
         ticket,
     },
     crate::{
@@ -12,8 +13,10 @@ use {
     core::{pin::pin, time::Duration},
     futures::{StreamExt, stream::FuturesUnordered},
     iroh::{RelayUrl, dns::DnsResolver},
-    std::io,
+    rustls_pki_types::ServerName,
+    std::{io, sync::Arc},
     tokio::{net::TcpStream, time::timeout},
+    tokio_rustls::{TlsConnector, client::TlsStream},
 };
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,7 +80,7 @@ impl HealthChecker {
             }
             match self.reach(to).await {
                 Ok(stream) => return stream,
-                Err(_) => self.lost(relay),
+                Err(error) => self.lost(relay, &error),
             }
         }
     }
@@ -85,19 +88,19 @@ impl HealthChecker {
     /// Checks whether a relay has died without closing its connections.
     pub(super) async fn check(&self, url: &RelayUrl) {
         if let Some(relay) = self.relays.at(url)
-            && self.reach(&relay.url).await.is_err()
+            && let Err(error) = self.reach(&relay.url).await
         {
-            self.lost(relay);
+            self.lost(relay, &error);
         }
     }
 
-    /// Marks a relay as dead until it accepts connections again.
-    pub(super) fn lost(&self, relay: &Relay) {
+    /// Marks a relay as dead until it accepts connections again. `error` is why it accepted none.
+    pub(super) fn lost(&self, relay: &Relay, error: &io::Error) {
+        problem::record(relay, &Problem::of_dial(error));
         if !self.relays.set_dead(relay, true) {
             return;
         }
         relay.forgets_ticket();
-        tracing::info!(relay = %relay.url, "the relay accepts no connections");
         let (checker, url) = (self.clone(), relay.url.clone());
         self.tasks().spawn(async move {
             let mut connectivity = checker.links.connectivity();
@@ -144,17 +147,49 @@ impl HealthChecker {
 
     /// Makes a relay that refused this node usable again, because the node has a new access token.
     pub(super) fn clear_refusal(&self, relay: &Relay) {
+        relay.set_problem(None);
         self.relays.set_dead(relay, false);
     }
 
     fn back(&self, url: &RelayUrl) {
         if let Some(relay) = self.relays.at(url) {
+            relay.set_problem(None);
             self.relays.set_dead(relay, false);
         }
     }
 
-    /// Connects to a relay, staggering the attempts across its addresses.
+    /// Connects to a relay, through the proxy that the environment names for it, if any.
     pub(super) async fn reach(&self, to: &RelayUrl) -> io::Result<TcpStream> {
+        // The scheme selects the proxy, but iroh's CONNECT requests have only a host and a port.
+        let to = self.relays.at(to).map_or(to, |relay| &relay.url);
+        let route = self.relays.outbound().proxies().route(to);
+        let Some(proxy) = route.map_err(io::Error::other)? else {
+            return self.dial(to).await;
+        };
+        let mut stream = self.dial(proxy.address()).await.map_err(|error| {
+            io::Error::other(proxy.error(format!("cannot be reached: {error}")))
+        })?;
+        let opened = proxy.tunnel(&mut stream, to).await;
+        opened.map_err(io::Error::other)?;
+        Ok(stream)
+    }
+
+    /// Starts TLS on a connection to a relay, trusting the same authorities as iroh.
+    pub(super) async fn secure(
+        &self,
+        relay: &RelayUrl,
+        stream: TcpStream,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let config = self.links.endpoint().map(|it| it.tls_config().clone());
+        let tls = TlsConnector::from(Arc::new(config.ok_or(io::ErrorKind::NotConnected)?));
+        let host = relay.host_str().unwrap_or_default();
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        tls.connect(name.map_err(io::Error::other)?, stream).await
+    }
+
+    /// Connects to a server, staggering the attempts across its addresses. The error is `NotFound`
+    /// if its name cannot be resolved.
+    async fn dial(&self, to: &RelayUrl) -> io::Result<TcpStream> {
         let port = port(to);
         let found = self.names.resolve_host_all(to, DNS_TIMEOUT);
         let mut found = pin!(found.take(MAX_ADDRESSES).enumerate());
@@ -168,7 +203,7 @@ impl HealthChecker {
                         tokio::time::sleep(HEAD_START * number as u32).await;
                         timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await?
                     }),
-                    Some((_, Err(error))) => failure = io::Error::other(error),
+                    Some((_, Err(error))) => failure = io::Error::new(io::ErrorKind::NotFound, error),
                     None => is_over = true,
                 },
                 Some(outcome) = attempts.next() => match outcome {

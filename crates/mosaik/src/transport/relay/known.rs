@@ -1,7 +1,8 @@
 //! [`Relays`]: the configured relays and their state.
 
 use {
-    crate::transport::tasks::Tasks,
+    super::problem::Problem,
+    crate::transport::{outbound::Outbound, tasks::Tasks},
     iroh::{Endpoint, RelayConfig, RelayMap, RelayMode, RelayUrl},
     parking_lot::Mutex,
     std::sync::Arc,
@@ -18,6 +19,7 @@ pub(crate) struct Relays {
     changes: watch::Sender<u64>,
     /// The tasks of the local relay proxy. They must outlive iroh, which disconnects through it.
     tasks: Tasks,
+    outbound: Outbound,
 }
 
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(super) struct Relay {
     /// The relay access token, if it was replaced after startup. iroh sends only the original
     /// token, so mosaik must send this one to the relay itself.
     ticket: Mutex<Option<Ticket>>,
+    /// Why the node could not use this relay when it last tried.
+    problem: Mutex<Option<Problem>>,
 }
 
 #[derive(Clone, Debug)]
@@ -39,7 +43,7 @@ struct Ticket {
 }
 
 impl Relays {
-    pub(crate) fn new(mode: &RelayMode) -> Self {
+    pub(crate) fn new(mode: &RelayMode, outbound: Outbound) -> Self {
         let used = mode.relay_map();
         let all: Vec<Arc<RelayConfig>> = used.relays();
         let all = all.into_iter().map(|config| Relay {
@@ -47,12 +51,14 @@ impl Relays {
             config: Mutex::new(config),
             is_dead: watch::Sender::new(false),
             ticket: Mutex::default(),
+            problem: Mutex::default(),
         });
         Self {
             all: Arc::new(all.collect()),
             used,
             changes: watch::Sender::new(0),
             tasks: Tasks::default(),
+            outbound,
         }
     }
 
@@ -64,6 +70,16 @@ impl Relays {
 
     pub(super) const fn tasks(&self) -> &Tasks {
         &self.tasks
+    }
+
+    pub(crate) const fn outbound(&self) -> &Outbound {
+        &self.outbound
+    }
+
+    /// Returns the relays that the node could not use when it last tried, with the reasons.
+    pub(crate) fn problems(&self) -> impl Iterator<Item = (&RelayUrl, Problem)> {
+        let all = self.all.iter();
+        all.filter_map(|relay| Some((&relay.url, relay.problem()?)))
     }
 
     pub(super) fn all(&self) -> &[Relay] {
@@ -154,6 +170,15 @@ impl Relay {
         *self.is_dead.borrow()
     }
 
+    pub(super) fn problem(&self) -> Option<Problem> {
+        self.problem.lock().clone()
+    }
+
+    /// Replaces the relay's problem, and returns the previous one.
+    pub(super) fn set_problem(&self, problem: Option<Problem>) -> Option<Problem> {
+        core::mem::replace(&mut self.problem.lock(), problem)
+    }
+
     /// Waits until the relay is dead if `is_dead` is true, or until it is alive otherwise.
     pub(super) async fn until(&self, is_dead: bool) {
         // Cannot fail: `self` owns the sender.
@@ -187,6 +212,6 @@ impl Relay {
     }
 }
 
-pub(super) fn port(url: &RelayUrl) -> u16 {
+pub(in crate::transport) fn port(url: &RelayUrl) -> u16 {
     url.port_or_known_default().unwrap_or(443)
 }

@@ -4,16 +4,20 @@
 //! every half minute, so this module forces a selection among the live relays when the home relay
 //! dies. The node cannot tell peers its new relay, so they try all their relays ([`Everywhere`]).
 //!
-//! `known` holds relay state, `health` checks health, and `ticket` renews tickets. `gate` is a proxy
-//! that keeps a dead relay from blocking the others, and `request` parses iroh's requests to it.
+//! `known` holds relay state, `health` connects and checks health, `problem` explains failures, and
+//! `ticket` renews tickets. `gate` is a proxy that keeps a dead relay from blocking the others, and
+//! `request` parses iroh's requests to it.
 
 mod gate;
 mod health;
 mod known;
+mod problem;
 mod request;
 mod ticket;
 
 pub(crate) use {gate::Gate, known::Relays};
+
+pub(super) use known::port;
 
 use {
     super::{
@@ -33,6 +37,7 @@ use {
         address_lookup::{AddressLookup, EndpointInfo, Error, Item},
         endpoint::RelayStatus,
     },
+    problem::Problem,
     std::sync::Arc,
     ticket::RenewalError,
     tokio::sync::broadcast,
@@ -155,13 +160,13 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     let has_others = relays.all().len() > 1;
     let mut changes = relays.changes();
     let mut events = links.events();
-    let mut refused = None;
+    let mut examining = None;
     let mut wait = FAILOVER_DELAY;
     let mut was_down = false;
     loop {
         let home = status.get().into_iter().next();
-        if let Some(relay) = refusal(home.as_ref(), &mut refused) {
-            checker.refused(&relay);
+        if let Some(home) = &home {
+            note(&checker, home);
         }
         let is_dead = home.as_ref().is_some_and(|home| relays.is_dead(home.url()));
         let is_down = is_dead || home.as_ref().is_some_and(|home| !home.is_connected());
@@ -170,6 +175,13 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
             links.try_again();
         }
         was_down = is_down;
+        if home.is_some() && !is_down {
+            examining = None;
+        } else {
+            examining.get_or_insert_with(|| {
+                links.tasks().spawn_owned(problem::examine(checker.clone()))
+            });
+        }
         tokio::select! {
             changed = status.updated() => {
                 if changed.is_err() {
@@ -210,15 +222,17 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     }
 }
 
-/// Returns the home relay's URL if it denies this node access, and logs each new reason.
-fn refusal(home: Option<&RelayStatus>, logged: &mut Option<String>) -> Option<RelayUrl> {
-    let home = home?;
-    let (relay, why) = (home.url(), home.auth_denied_reason()?);
-    if logged.as_deref() != Some(why) {
-        tracing::warn!(%relay, %why, "the relay refuses this node");
-        *logged = Some(why.to_owned());
+/// Records whether the home relay admits this node. iroh forgets a refusal whenever it retries.
+fn note(checker: &HealthChecker, home: &RelayStatus) {
+    let Some(relay) = checker.relays().at(home.url()) else {
+        return;
+    };
+    if let Some(why) = home.auth_denied_reason() {
+        problem::record(relay, &Problem::refused(&relay.url, why));
+        checker.refused(&relay.url);
+    } else if home.is_connected() && !relay.is_dead() {
+        relay.set_problem(None);
     }
-    Some(relay.clone())
 }
 
 /// Makes iroh probe its relays now and select the nearest one that responds.

@@ -7,13 +7,11 @@ use {
     data_encoding::HEXLOWER,
     iroh::RelayUrl,
     mosaik_primitives::relay::{TICKET_PATH, TICKET_PROOF, ticket},
-    rustls_pki_types::ServerName,
-    std::{io, sync::Arc},
+    std::io,
     tokio::{
         io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
         time::timeout,
     },
-    tokio_rustls::TlsConnector,
 };
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,19 +48,13 @@ pub(super) async fn show(
         port(relay),
         HEXLOWER.encode(&proof),
     );
-    let tls = TlsConnector::from(Arc::new(endpoint.tls_config().clone()));
     drop(endpoint);
     let ask = async {
         let stream = checker.reach(relay).await?;
         if relay.scheme() == "http" {
             return ask(stream, &request).await;
         }
-        let host = host
-            .trim_start_matches('[')
-            .trim_end_matches(']')
-            .to_owned();
-        let name = ServerName::try_from(host).map_err(io::Error::other)?;
-        ask(tls.connect(name, stream).await?, &request).await
+        ask(checker.secure(relay, stream).await?, &request).await
     };
     let answer = timeout(RESPONSE_TIMEOUT, ask)
         .await
