@@ -24,6 +24,7 @@ use {
         transport::{
             Preset,
             links::{LinkError, Links, Protocol},
+            outbound::Outbound,
             tasks::Tasks,
         },
         util::{NetworkId, PeerId, StreamId},
@@ -75,6 +76,7 @@ impl Discovery {
         preset: Preset,
         resumes: bool,
         dht_access: DhtAccess,
+        outbound: Outbound,
     ) -> Result<Self, Error> {
         let endpoint = links.endpoint().ok_or(Error::Cancelled)?;
         let entry = PeerEntry::starting_now(*links.network_id(), endpoint.addr())
@@ -123,6 +125,7 @@ impl Discovery {
             links: links.clone(),
             state: Arc::clone(&state),
             wanted,
+            outbound,
         };
         tasks.spawn(caller.run());
         let introducer = Introducer {

@@ -18,8 +18,10 @@ use {
         transport::{
             self,
             address_book::Listing,
+            closer::Closer,
             endpoint,
             links::{Links, Others},
+            outbound::Outbound,
             relay::Relays,
             tasks::Tasks,
             waking,
@@ -79,6 +81,7 @@ struct Running {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    closer: Closer,
     _listing: Listing,
 }
 
@@ -118,20 +121,21 @@ impl Network {
         };
         let (preset, resumes) = (config.preset, opened.is_some());
         let (mode, others) = (relay::mode(&config), Others::default());
-        let relays = Relays::new(&mode);
+        let outbound = Outbound::new(preset, &config.relay_roots);
+        let relays = Relays::new(&mode, outbound.clone());
         let gate = relays.gate().await;
         let settings = endpoint::Settings {
             secret_key: &config.secret_key,
             preset,
             addresses: &config.addresses,
             limits: &config.limits,
-            relay_roots: &config.relay_roots,
             mode: &mode,
             relays: &relays,
             gate: gate.as_ref(),
             others: &others,
         };
         let endpoint = endpoint::bind::<Error>(&settings).await?;
+        let closer = Closer::new(endpoint.clone());
         let listing = Listing::new(endpoint.addr());
         let tasks = Tasks::default();
         let links = Links::start(
@@ -148,12 +152,20 @@ impl Network {
         }
         let validators = config.discovery.validators();
         let dht = config.discovery.dht(config.data_dir.clone());
-        let starting = Discovery::start(&links, discovery_config, validators, preset, resumes, dht);
+        let starting = Discovery::start(
+            &links,
+            discovery_config,
+            validators,
+            preset,
+            resumes,
+            dht,
+            outbound,
+        );
         let discovery = match starting.await {
             Ok(discovery) => discovery,
             Err(error) => {
                 tasks.cancel();
-                endpoint.close().await;
+                closer.close().await;
                 relays.close().await;
                 tasks.wait().await;
                 return Err(error.into());
@@ -185,6 +197,7 @@ impl Network {
             streams: streams.clone(),
             functions: functions.clone(),
             groups: groups.clone(),
+            closer,
             _listing: listing,
         };
         Ok(Self {
@@ -278,14 +291,21 @@ impl Network {
     /// departure, and waits up to 5 s for callers to receive their answers. Then it closes every
     /// link. Resolves when all tasks have ended and all sockets are closed. Handles that outlive
     /// the network return errors.
+    ///
+    /// If the future is dropped, for example by a timeout, closing continues in the background.
     pub async fn close(mut self) {
         let Some(running) = self.running.take() else {
             return;
         };
         // Drop this handle's endpoint first, or the socket would stay open.
         drop(self);
-        let sockets = running.close().await;
-        released(&sockets).await;
+        let runtime = running.runtime.clone();
+        match runtime.spawn(async move { running.close().await }).await {
+            Ok(sockets) => released(&sockets).await,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The network's runtime has shut down, which has ended its tasks.
+            Err(_) => {}
+        }
     }
 }
 
@@ -315,7 +335,7 @@ impl Running {
             return Vec::new();
         };
         let sockets = endpoint.bound_sockets();
-        if tokio::time::timeout(ENDPOINT_CLOSE_TIMEOUT, endpoint.close())
+        if tokio::time::timeout(ENDPOINT_CLOSE_TIMEOUT, self.closer.close())
             .await
             .is_err()
         {

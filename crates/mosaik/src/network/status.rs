@@ -20,6 +20,9 @@ pub struct NetworkStatus {
     pub addresses: Vec<SocketAddr>,
     /// The node's home relay. `None` if relays are disabled or none has responded yet.
     pub relay: Option<RelayHealth>,
+    /// The relays that the node has failed to use, each with its [problem](RelayHealth::problem).
+    /// Empty while the node is connected to a relay. Finding a problem can take a few seconds.
+    pub failed_relays: Vec<RelayHealth>,
     /// The connected peers, sorted by id.
     pub peers: Vec<PeerStatus>,
 }
@@ -92,19 +95,31 @@ impl NetworkStatus {
             });
         }
         peers.sort_by_key(|peer| peer.id);
+        let failed = relays.problems().map(|(url, problem)| RelayHealth {
+            url: url.clone(),
+            is_connected: false,
+            problem: Some(problem.to_string()),
+        });
+        let mut failed_relays: Vec<_> = failed.collect();
+        let relay = home.map(|home| {
+            let url = home.url().clone();
+            let is_connected = home.is_connected() && !relays.is_dead(&url);
+            if is_connected {
+                failed_relays.clear();
+            }
+            let failed = failed_relays.iter().find(|failed| failed.url == url);
+            failed.cloned().unwrap_or_else(|| RelayHealth {
+                url,
+                is_connected,
+                problem: home.last_error().map(ToString::to_string),
+            })
+        });
         Self {
             addresses: endpoint
                 .map(|endpoint| endpoint.addr().ip_addrs().copied().collect())
                 .unwrap_or_default(),
-            relay: home.map(|home| RelayHealth {
-                url: home.url().clone(),
-                is_connected: home.is_connected() && !relays.is_dead(home.url()),
-                problem: match home.auth_denied_reason() {
-                    Some(why) => Some(format!("it refuses this node: {why}")),
-                    None if relays.is_dead(home.url()) => Some("it accepts no connections".into()),
-                    None => home.last_error().map(ToString::to_string),
-                },
-            }),
+            relay,
+            failed_relays,
             peers,
         }
     }

@@ -9,6 +9,7 @@ mod hostile_limits;
 mod lifecycle;
 #[cfg(target_os = "linux")]
 mod offline;
+mod quiet;
 mod substreams;
 mod tokens;
 

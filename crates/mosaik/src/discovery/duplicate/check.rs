@@ -16,8 +16,9 @@ use {
         discovery::{io::wire::Greeting, state::State},
         peer::{Life, signature::Statement, version::PeerEntryVersion},
         transport::{
-            handshake,
+            closer::Closer,
             links::{LinkUse, Links, Others, Protocol},
+            outbound::Outbound,
             tasks::Tasks,
         },
         util::{NetworkId, PeerId},
@@ -25,7 +26,7 @@ use {
     bytes::Bytes,
     iroh::{
         Endpoint, EndpointAddr, RelayConfig, RelayMap, RelayMode, RelayUrl, SecretKey, Signature,
-        endpoint::{BindError, PortmapperConfig, presets},
+        endpoint::{BindError, PortmapperConfig},
     },
     mosaik_primitives::{Digest, codec},
     serde::{Deserialize, Serialize},
@@ -42,7 +43,6 @@ const ATTEMPTS: u32 = 2;
 const ATTEMPTS_AFTER_REPLY: u32 = 3;
 /// How often to check whether an earlier process with this node's key is still running.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// TLS exporter label for the secret that binds a proof to its connection (RFC 5705, §4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik discovery";
 
@@ -118,6 +118,7 @@ pub(in crate::discovery) struct Caller {
     pub(in crate::discovery) links: Links,
     pub(in crate::discovery) state: Arc<State>,
     pub(in crate::discovery) wanted: mpsc::Receiver<EndpointAddr>,
+    pub(in crate::discovery) outbound: Outbound,
 }
 
 impl Caller {
@@ -126,7 +127,7 @@ impl Caller {
             let Some(main) = self.links.endpoint() else {
                 return;
             };
-            let bound = bind(&main, &address, self.links.relays()).await;
+            let bound = bind(&main, &address, self.links.relays(), &self.outbound).await;
             let secret = main.secret_key().clone();
             drop(main);
             match bound {
@@ -172,8 +173,7 @@ impl Caller {
 struct TempEndpoint {
     links: Links,
     tasks: Tasks,
-    /// The network's task set, which runs the cleanup after this endpoint is dropped.
-    main: Tasks,
+    _closer: Closer,
 }
 
 impl TempEndpoint {
@@ -181,6 +181,7 @@ impl TempEndpoint {
         let tasks = Tasks::default();
         let (limits, relays) = (main.limits().clone(), main.relays().clone());
         Self {
+            _closer: Closer::new(endpoint.clone()),
             links: Links::start(
                 endpoint,
                 Others::default(),
@@ -190,7 +191,6 @@ impl TempEndpoint {
                 &tasks,
             ),
             tasks,
-            main: main.tasks().clone(),
         }
     }
 
@@ -217,35 +217,39 @@ impl TempEndpoint {
 
 impl Drop for TempEndpoint {
     fn drop(&mut self) {
-        let endpoint = self.links.close();
+        self.links.close();
         self.tasks.cancel();
-        // Close the endpoint in a task that network shutdown does not cancel.
-        self.main.spawn_to_end(async move {
-            if let Some(endpoint) = endpoint {
-                // Ignore a timeout: a peer that has exited never acknowledges the close.
-                let _ = tokio::time::timeout(CLOSE_TIMEOUT, endpoint.close()).await;
-            }
-        });
     }
 }
 
 /// Binds a temporary endpoint for dialling `to`. It uses the IP addresses of `main` with new ports.
-async fn bind(main: &Endpoint, to: &EndpointAddr, known: &RelayMap) -> Result<Endpoint, BindError> {
+async fn bind(
+    main: &Endpoint,
+    to: &EndpointAddr,
+    known: &RelayMap,
+    outbound: &Outbound,
+) -> Result<Endpoint, BindError> {
     let config = |url: &RelayUrl| match known.get(url) {
         Some(config) => RelayConfig::clone(&config),
         None => url.clone().into(),
     };
-    let relays: Vec<_> = to.relay_urls().map(config).collect();
-    let relays = if relays.is_empty() {
-        RelayMode::Disabled
-    } else {
-        RelayMode::Custom(relays.into_iter().collect())
+    // iroh takes one proxy for all relays, so use one relay. A node advertises only its home relay.
+    // The node's gate cannot be used: it would count a refusal of the temporary key as the node's.
+    let (relays, proxy) = match to
+        .relay_urls()
+        .find_map(|url| Some((url, outbound.proxies().route(url).ok()?)))
+    {
+        Some((url, proxy)) => (RelayMode::Custom(config(url).into()), proxy),
+        None => (RelayMode::Disabled, None),
     };
-    let mut builder = Endpoint::builder(presets::Minimal)
-        .crypto_provider(handshake::crypto())
+    let mut builder = outbound
+        .endpoint()
         .relay_mode(relays)
         .portmapper_config(PortmapperConfig::Disabled)
         .clear_ip_transports();
+    if let Some(proxy) = proxy {
+        builder = builder.proxy_url(proxy.url().into());
+    }
     for socket in main.bound_sockets() {
         let address = SocketAddr::new(socket.ip(), 0);
         builder = builder
