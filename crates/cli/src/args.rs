@@ -37,11 +37,16 @@ pub(crate) struct NetworkArgs {
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_dht", value_parser = parse_host)]
     pub(crate) private_dht: Vec<String>,
     /// A relay for peers that cannot be reached directly. Replaces the preset's relays. Repeatable.
+    /// Relays are reached through the proxy in `HTTPS_PROXY`, unless `NO_PROXY` lists them.
     #[arg(long = "relay", value_name = "URL", value_parser = parse_relay)]
     pub(crate) relays: Vec<RelayUrl>,
     /// A file with the access token, such as a ticket, for the relays given with --relay.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "relays")]
     pub(crate) relay_token: Option<PathBuf>,
+    /// A PEM file with private certificate authorities to trust for relays, in addition to the
+    /// public ones [default: `MOSAIK_RELAY_CA` if set]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(crate) relay_ca: Option<PathBuf>,
 }
 
 /// The `--timeout` option.

@@ -21,6 +21,7 @@ use {
         network::{NetworkBuilder, Preset, RelayMode},
     },
     std::{
+        fs::File,
         io::{self, IsTerminal, Write},
         sync::LazyLock,
     },
@@ -33,6 +34,8 @@ use {
 
 static QUIET: AtomicBool = AtomicBool::new(false);
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
+/// The environment variable that stands in for `--relay-ca`.
+const RELAY_CA_ENV: &str = "MOSAIK_RELAY_CA";
 /// How long an operation may take before a progress message is printed.
 const PROGRESS_DELAY: Duration = Duration::from_secs(2);
 /// Signals that arrive within this interval count as one, because programs such as
@@ -155,6 +158,11 @@ impl NetworkArgs {
             Some(identity) => builder.with_secret_key(identity.0.clone()),
             None => builder,
         };
+        // The preset's relays need this too, if a proxy inspects TLS.
+        let builder = match self.relay_authorities()? {
+            Some(pem) => builder.with_relay_certificates(pem),
+            None => builder,
+        };
         if self.relays.is_empty() {
             return Ok(builder);
         }
@@ -163,6 +171,25 @@ impl NetworkArgs {
             Some(file) => builder.with_relay_token(ticket::read(file)?.trim()),
             None => builder,
         })
+    }
+
+    /// Reads the file that `--relay-ca` or the environment names.
+    fn relay_authorities(&self) -> Result<Option<String>, Failure> {
+        let (source, file) = match (&self.relay_ca, std::env::var_os(RELAY_CA_ENV)) {
+            (Some(file), _) => ("--relay-ca", file.clone()),
+            (None, Some(file)) if !file.is_empty() => (RELAY_CA_ENV, file.into()),
+            (None, _) => return Ok(None),
+        };
+        let why = match ticket::read(&file) {
+            Ok(pem) if pem.contains("-----BEGIN CERTIFICATE-----") => return Ok(Some(pem)),
+            Err(failure) if File::open(&file).is_err() => failure.to_string(),
+            _ => format!(
+                "{} has no certificate in PEM (-----BEGIN CERTIFICATE-----). To convert one from \
+                 DER: openssl x509 -inform der -in FILE",
+                file.display()
+            ),
+        };
+        Err(Failure::new(format!("{source}: {why}")))
     }
 
     pub(crate) async fn join(&self) -> Result<Network, Failure> {

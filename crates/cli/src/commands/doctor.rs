@@ -38,9 +38,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to keep searching once the result seems final, because more peers may appear,
 /// or a peer that refused this node may still admit it.
 const GRACE: Duration = Duration::from_millis(500);
-/// How long to wait for a connection to a `--relay`, counted from the start of the search.
-/// The wait applies even if peers have already been reached.
-const RELAY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for a connection to a relay, or for the reason why there is none, counted from
+/// the start of the search. The wait applies even if peers have already been reached.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(8);
 /// Lists of addresses, networks and peers are truncated to this length.
 const MAX_LISTED: usize = 8;
 
@@ -95,6 +95,10 @@ struct Facts {
     dht: DhtStatus,
     /// Relays given with `--relay`.
     relays: Vec<String>,
+    /// The relay that has admitted this node. `own` lists a relay even if it refuses the node.
+    connected_relay: Option<String>,
+    /// The relays that this node has failed to use, each with the reason.
+    failed_relays: Vec<String>,
     /// The user's other nodes on this machine, grouped by network.
     here: BTreeMap<NetworkId, BTreeSet<PeerId>>,
 }
@@ -109,6 +113,10 @@ async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts 
         };
         let catalog = discovery.catalog();
         let known = catalog.peers().map(|peer| *peer.id());
+        let status = network.status();
+        let home = status.relay.filter(|relay| relay.is_connected);
+        let failed = status.failed_relays.into_iter();
+        let failed = failed.filter_map(|relay| Some(format!("{}: {}", relay.url, relay.problem?)));
         Facts {
             name: args.network.network.clone(),
             id: *network.network_id(),
@@ -124,6 +132,8 @@ async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts 
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
+            connected_relay: home.map(|relay| relay.url.to_string()),
+            failed_relays: failed.collect(),
             here,
         }
     };
@@ -152,9 +162,7 @@ async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts 
             }
         }
         let facts = collect(BTreeMap::new());
-        let is_relay_due = !facts.relays.is_empty()
-            && facts.own.relay_urls().next().is_none()
-            && started.elapsed() < RELAY_TIMEOUT;
+        let is_relay_due = facts.awaits_relay() && started.elapsed() < RELAY_TIMEOUT;
         if is_relay_due || !facts.is_certain() {
             since = None;
         } else if since.get_or_insert_with(Instant::now).elapsed() > GRACE {
@@ -188,6 +196,16 @@ impl Facts {
         self.is_healthy()
             || !self.wanted.is_empty()
                 && wanted.all(|peer| self.reached.contains(peer) || refuses(peer))
+    }
+
+    /// Returns whether a relay may still admit this node.
+    fn awaits_relay(&self) -> bool {
+        // One failure stands for all public relays, which are reached in the same way.
+        let expected = self
+            .relays
+            .len()
+            .max(usize::from(self.preset == Preset::Internet));
+        self.connected_relay.is_none() && self.failed_relays.len() < expected
     }
 
     fn found_by(&self, way: FoundBy) -> usize {
@@ -398,20 +416,26 @@ fn look_at_dht(facts: &Facts) -> Step {
 
 fn look_at_relay(facts: &Facts) -> Step {
     let name = "relay";
-    let relays: Vec<String> = facts.own.relay_urls().map(ToString::to_string).collect();
-    if !relays.is_empty() {
-        return step(name, State::Works, some_of(&relays));
+    if let Some(relay) = &facts.connected_relay {
+        return step(name, State::Works, relay);
+    }
+    if !facts.relays.is_empty() && !facts.failed_relays.is_empty() {
+        return step(name, State::Fails, facts.failed_relays.join(". "));
     }
     if !facts.relays.is_empty() {
         let text = format!(
-            "{}: no answer, or access denied. Check that the relay is running and serves this network",
+            "{}: no answer. Check that a relay is running there, and whether it uses http or https",
             some_of(&facts.relays)
         );
         return step(name, State::Fails, text);
     }
     if facts.preset == Preset::Internet {
-        let text = "no relay answered. Check the internet connection, and look for a login page \
-                    (captive portal) or a proxy that intercepts TLS";
+        let example = facts.failed_relays.first().map(|why| format!(" ({why})"));
+        let text = format!(
+            "no relay answered{}. Check the internet connection, and look for a login page \
+             (captive portal). If this network has a proxy, set HTTPS_PROXY",
+            example.unwrap_or_default()
+        );
         return step(name, State::Fails, text);
     }
     step(name, State::Off, "not used with this preset")
@@ -531,7 +555,7 @@ fn conclude(facts: &Facts) -> String {
     if is_offline {
         return "this machine has no network connection".to_owned();
     }
-    if facts.dht.problem.is_some() && facts.own.relay_urls().next().is_some() {
+    if facts.dht.problem.is_some() && facts.connected_relay.is_some() {
         return "UDP seems to be blocked here: a relay answers, but the DHT does not. No peer was \
                 found"
             .to_owned();
@@ -609,7 +633,6 @@ mod tests {
     /// Returns the facts of a node that has a LAN address and a relay but has found no peers.
     fn facts() -> Facts {
         let own = EndpointAddr::new(peer(0)).with_ip_addr(([192, 168, 1, 7], 1).into());
-        let relay = "https://relay.example.org/".parse().expect("a URL");
         let mut dht = DhtStatus::default();
         dht.is_used = true;
         dht.looked_at = Some(std::time::SystemTime::UNIX_EPOCH.into());
@@ -617,12 +640,14 @@ mod tests {
             name: "weather".to_owned(),
             id: NetworkId::from("weather"),
             preset: Preset::Internet,
-            own: own.with_relay_url(relay),
+            own,
             reached: BTreeSet::new(),
             wanted: Vec::new(),
             attempts: Vec::new(),
             dht,
             relays: Vec::new(),
+            connected_relay: Some("https://relay.example.org/".to_owned()),
+            failed_relays: Vec::new(),
             here: BTreeMap::new(),
         }
     }

@@ -339,17 +339,9 @@ impl Nodes {
         (known.sum(), count * (count - 1))
     }
 
-    /// Closes all nodes that were not killed.
+    /// Closes all nodes.
     pub(crate) async fn close(self) {
-        let killed = self.counting.killed();
-        let (dead, alive): (Vec<_>, Vec<_>) = self
-            .networks
-            .into_iter()
-            .enumerate()
-            .partition(|(node, _)| Some(*node) == killed);
-        // Leak the killed node, because dropping it would warn that it was not closed.
-        dead.into_iter().for_each(core::mem::forget);
-        let closing = alive.into_iter().map(|(_, network)| network.close());
+        let closing = self.networks.into_iter().map(Network::close);
         futures::future::join_all(closing).await;
     }
 }

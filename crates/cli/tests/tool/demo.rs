@@ -12,6 +12,8 @@ fn demo_delivers_and_counts_everything_despite_a_killed_leader() {
     let args = ["demo", "--nodes", "5", "--seconds", "3", "--rate", "2000"];
     let mut demo = place.run(&args);
     demo.succeed(seconds(60));
+    let said = demo.said().join("\n");
+    assert!(!said.contains("ERROR"), "{said}");
     let lines = demo.lines();
     let complete = lines
         .iter()

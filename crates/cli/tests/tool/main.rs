@@ -1,6 +1,8 @@
 //! End-to-end tests of the command-line tool, using real processes on loopback.
 #![cfg(unix)]
 
+#[cfg(feature = "relay")]
+mod company;
 mod demo;
 mod failures;
 mod finding;
@@ -11,6 +13,8 @@ mod lifecycles;
 mod map;
 mod pipes;
 mod programs;
+#[cfg(feature = "relay")]
+mod proxy;
 #[cfg(feature = "relay")]
 mod relay;
 mod tickets;

@@ -146,6 +146,45 @@ fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
     publisher.succeed(seconds(60));
 }
 
+#[test]
+fn doctor_calls_a_relay_ok_only_if_it_admits_the_node() {
+    let place = Place::new();
+    let (_peer, peer) = peer_for_doctor(&place, "office");
+    for (options, state, reason) in [
+        (["-n", "office"], "ok ", ""),
+        (["-n", "shop"], "FAILS", "serves other networks"),
+        (["--url", "http://127.0.0.1:1"], "FAILS", "with --url URL"),
+    ] {
+        let relay = place.run(&[&["relay", "--listen", "127.0.0.1:0"], &options[..]].concat());
+        let url = relay.wait_lines(1).remove(0).replace("listening at ", "");
+        let doctor = ["doctor", "-n", "office", "--preset", "isolated"];
+        let mut doctor = place.run(&[&doctor[..], &["--peer", &peer, "--relay", &url]].concat());
+        let line = doctors_relay_line(&mut doctor).replace(&url, "URL");
+        assert!(line.starts_with(state) && line.contains(reason), "{line}");
+    }
+}
+
+/// Starts a node that `doctor` can reach directly, so that it ends as soon as it has examined the
+/// relay. Returns the node with its `id@address`.
+pub(crate) fn peer_for_doctor(place: &Place, network: &str) -> (Process, String) {
+    let beacon = place.run(&["beacon", "-n", network, "--preset", "isolated"]);
+    let peer = beacon.wait_written(|lines| {
+        let mut words = lines.iter().flat_map(|line| line.split(' '));
+        words
+            .find(|word| word.contains("@127.0.0.1:"))
+            .map(str::to_owned)
+    });
+    (beacon, peer.expect("the beacon prints how to join it"))
+}
+
+/// Waits for `doctor` to succeed, and returns its line about the relay.
+pub(crate) fn doctors_relay_line(doctor: &mut Process) -> String {
+    doctor.succeed(seconds(60));
+    let is_relay = |line: &String| line.split_whitespace().nth(1) == Some("relay");
+    let line = doctor.lines().into_iter().find(is_relay);
+    line.expect("a line about the relay")
+}
+
 fn path(file: &std::path::Path) -> &str {
     file.to_str().expect("plain text")
 }

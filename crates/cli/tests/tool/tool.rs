@@ -7,7 +7,7 @@ use {
         path::{Path, PathBuf},
         process::Command,
     },
-    testkit::{Process, TempDir, piped},
+    testkit::{Process, TempDir, piped, without_proxies},
 };
 
 /// A temporary directory with a test's files and the runtime directory that its processes share.
@@ -33,8 +33,9 @@ impl Place {
             .args(args)
             .env("MOSAIK_RUNTIME_DIR", self.0.file("run"))
             .env_remove("MOSAIK_PRESET")
+            .env_remove("MOSAIK_RELAY_CA")
             .env_remove("RUST_LOG");
-        piped(&mut command);
+        piped(without_proxies(&mut command));
         command
     }
 
