@@ -29,7 +29,11 @@ use {
         sync::{broadcast::error::RecvError, watch},
         time::timeout,
     },
-    tracing_subscriber::EnvFilter,
+    tracing_subscriber::{
+        EnvFilter,
+        filter::{LevelFilter, filter_fn},
+        prelude::*,
+    },
 };
 
 static QUIET: AtomicBool = AtomicBool::new(false);
@@ -57,10 +61,18 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     let default = if quiet { "error" } else { "warn" };
     let filter =
         std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_else(|_| format!("{default},{muted}"));
+    // `Endpoint::close` in iroh 1.4 stops the relay task before the task that reads from it, which
+    // may then log "relay_recv_channel closed". That is this module's only error, and no caller of
+    // `close` can prevent it.
+    let not_from_closing = filter_fn(|event| {
+        event.target() != "iroh::socket::transports::relay" || *event.level() != LevelFilter::ERROR
+    });
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::builder().parse_lossy(filter))
         .with_writer(|| Unfailing(std::io::stderr()))
         .with_ansi(is_terminal)
+        .finish()
+        .with(not_from_closing)
         .init();
 }
 

@@ -157,6 +157,7 @@ fn doctor_names_the_obstacle_and_never_the_password() {
                 }
                 for line in [doctor.lines(), doctor.said()].concat() {
                     assert!(!line.contains(SECRET) && !line.contains(BASIC), "{line}");
+                    assert!(!line.contains(" ERROR "), "{relay}: {line}");
                 }
             }
         }
