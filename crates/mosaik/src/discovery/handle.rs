@@ -285,6 +285,11 @@ impl Discovery {
         self.0.rendezvous.is_some()
     }
 
+    /// Returns the process id of a peer that shares this node's runtime directory.
+    pub(crate) async fn pid_of(&self, peer: PeerId) -> Option<i32> {
+        self.0.rendezvous.as_ref()?.pid_of(peer).await
+    }
+
     /// Watches the status of peer discovery through the DHT.
     pub fn dht(&self) -> watch::Receiver<DhtStatus> {
         self.0.dht.subscribe()

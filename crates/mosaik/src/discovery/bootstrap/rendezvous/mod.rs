@@ -106,4 +106,8 @@ pub(in crate::discovery) fn start(
 #[cfg(not(unix))]
 impl Rendezvous {
     pub(in crate::discovery) async fn leave(&self) {}
+
+    pub(in crate::discovery) async fn pid_of(&self, _: PeerId) -> Option<i32> {
+        None
+    }
 }

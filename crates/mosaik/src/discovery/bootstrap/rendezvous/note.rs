@@ -106,6 +106,11 @@ impl Note {
         self.pid_namespace == pid_namespace() && self.pid != mine && !self.is_stale()
     }
 
+    /// Returns the id of the process that wrote the note, if it is in this PID namespace.
+    pub(super) fn pid(&self) -> Option<i32> {
+        (self.pid_namespace == pid_namespace()).then_some(self.pid)
+    }
+
     fn process_has_ended(&self) -> bool {
         let pid = Pid::from_raw(self.pid);
         self.pid_namespace == pid_namespace()

@@ -84,6 +84,18 @@ impl Rendezvous {
         let files = Arc::clone(&self.0);
         blocking(move || files.leave()).await;
     }
+
+    /// Returns the process id in a peer's note.
+    pub(in crate::discovery) async fn pid_of(&self, peer: PeerId) -> Option<i32> {
+        let files = Arc::clone(&self.0);
+        let read = move || {
+            files.locations.iter().find_map(|location| {
+                let bytes = location.open().ok()?.read(&peer)?;
+                Note::decode(&bytes, &files.network, &peer).ok()?.pid()
+            })
+        };
+        blocking(read).await.flatten()
+    }
 }
 
 struct Watcher {
