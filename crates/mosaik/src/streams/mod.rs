@@ -4,7 +4,8 @@
 //! happens if a consumer does not keep up is the producer's choice
 //! ([`producer::Builder::disconnect_lagging`]): either the slowest consumer sets the pace and
 //! nothing is lost, or the consumer is disconnected, reconnects, and is told how many items it
-//! missed.
+//! missed. A lossless producer also waits for a consumer that is away
+//! ([`producer::Builder::with_resume_window`]).
 //!
 //! Producers and consumers can be created in any order, before or after their nodes know each
 //! other. A consumer subscribes to every producer of its stream on other nodes, but not to

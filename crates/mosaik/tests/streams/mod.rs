@@ -7,5 +7,6 @@ mod endings;
 mod flow;
 mod pace;
 mod places;
+mod resuming;
 mod rtt;
 mod tickets;

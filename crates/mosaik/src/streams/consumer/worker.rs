@@ -25,7 +25,7 @@ use {
         transport::{
             close::{
                 self, DifferentType, GracefulShutdown, NoCapacity, NotAllowed, ProtocolViolation,
-                Reason, StreamNotFound, Success, TooManyConnections, UnexpectedClose,
+                Reason, StreamNotFound, Success, TooManyConnections, UnexpectedClose, UnknownPeer,
             },
             links::{LinkError, Protocol},
         },
@@ -48,7 +48,7 @@ const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more s
 /// A subscription that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// How long to keep trying to reconnect after a connection breaks, even if discovery no
-/// longer lists the producer. A lossless producer keeps the subscription for equally long.
+/// longer lists the producer. This matches a lossless producer's default resume window.
 const RECONNECT_WINDOW: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Bytes reserved for the handshake fields other than the criteria and the item's schema.
@@ -294,6 +294,12 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 return None;
             }
             Ended::Refused(Some(StreamNotFound::REASON)) => (SourceState::Lost, false, None),
+            // After a long absence, the producer's node takes a moment to list this node again.
+            Ended::Refused(Some(UnknownPeer::REASON))
+                if reconnecting_since.is_some_and(|since| since.elapsed() < RECONNECT_WINDOW) =>
+            {
+                return reconnecting_since;
+            }
             Ended::Refused(Some(_)) => (SourceState::Refused, false, None),
             Ended::Refused(None) => {
                 let since = reconnecting_since.unwrap_or_else(Instant::now);

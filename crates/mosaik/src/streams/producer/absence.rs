@@ -145,6 +145,7 @@ mod tests {
             max_consumers: usize::MAX,
             ticket_validators: Vec::new(),
             history: 0,
+            resume_window: Duration::ZERO,
         };
         let meter = Meter::new(&["network", "stream"].map(|key| (key, String::new())));
         let channels = ChannelsSender::new();

@@ -5,6 +5,7 @@ use {
         error::BuilderError,
         handle::{Core, Producer},
         keeper,
+        place::RESUME_WINDOW,
         shared::{Meter, Registered, Shared},
     },
     crate::{
@@ -20,7 +21,7 @@ use {
         tickets::{Policy, TicketValidator},
         util::{NetworkId, StreamId},
     },
-    core::{any::TypeId, fmt},
+    core::{any::TypeId, fmt, time::Duration},
     mosaik_primitives::Digest,
     mosaik_protocol::subscription::Selector,
     std::sync::{Arc, Weak},
@@ -54,6 +55,9 @@ pub struct ProducerConfig {
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
     /// How many of the latest items are kept for consumers that come late.
     pub history: usize,
+    /// How long a disconnected consumer may hold up a lossless producer. See
+    /// [`Builder::with_resume_window`].
+    pub resume_window: Duration,
 }
 
 impl fmt::Debug for ProducerConfig {
@@ -65,6 +69,7 @@ impl fmt::Debug for ProducerConfig {
             .field("max_consumers", &self.max_consumers)
             .field("ticket_validators", &self.ticket_validators.len())
             .field("history", &self.history)
+            .field("resume_window", &self.resume_window)
             .finish_non_exhaustive()
     }
 }
@@ -96,6 +101,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             max_consumers: usize::MAX,
             ticket_validators: Vec::new(),
             history: 0,
+            resume_window: RESUME_WINDOW,
         };
         Self {
             streams,
@@ -142,17 +148,39 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// told how many items it missed. A consumer that keeps taking items, however slowly, is served
     /// as long as it does not hold up others.
     ///
-    /// With `false`, the slowest consumer sets the pace and nothing is lost. If a consumer's
-    /// connection breaks or its process stalls, the producer keeps its place for 10 seconds, and a
-    /// consumer that is back by then resumes where it stopped. If the buffer fills up meanwhile,
-    /// `send` waits. For this, the producer keeps the items that the consumer has not confirmed: at
-    /// most as many bytes as the buffer may hold, plus one item.
+    /// With `false`, the slowest consumer sets the pace and a connected consumer loses nothing. If
+    /// its connection breaks or its process stalls, it resumes where it stopped, within the limits
+    /// of [`with_resume_window`](Self::with_resume_window).
     ///
     /// When the last handle is dropped, consumers still get the items accepted before. With `true`,
     /// a consumer that takes none of them for 5 seconds is disconnected and loses the rest. With
     /// `false`, they are kept as long as the consumer is connected and admitted.
     pub const fn disconnect_lagging(mut self, disconnect: bool) -> Self {
         self.config.disconnect_lagging = disconnect;
+        self
+    }
+
+    /// How long a disconnected consumer may hold up a lossless producer. Default: 10 seconds.
+    ///
+    /// With [`disconnect_lagging(false)`](Self::disconnect_lagging), the producer keeps the place
+    /// of a consumer whose connection breaks or whose process stalls. That takes the items that the
+    /// consumer has not confirmed: at most as many bytes as the buffer may hold, plus one item. If
+    /// the buffer fills up meanwhile, `send` waits. After `window`, the producer goes on without
+    /// the consumer, which is told how many items it missed if it comes back.
+    ///
+    /// Time in which the producer is [offline](Self::online_when) does not count. By default, the
+    /// only consumer can therefore be away for any length of time and lose nothing.
+    ///
+    /// Time in which the producer is closing, as in [`Producer::finish`], does count, because a
+    /// consumer that is away may be dead. The exception, on Linux, is an only consumer whose
+    /// process is suspended and was found through this machine's runtime directory.
+    ///
+    /// A consumer that cannot reach the producer for 10 seconds reports it as lost, which ends
+    /// [`recv_until_end`](crate::streams::Consumer::recv_until_end). It still resumes later if the
+    /// producer is open. If more than 256 consumers are away at once, the further ones get at most
+    /// 10 seconds.
+    pub const fn with_resume_window(mut self, window: Duration) -> Self {
+        self.config.resume_window = window;
         self
     }
 

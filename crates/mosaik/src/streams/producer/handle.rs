@@ -213,7 +213,8 @@ impl<D: Datum> Producer<D> {
     /// This includes consumers that existed before the producer and have not subscribed yet. With
     /// [`disconnect_lagging`](super::Builder::disconnect_lagging), the producer gives up on a
     /// consumer that takes nothing for 5 seconds. Otherwise it waits as long as the consumer is
-    /// connected, and for 10 more seconds if the connection breaks.
+    /// connected, and for the [resume window](super::Builder::with_resume_window) if the connection
+    /// breaks.
     pub async fn finish(self) -> Result<Delivered, Undelivered> {
         let shared = Arc::clone(&self.core.shared);
         shared.close();

@@ -8,6 +8,7 @@ mod fanout;
 mod handle;
 mod keeper;
 mod opening;
+mod place;
 pub(super) mod server;
 mod shared;
 mod tally;

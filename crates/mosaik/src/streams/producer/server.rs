@@ -4,8 +4,8 @@ use {
     super::{
         admission,
         fanout::SubscriptionId,
-        keeper,
-        shared::{Registered, STALL_TIMEOUT, Shared, Subscription},
+        keeper, place,
+        shared::{Registered, Shared, Subscription},
         writer::{self, Ended},
     },
     crate::{
@@ -25,17 +25,13 @@ use {
             links::{Incoming, LinkUse},
         },
     },
-    core::{convert::Infallible, future::pending, time::Duration},
+    core::{convert::Infallible, future::pending},
     iroh::endpoint::{RecvStream, SendStream},
     mosaik_primitives::{Digest, ShortFmtExt, codec::Versioned, shape::Mismatch},
     mosaik_protocol::subscription::Criteria,
     std::sync::Arc,
     tokio::sync::watch,
 };
-
-/// How long a lossless producer retains a disconnected consumer's subscription and unconfirmed
-/// items. `send` waits if the buffer fills up meanwhile.
-const RESUME_WINDOW: Duration = Duration::from_secs(10);
 
 struct Admitted {
     shared: Arc<Shared>,
@@ -176,8 +172,7 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     if ended == Ended::Lost && shared.detach(subscription.id) {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,
-            () = tokio::time::sleep(RESUME_WINDOW) => {}
-            () = shutdown_timeout(&shared) => {}
+            () = place::expired(&streams.0.discovery, &subscription) => {}
         }
     }
 }
@@ -261,17 +256,6 @@ async fn run_subscription(
         ended = writer::run(subscription, &channel.stats, admission, substream) => ended,
         never = far => match never {},
     }
-}
-
-/// Resolves [`STALL_TIMEOUT`] after network shutdown begins.
-async fn shutdown_timeout(shared: &Shared) {
-    // Cannot fail: `shared` owns the sender.
-    let _ = shared
-        .shutting_down
-        .subscribe()
-        .wait_for(|shutting_down| *shutting_down)
-        .await;
-    tokio::time::sleep(STALL_TIMEOUT).await;
 }
 
 /// A subscription's QUIC stream, and the guard that keeps its link open.

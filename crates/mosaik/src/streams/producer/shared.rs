@@ -7,6 +7,7 @@ use {
         builder::ProducerConfig,
         fanout::{Batch, Capacity, Fanout, FrameSource, SubscriptionId, WriterState},
         opening::Arrivals,
+        place::MAX_LONG_PLACES,
         tally::{Delivered, Loss, Tally, Undelivered},
         writer::Ended,
     },
@@ -34,7 +35,7 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tokio::sync::{Notify, watch},
+    tokio::sync::{Notify, Semaphore, watch},
 };
 
 /// How long a closing producer waits for a stalled consumer, unless the producer is lossless.
@@ -78,6 +79,10 @@ pub(in crate::streams) struct Shared {
     pub(super) shutting_down: watch::Sender<bool>,
     /// Set by `Producer::end_early` to mark the stream as incomplete.
     pub(super) ends_early: AtomicBool,
+    /// Limits the number of disconnected consumers that are waited for beyond the default time.
+    pub(super) long_places: Semaphore,
+    /// Has a receiver for each handle that waits in [`Shared::confirmed`].
+    flushes: watch::Sender<()>,
     /// Notified when a consumer has confirmed all its items.
     confirmed: Notify,
     /// Notified when a sender finds the queue full.
@@ -244,6 +249,8 @@ impl Shared {
             was_online: watch::Sender::new(online),
             shutting_down: watch::Sender::new(false),
             ends_early: AtomicBool::new(false),
+            long_places: Semaphore::new(MAX_LONG_PLACES),
+            flushes: watch::Sender::new(()),
             confirmed: Notify::new(),
             channels,
             admissions: Arc::default(),
@@ -295,6 +302,7 @@ impl Shared {
     /// Resolves when all consumers, including those still expected to subscribe, have confirmed
     /// every item. Gives up on stalled consumers if `disconnect_lagging` is set or during shutdown.
     pub(super) async fn confirmed(&self) {
+        let _flush = self.flushes.subscribe();
         let mut last = (0, Instant::now());
         loop {
             let changed = self.confirmed.notified();
@@ -769,6 +777,17 @@ impl Shared {
 
     pub(super) fn is_closed(&self) -> bool {
         self.state.lock().fanout.is_closed()
+    }
+
+    /// Returns whether the producer has closed, or one of its handles is waiting to close.
+    pub(super) fn is_ending(&self) -> bool {
+        self.is_closed() || self.flushes.receiver_count() > 0
+    }
+
+    /// Returns whether there is one subscription, and no other has received the whole stream.
+    pub(super) fn has_one_consumer(&self) -> bool {
+        let state = self.state.lock();
+        state.fanout.len() == 1 && !state.tally.has_delivered()
     }
 
     pub(super) async fn closed(&self) {

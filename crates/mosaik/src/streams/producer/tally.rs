@@ -84,6 +84,11 @@ impl Tally {
         self.delivered.left += 1;
     }
 
+    /// Returns whether any consumer has stayed until the end of the stream.
+    pub(super) const fn has_delivered(&self) -> bool {
+        self.delivered.consumers > 0
+    }
+
     /// Records a subscription that ended and cannot be resumed.
     pub(super) const fn ended(&mut self, loss: Loss) {
         if loss.is_nothing() {

@@ -1,0 +1,168 @@
+//! Tests how long a lossless producer keeps the place of a consumer that is away.
+
+use {
+    crate::support::{
+        knowing, network_id, node, node_knowing, producer_with, start_node, succeeds, within,
+    },
+    futures::{FutureExt, SinkExt},
+    mosaik::{
+        Criteria, Network,
+        streams::{Consumer, Producer, producer::Error},
+    },
+    std::{sync::mpsc, time::Duration},
+    tokio::runtime::{Builder, Runtime},
+};
+
+const BUFFER: usize = 8;
+
+/// A consumer whose node runs on one thread of its own, which can be blocked.
+struct Sleeper {
+    consumer: Consumer<u32>,
+    node: Network,
+    runtime: Option<Runtime>,
+}
+
+impl Sleeper {
+    async fn start(peer: &Network, criteria: Criteria) -> Self {
+        let mut runtime = Builder::new_multi_thread();
+        let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
+        let builder = knowing(*peer.network_id(), peer.local().addr());
+        let starting = runtime.spawn(async move {
+            let node = start_node(builder).await;
+            let consumer = node.streams().consumer().with_criteria(criteria).build();
+            (node, consumer)
+        });
+        let (node, consumer) = starting.await.unwrap();
+        Self {
+            consumer,
+            node,
+            runtime: Some(runtime),
+        }
+    }
+
+    /// Stops the node, like a suspended process, until the returned sender is dropped.
+    async fn suspend(&self) -> mpsc::Sender<()> {
+        let (wake, woken) = mpsc::channel();
+        let (stop, stopped) = tokio::sync::oneshot::channel();
+        self.runtime.as_ref().unwrap().spawn(async move {
+            stop.send(()).unwrap();
+            woken.recv().unwrap_err();
+        });
+        stopped.await.unwrap();
+        wake
+    }
+
+    async fn close(mut self) {
+        within("closed", self.node.close()).await;
+        self.runtime.take().unwrap().shutdown_background();
+    }
+}
+
+fn lossless(node: &Network, window: Duration) -> Producer<u32> {
+    producer_with::<u32>(node, |builder| {
+        let builder = builder.disconnect_lagging(false).with_buffer_size(BUFFER);
+        builder.with_resume_window(window)
+    })
+}
+
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_consumer_loses_nothing_however_long_it_is_away() {
+    let case = async |criteria: Criteria| {
+        let a = node(network_id()).await;
+        let mut producer = lossless(&a, Duration::ZERO);
+        let mut sleeper = Sleeper::start(&a, criteria).await;
+        within("online", producer.when().online()).await;
+        let suspended = sleeper.suspend().await;
+        let mut sent = 0;
+        within("the consumer is missed", async {
+            loop {
+                match producer.try_send(sent) {
+                    Ok(()) => sent += 1,
+                    Err(Error::Offline(_)) => break,
+                    Err(error) => assert_eq!(error, Error::Full(sent)),
+                }
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        })
+        .await;
+        // Stay away until discovery has given up on the consumer too.
+        let id = sleeper.node.local().id();
+        let mut catalog = a.discovery().catalog_watch();
+        let unlisted = catalog.wait_for(|catalog| catalog.get(&id).is_none());
+        drop(succeeds("unlisted", unlisted).await);
+        assert!(producer.send(sent).now_or_never().is_none());
+        drop(suspended);
+        let receiving = async {
+            for item in 0..=sent {
+                assert_eq!(sleeper.consumer.recv().await, Some(item));
+            }
+        };
+        let sending = succeeds("send", producer.send(sent));
+        tokio::join!(sending, within("every item", receiving));
+        let delivered = succeeds("delivered", producer.finish()).await;
+        assert_eq!(delivered.consumers, 1);
+        sleeper.close().await;
+    };
+    let filtered = ". >= 0".parse().unwrap();
+    tokio::join!(case(Criteria::default()), case(filtered));
+}
+
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_the_window_the_others_go_on_and_the_loss_is_announced() {
+    const ITEMS: u32 = 1_000;
+    let a = node(network_id()).await;
+    let b = node_knowing(*a.network_id(), &a).await;
+    let mut producer = lossless(&a, Duration::from_millis(300));
+    let mut awake = b.streams().consume::<u32>();
+    let mut sleeper = Sleeper::start(&a, Criteria::default()).await;
+    let both = || producer.when().subscribed().minimum_of(2);
+    let (at_first, again) = (both(), both());
+    within("both", at_first).await;
+    let suspended = sleeper.suspend().await;
+    for item in 0..ITEMS {
+        succeeds("send", producer.send(item)).await;
+        assert_eq!(within("item", awake.recv()).await, Some(item));
+    }
+    drop(suspended);
+    within("both again", again).await;
+    succeeds("send", producer.send(ITEMS)).await;
+    let mut received = 0;
+    while within("item", sleeper.consumer.recv()).await != Some(ITEMS) {
+        received += 1;
+    }
+    let missed = sleeper.consumer.stats().missed();
+    assert!(missed > 0);
+    assert_eq!(received + missed, ITEMS as usize);
+    sleeper.close().await;
+}
+
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_way_of_ending_waits_forever_for_an_only_consumer_that_may_be_dead() {
+    let case = async |way: &str| {
+        let a = node(network_id()).await;
+        let window = match way {
+            "network" => Duration::MAX,
+            _ => Duration::from_millis(300),
+        };
+        let mut producer = lossless(&a, window);
+        let sleeper = Sleeper::start(&a, Criteria::default()).await;
+        within("online", producer.when().online()).await;
+        let suspended = sleeper.suspend().await;
+        succeeds("send", producer.send(1)).await;
+        within("offline", producer.when().offline()).await;
+        match way {
+            "finish" => {
+                let undelivered = within(way, producer.finish()).await.unwrap_err();
+                assert_eq!((undelivered.consumers, undelivered.items), (1, 1));
+            }
+            "sink" => succeeds(way, producer.close()).await,
+            _ => within(way, a.close()).await,
+        }
+        drop(suspended);
+        sleeper.close().await;
+    };
+    tokio::join!(case("finish"), case("sink"), case("network"));
+}
