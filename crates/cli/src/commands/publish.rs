@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        args::{NetworkArgs, TimeoutArgs},
+        args::{NetworkArgs, TimeoutArgs, parse_time},
         failure::Failure,
         io::{
             input::{self, Framing},
@@ -19,6 +19,7 @@ use {
         cell::Cell,
         fmt::{self, Display},
         num::NonZeroUsize,
+        time::Duration,
     },
     futures::SinkExt,
     mosaik::{
@@ -35,9 +36,16 @@ use {
 const BUFFER: usize = 100_000;
 
 pub(crate) const HELP: &str = "\
-Everyone who subscribed before the start receives all items from the first one on. Nothing is lost:
-the slowest subscriber sets the pace. At the end of the input, `mosaik pub` waits until every
-subscriber has received everything, and exits.
+Everyone who subscribed before the start receives all items from the first one on. The slowest
+subscriber sets the pace, so a connected subscriber loses nothing. At the end of the input,
+`mosaik pub` waits until every subscriber has received everything, and exits.
+
+A subscriber that is suspended or loses its connection resumes where it stopped. It may hold up the
+publisher for 10 seconds (--resume-window). After that it loses items, and both sides report the
+loss. While no subscriber is connected, the input pauses and the time does not count, so an only
+subscriber can be away for any length of time. The time does count with --wait 0, and after the end
+of the input, unless the only subscriber is suspended on the same Linux machine.
+`mosaik sub --until-end` gives up on a publisher that it cannot reach for 10 seconds.
 
 An item is the text of a line without its line ending. Windows line endings, byte-order marks and
 UTF-16 with a byte-order mark are recognised. --frames sends any input byte for byte. Programs read
@@ -68,6 +76,9 @@ pub(crate) struct PubArgs {
     /// Keep this many recent items for subscribers that use `--where 'last N'`.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) history: usize,
+    /// How long a subscriber that is away may hold up the others before it loses items: `90s`, `1h`.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_time)]
+    pub(crate) resume_window: Duration,
 }
 
 fn parse_frame(text: &str) -> Result<usize, String> {
@@ -111,6 +122,7 @@ async fn publish<I: Datum>(
         .producer::<I>()
         .with_stream_id(StreamId::from(args.stream.as_str()))
         .disconnect_lagging(false)
+        .with_resume_window(args.resume_window)
         .with_buffer_size(BUFFER)
         .with_history(args.history)
         .online_when(move |conditions| conditions.minimum_of(required))

@@ -17,5 +17,6 @@ mod programs;
 mod proxy;
 #[cfg(feature = "relay")]
 mod relay;
+mod suspended;
 mod tickets;
 mod tool;
