@@ -27,6 +27,7 @@ const GRAMMAR: Grammar = Grammar {
             "disconnect_lagging",
             Rule::Only(PRODUCER, "disconnect_lagging"),
         ),
+        ("resume_window", Rule::Only(PRODUCER, "with_resume_window")),
         ("criteria", Rule::Only(CONSUMER, "with_criteria")),
         ("backoff", Rule::Only(CONSUMER, "with_backoff")),
     ],

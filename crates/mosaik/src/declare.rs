@@ -48,6 +48,7 @@ macro_rules! id {
 /// | `online_when` | `Fn(ChannelConditions) -> ChannelConditions` | the side named, or both |
 /// | `max_consumers`, `buffer_size` | `usize` | the producer |
 /// | `disconnect_lagging` | `bool` | the producer |
+/// | `resume_window` | `Duration` | the producer |
 /// | `criteria` | `Criteria` | the consumer |
 /// | `backoff` | a backoff policy | the consumer |
 ///

@@ -15,7 +15,7 @@ stream!(
     pub Literal = u64,
     "declared.literal"
 );
-stream!(ByConst = u64, HASHED, disconnect_lagging: false, buffer_size: 16);
+stream!(ByConst = u64, HASHED, disconnect_lagging: false, buffer_size: 16, resume_window: std::time::Duration::MAX);
 stream!(Derived = (u8, String));
 stream!(Generic<T: serde::Serialize + serde::de::DeserializeOwned + Send + 'static> = Vec<T>, "declared.generic");
 stream!(
@@ -47,6 +47,8 @@ async fn a_declaration_opens_streams_by_its_id() {
     );
     assert_eq!(*ByConst::consumer(&network).stream_id(), HASHED);
     assert_eq!(ByConst::producer(&network).config().buffer_size, 16);
+    let window = ByConst::producer(&network).config().resume_window;
+    assert_eq!(window, std::time::Duration::MAX);
     let derived = network.streams().consume::<(u8, String)>();
     assert_eq!(Derived::consumer(&network).stream_id(), derived.stream_id());
     let generic = Generic::<u8>::producer(&network);
