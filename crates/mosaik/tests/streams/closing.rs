@@ -77,8 +77,7 @@ async fn a_stalled_reader_does_not_delay_a_closing_nodes_departure() {
 
 /// Sends more data than QUIC can buffer, drops the producer, and then closes or drops the network.
 async fn send_and_leave(network: Network, mut producer: Producer<Vec<u8>>, closes: bool) -> u64 {
-    // A dropped network keeps sending for 5 s. The slow reader needs about 1 s for this many items,
-    // which leaves a margin for a busy machine.
+    // A dropped network keeps sending for 5 s. Few items leave a margin for a busy machine.
     const ITEMS: u64 = 24;
     within("online", producer.when().online()).await;
     for number in 0..ITEMS {

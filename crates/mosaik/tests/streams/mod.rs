@@ -1,5 +1,6 @@
 //! Streams, tested through the public API on loopback.
 
+mod buffers;
 mod closing;
 mod consumer;
 mod delivery;
