@@ -251,6 +251,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let mut admission = self.admission.clone();
         let (reason, event_reason) = tokio::select! {
             biased;
+            () = opened.link.expelled() => (NotAllowed::REASON, NotAllowed.into()),
             reason = self.read(&mut reader, &mut reporter, &lane, &mut offset.received) => {
                 (reason, reason.into())
             }

@@ -93,6 +93,7 @@ pub(super) async fn run(
     let ended = tokio::select! {
         biased;
         ended = disconnect(subscription) => ended,
+        () = link.expelled() => Ended::Disconnect(NotAllowed::REASON),
         ended = serve(subscription, stats, &mut send, &reported, &link) => ended,
         ended = listening => ended,
         ended = stopped => ended,
@@ -110,11 +111,13 @@ pub(super) async fn run(
     ended
 }
 
-/// Returns `Left` if the peer closed the connection on purpose, and `Lost` otherwise.
+/// Returns how the closing of its connection ends a subscription: `Lost`, unless either side
+/// closed it on purpose.
 fn lost(link: &LinkUse) -> Ended {
     let is_deliberate = |close: &ApplicationClose| UnexpectedClose != *close;
     match link.connection().close_reason() {
         Some(ConnectionError::ApplicationClosed(close)) if is_deliberate(&close) => Ended::Left,
+        _ if link.is_expelled() => Ended::Disconnect(NotAllowed::REASON),
         _ => Ended::Lost,
     }
 }

@@ -204,7 +204,7 @@ fn give_up(send: &mut SendStream) {
 /// Why a sub-stream was not passed to its protocol's server.
 enum Unserved {
     Refused(Reason),
-    /// The peer closed the sub-stream or disconnected.
+    /// The peer closed the sub-stream or disconnected, or the protocol is not served yet.
     Ended,
 }
 
@@ -358,11 +358,16 @@ impl Links {
         let max_wait = self.0.limits.handshake_timeout;
         let header = timeout(max_wait, self.header(&link, &mut recv)).await;
         let late = Err(Unserved::Refused(HandshakeTimeout::REASON));
-        match header.unwrap_or(late) {
-            Ok((header, permit)) => {
-                let Some(server) = self.server(header.protocol) else {
-                    return;
-                };
+        let admitted = async {
+            let (header, permit) = header.unwrap_or(late)?;
+            // Look up the server first: once it exists, so does any restriction of the links.
+            let server = self.server(header.protocol).ok_or(Unserved::Ended)?;
+            let admitted = self.admit(&link, header.protocol).await;
+            admitted.map_err(Unserved::Refused)?;
+            Ok((server, header, permit))
+        };
+        match admitted.await {
+            Ok((server, header, permit)) => {
                 server(Incoming {
                     peer: link.peer(),
                     resource: header.resource,

@@ -176,6 +176,8 @@ impl Links {
             let error = LinkError::GreetingTooLarge { len, max };
             return Err(Unanswered::NotSent(error));
         }
+        let admitted = self.admit(&link, request.protocol).await;
+        admitted.map_err(Unanswered::Refused)?;
         let header = Header {
             protocol: request.protocol,
             network: *self.network_id(),

@@ -38,6 +38,8 @@ pub(crate) struct Conn {
     lost: AtomicBool,
     /// Set when the other end turns out to belong to another network.
     foreign: AtomicBool,
+    /// Set before the connection is closed because the peer is no longer admitted.
+    expelled: AtomicBool,
     /// Set when the peer's first valid sub-stream header arrives. Set from the start if this
     /// node dialled the connection.
     greeted: AtomicBool,
@@ -69,6 +71,7 @@ impl Conn {
             idle_since: Mutex::new(Instant::now()),
             lost: AtomicBool::new(false),
             foreign: AtomicBool::new(false),
+            expelled: AtomicBool::new(false),
             greeted: AtomicBool::new(dialled),
             holds: watch::Sender::new(0),
             counted: Mutex::default(),
@@ -154,6 +157,14 @@ impl Conn {
 
     pub(super) fn is_foreign(&self) -> bool {
         self.foreign.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_expelled(&self) {
+        self.expelled.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_expelled(&self) -> bool {
+        self.expelled.load(Ordering::Acquire)
     }
 
     pub(super) fn set_greeted(&self) {

@@ -125,7 +125,7 @@ impl Links {
             resource,
             greeting: Bytes::new(),
         };
-        let opened = self.open_on(link, header.encode()).await;
+        let opened = self.open_on(link, &header).await;
         opened.map_err(|error| match error {
             OpenError::ConnectionEnded(error) | OpenError::Failed(error) => error,
         })

@@ -2,7 +2,8 @@
 //!
 //! Links are dialled on demand and closed when idle. Clients call [`Links::open`], or
 //! [`Links::ask`] for at-most-once requests. Servers register a [`Protocol`] with [`Links::serve`],
-//! and decide on admission from the authenticated peer and its greeting.
+//! and decide on admission from the authenticated peer and its greeting. A restriction for the
+//! whole node comes first: see [`admission`].
 //!
 //! If both sides dial at once, two connections exist for a while. New sub-streams use the
 //! connection dialled by the lower peer id. The other closes once its sub-streams have ended.
@@ -22,6 +23,7 @@
 //! Discovery and retries are left to the callers.
 
 mod accept;
+mod admission;
 mod ask;
 mod conn;
 mod dial;

@@ -3,6 +3,7 @@
 use {
     super::{
         accept::{Incoming, Server},
+        admission::Admits,
         conn::{Conn, LinkUse},
         dial::Dials,
         each::{Hold, Watchers},
@@ -25,7 +26,10 @@ use {
     },
     mosaik_primitives::{Digest, Limits},
     parking_lot::{Mutex, MutexGuard, RwLock},
-    std::{collections::HashMap, sync::Arc},
+    std::{
+        collections::HashMap,
+        sync::{Arc, OnceLock},
+    },
     tokio::sync::{broadcast, watch},
 };
 
@@ -93,6 +97,7 @@ pub(super) struct Inner {
     pub(super) substreams: Arc<Quota<1>>,
     pub(super) dials: Dials,
     servers: RwLock<HashMap<Protocol, Server>>,
+    pub(super) admits: OnceLock<Admits>,
     pub(super) alpns: RwLock<HashMap<Vec<u8>, Arc<AlpnServer>>>,
     datagrams: RwLock<HashMap<u8, DatagramServer>>,
     events: broadcast::Sender<LinkEvent>,
@@ -136,6 +141,7 @@ impl Links {
             table: Mutex::default(),
             dials: Dials::default(),
             servers: RwLock::default(),
+            admits: OnceLock::new(),
             alpns: RwLock::default(),
             datagrams: RwLock::default(),
             events: broadcast::channel(EVENTS_BACKLOG).0,
@@ -322,10 +328,9 @@ impl Links {
             network: self.0.network_id,
             resource,
             greeting,
-        }
-        .encode();
+        };
         if let Some(link) = self.hold(&addr.id) {
-            match self.open_on(link, header.clone()).await {
+            match self.open_on(link, &header).await {
                 // The connection closed before the peer answered, e.g. on idle timeout. Dial again.
                 Err(OpenError::ConnectionEnded(_)) => {}
                 Err(OpenError::Failed(error)) => return Err(error),
@@ -333,19 +338,25 @@ impl Links {
             }
         }
         let link = self.dial(addr).await?;
-        self.open_on(link, header)
+        self.open_on(link, &header)
             .await
             .map_err(|error| match error {
                 OpenError::ConnectionEnded(error) | OpenError::Failed(error) => error,
             })
     }
 
-    pub(super) async fn open_on(&self, link: LinkUse, header: Bytes) -> Result<Opened, OpenError> {
+    pub(super) async fn open_on(
+        &self,
+        link: LinkUse,
+        header: &Header,
+    ) -> Result<Opened, OpenError> {
+        let admitted = self.admit(&link, header.protocol).await;
+        admitted.map_err(|reason| OpenError::Failed(LinkError::refused(reason)))?;
         let link = link.with_window();
         let limits = &self.0.limits;
         let exchange = async {
             let (mut send, mut recv) = link.connection().open_bi().await?;
-            match send.write_chunk(header).await {
+            match send.write_chunk(header.encode()).await {
                 // `Stopped` means that the peer refused. Go on to read the reason from its answer.
                 Ok(()) | Err(WriteError::Stopped(_)) => {}
                 Err(_) => return Err(ended(&link)),
