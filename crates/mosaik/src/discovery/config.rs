@@ -113,8 +113,9 @@ const MAX_EVENTS_BACKLOG: usize = 1 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct ConfigBuilder(Config, Validators, dht::Settings);
 
+/// A list of validators that implements `Debug`.
 #[derive(Clone, Default)]
-struct Validators(Vec<Arc<dyn TicketValidator>>);
+pub(crate) struct Validators(pub(crate) Vec<Arc<dyn TicketValidator>>);
 
 impl fmt::Debug for Validators {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -242,11 +243,13 @@ impl ConfigBuilder {
     ///
     /// A peer without a ticket learns only the entry of the node that it contacts. It is not added
     /// to catalogs, so its streams, consumers and members are not discovered. A peer whose ticket
-    /// becomes invalid is removed from the catalogs within 5 s.
+    /// becomes invalid is removed from the catalogs within 5 s, but its running subscriptions, calls
+    /// and group connections continue. To end those too, use [`NetworkBuilder::require_ticket`].
     ///
     /// Pass this builder itself to [`NetworkBuilder::with_discovery`]: the [`Config`] that
     /// [`build`](ConfigBuilder::build) returns does not include the validators.
     ///
+    /// [`NetworkBuilder::require_ticket`]: crate::network::NetworkBuilder::require_ticket
     /// [`NetworkBuilder::with_discovery`]: crate::network::NetworkBuilder::with_discovery
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {

@@ -9,6 +9,7 @@ use {
         driver::Driver,
         duplicate::check::Caller,
         gate::Gate,
+        holders::Holders,
         io::{
             gossip::Gossip,
             lookup::{CatalogLookup, Hints},
@@ -164,6 +165,12 @@ impl Discovery {
             rendezvous,
             dht,
         })))
+    }
+
+    /// Restricts all other protocols to peers that satisfy `validators`. Call this before they
+    /// start, with validators that were also passed to [`Discovery::start`].
+    pub(crate) fn restrict_links(&self, validators: &[Arc<dyn TicketValidator>]) {
+        Holders::start(&self.0.introducer.transport, &self.0.state, validators);
     }
 
     /// Freezes the local entry and sends the leave message, waiting for at most

@@ -9,8 +9,9 @@
 //! (`bootstrap`) and the detection of processes that share a key (`duplicate`).
 //!
 //! Any node that knows the network's name can take part, unless a ticket is required (`gate`).
-//! Discovery authorizes nothing else: each subsystem validates tickets itself. Two nodes are not
-//! guaranteed to see the same peers at the same moment.
+//! A ticket that the whole network requires is enforced on the links as well (`holders`). Apart from
+//! that, each subsystem validates tickets itself. Two nodes are not guaranteed to see the same
+//! peers at the same moment.
 
 mod authority;
 mod bootstrap;
@@ -25,6 +26,7 @@ mod event_queue;
 pub(crate) mod fuzzing;
 mod gate;
 mod handle;
+mod holders;
 mod io;
 mod local;
 pub(crate) mod metrics;
@@ -62,5 +64,6 @@ pub(crate) use {
         dht::Access as DhtAccess,
         rendezvous::{Holdings, Presence},
     },
+    config::Validators,
     duplicate::incarnations::StartOrder,
 };

@@ -318,33 +318,31 @@ impl Transport {
         self.0.state.talks_to(peer)
     }
 
-    /// Returns whether a peer is admitted to discovery. An unknown peer is first asked for its
-    /// entry, which is added to the catalog if valid.
+    /// Returns whether a peer is admitted to discovery.
     pub(in crate::discovery) async fn admits(&self, peer: PeerId) -> bool {
+        self.0.state.gate.is_open() || self.admitted_entry(peer).await.is_some()
+    }
+
+    /// Returns a peer's entry if it is admitted to discovery. An unknown peer is first asked for
+    /// its entry, which is added to the catalog if valid.
+    pub(in crate::discovery) async fn admitted_entry(&self, peer: PeerId) -> Option<PeerInfo> {
         let state = &self.0.state;
-        if state.gate.is_open() {
-            return true;
-        }
         for _ in 0..IDENTIFY_ATTEMPTS {
             let known = state.info(&peer);
             if let Some(known) = known.filter(|known| known.as_signed().is_some()) {
-                return state.gate.admit(&known).await.is_ok();
+                return state.gate.admit(&known).await.is_ok().then_some(known);
             }
             if !state.gate.may_ask(peer) {
                 tokio::time::sleep(gate::REQUEST_INTERVAL).await;
                 continue;
             }
-            let Ok(entry) = self.who_are_you(peer).await else {
-                return false;
-            };
+            let entry = self.who_are_you(peer).await.ok()?;
             let info = PeerInfo::signed(Arc::new(entry.clone()), None);
-            let is_admitted = state.gate.admit(&info).await.is_ok();
-            if is_admitted {
-                state.feed(entry);
-            }
-            return is_admitted;
+            state.gate.admit(&info).await.ok()?;
+            state.feed(entry);
+            return Some(info);
         }
-        false
+        None
     }
 
     async fn deliver(&self, peer: PeerId, message: Bytes) -> Result<(), LinkError> {
