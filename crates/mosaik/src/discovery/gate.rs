@@ -3,7 +3,8 @@
 //! A node gives its own entry to any peer that asks, so that two nodes can validate each other.
 //! Catalog messages, broadcasts and other entries are exchanged with admitted peers only, and
 //! forwarded entries need valid tickets too. A peer whose ticket becomes invalid is removed from
-//! the catalog and gets no further updates.
+//! the catalog and gets no further updates. Ending its subscriptions, calls and bonds is left to
+//! `holders`.
 
 use {
     super::{io::gossip::Gossip, state::State},

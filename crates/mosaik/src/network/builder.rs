@@ -2,11 +2,17 @@
 
 use {
     super::{error::Error, handle::Network, identity, relay, store::DamagedData},
-    crate::{discovery, functions, groups, streams, transport::Preset, util::NetworkId},
+    crate::{
+        discovery::{self, Validators},
+        functions, groups, streams,
+        tickets::TicketValidator,
+        transport::Preset,
+        util::NetworkId,
+    },
     iroh::{RelayMode, SecretKey},
     mosaik_primitives::Limits,
     rustls_pki_types::CertificateDer,
-    std::{collections::BTreeSet, net::SocketAddr, path::PathBuf},
+    std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc},
 };
 
 /// The settings with which a network runs.
@@ -41,6 +47,8 @@ pub struct NetworkConfig {
     pub damaged_data: DamagedData,
     /// Bounds on the resources that peers can make this node use.
     pub limits: Limits,
+    /// The validators that every peer must satisfy.
+    pub(super) validators: Validators,
     /// The address at which metrics are served over HTTP.
     #[cfg(feature = "prometheus")]
     pub prometheus_addr: Option<SocketAddr>,
@@ -64,6 +72,7 @@ pub struct NetworkBuilder {
     data_dir: Option<PathBuf>,
     damaged_data: DamagedData,
     limits: Limits,
+    validators: Validators,
     #[cfg(feature = "prometheus")]
     prometheus_addr: Option<SocketAddr>,
 }
@@ -116,6 +125,25 @@ impl NetworkBuilder {
     /// The node's identity. Default: the one kept in the data directory, or a new random key.
     pub fn with_secret_key<VALUE: Into<SecretKey>>(mut self, value: VALUE) -> Self {
         self.secret_key = Some(value.into());
+        self
+    }
+
+    /// Admits only peers with a ticket that `validator` accepts, to everything on this node:
+    /// discovery, streams, functions, groups and collections. This applies whichever side connects,
+    /// and in addition to the requirements of a single producer, handler or group. With several
+    /// validators, each must accept a ticket.
+    ///
+    /// Within 5 s after a peer's ticket expires, is revoked or is removed, the node drops the peer
+    /// from its catalog and closes its connections with it. That ends their subscriptions, running
+    /// calls and replication. The peer is admitted again once it publishes a valid ticket. A peer
+    /// is also refused if its entry cannot be fetched, or if the validator panics or stalls.
+    ///
+    /// Each node enforces its own requirement, so give all nodes the same validators, and add each
+    /// node's [ticket](discovery::Discovery::add_ticket) as soon as the node has started. A peer
+    /// without a ticket can still read the entry of a node that it contacts, because two nodes
+    /// exchange their entries to validate each other.
+    pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.validators.0.push(Arc::new(validator));
         self
     }
 
@@ -211,6 +239,7 @@ impl NetworkBuilder {
             data_dir: self.data_dir,
             damaged_data: self.damaged_data,
             limits: self.limits,
+            validators: self.validators,
             #[cfg(feature = "prometheus")]
             prometheus_addr: self.prometheus_addr,
         })

@@ -150,7 +150,7 @@ impl Network {
         if mode != RelayMode::Disabled {
             tasks.spawn(transport::relay::watch(links.clone(), relays.clone(), gate));
         }
-        let validators = config.discovery.validators();
+        let validators = &[config.discovery.validators(), &config.validators.0].concat();
         let dht = config.discovery.dht(config.data_dir.clone());
         let starting = Discovery::start(
             &links,
@@ -171,6 +171,7 @@ impl Network {
                 return Err(error.into());
             }
         };
+        discovery.restrict_links(&config.validators.0);
         #[cfg(feature = "prometheus")]
         if let Some(exporter) = exporter {
             exporter.serve(&tasks);

@@ -106,4 +106,10 @@ async fn peers_without_a_ticket_neither_get_nor_enter_the_catalog() {
     let refused = within("an answer", eve.discovery().sync_with(a.local().addr())).await;
     assert!(refused.is_err(), "it is a stranger again");
     assert!(!known(&eve).contains(&d.local().id()));
+
+    // Discovery's requirement does not end a running subscription.
+    within("sent", producer.send(2))
+        .await
+        .expect("it is served");
+    assert_eq!(within("received", consumer.recv()).await, Some(2));
 }
