@@ -166,3 +166,31 @@ async fn no_way_of_ending_waits_forever_for_an_only_consumer_that_may_be_dead() 
     };
     tokio::join!(case("finish"), case("sink"), case("network"));
 }
+
+/// The end of a short stream waits in the consumer's socket, while the connection that should carry
+/// the confirmation is closed.
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_ends_while_its_consumer_is_away_is_confirmed_on_its_return() {
+    let a = node(network_id()).await;
+    let mut producer = lossless(&a, Duration::MAX);
+    let mut sleeper = Sleeper::start(&a, Criteria::default()).await;
+    succeeds("send", producer.send(1)).await;
+    assert_eq!(within("item", sleeper.consumer.recv()).await, Some(1));
+    let channel = producer.consumers().next().unwrap();
+    let suspended = sleeper.suspend().await;
+    succeeds("send", producer.send(2)).await;
+    let finishing = tokio::spawn(producer.finish());
+    within("the consumer is missed", channel.disconnected()).await;
+    drop(suspended);
+    for item in [Some(2), None] {
+        assert_eq!(
+            within("item", sleeper.consumer.recv_until_end()).await,
+            item
+        );
+    }
+    assert!(sleeper.consumer.sources()[0].is_whole());
+    let delivered = succeeds("finished", finishing).await;
+    assert_eq!(delivered.map(|delivered| delivered.consumers), Ok(1));
+    sleeper.close().await;
+}

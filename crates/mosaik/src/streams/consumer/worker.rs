@@ -97,6 +97,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
     let mut reconnecting_since: Option<Instant> = None;
     // Whether a type mismatch has already been reported.
     let mut differs = false;
+    let mut has_everything = false;
     loop {
         let target = targets.borrow_and_update().clone();
         if !target.advertised && reconnecting_since.is_none() {
@@ -114,12 +115,18 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
         let since = Instant::now();
         let mut attempt = Attempt::new(&shared, target, targets.clone());
         attempt.differs = differs;
+        attempt.has_everything = has_everything;
         let ended = attempt.subscribe(reconnecting_since).await;
         differs = ended == Ended::Refused(Some(DifferentType::REASON));
         if matches!(ended, Ended::Connected(_)) && since.elapsed() >= STABLE_AFTER {
             waits.reset();
         }
         reconnecting_since = attempt.record(ended, reconnecting_since);
+        has_everything = match ended {
+            Ended::Unconfirmed => true,
+            Ended::Connected(_) => false,
+            Ended::Refused(_) => has_everything && reconnecting_since.is_some(),
+        };
         // Dropping the attempt updates `Consumer::producers` and then emits the attempt's event.
         drop(attempt);
         if !targets.borrow().advertised && reconnecting_since.is_none() {
@@ -151,6 +158,9 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
 enum Ended {
     /// There was a subscription, which ended for this reason.
     Connected(Reason),
+    /// The whole stream arrived, but the connection broke before the producer confirmed the final
+    /// report. The worker resumes the subscription, so that the producer does not count a loss.
+    Unconfirmed,
     /// No subscription was established. Holds the producer's reason, if any.
     Refused(Option<Reason>),
 }
@@ -168,6 +178,8 @@ struct Attempt<'s, D: Datum> {
     connected: bool,
     /// Whether the previous attempt reported a type mismatch.
     differs: bool,
+    /// Whether this attempt only follows up on [`Ended::Unconfirmed`].
+    has_everything: bool,
     started: Instant,
     /// The event to emit once this attempt is no longer listed in `Consumer::producers`.
     outcome: Option<ConsumerEvent>,
@@ -199,6 +211,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             stats,
             connected: false,
             differs: false,
+            has_everything: false,
             started: Instant::now(),
             outcome: None,
         }
@@ -259,15 +272,19 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 (NotAllowed::REASON, not_allowed(&Denial::EXPIRED))
             }
         };
+        let mut ended = Ended::Connected(reason);
         if [Success::REASON, GracefulShutdown::REASON].contains(&reason) {
             // The producer is waiting for the final count of delivered items, so send it now,
             // before this process has a chance to exit.
             let last = reporter.end(offset.received.delivered);
-            if tokio::time::timeout(FINAL_REPORT_TIMEOUT, last)
-                .await
-                .is_err()
-            {
-                tracing::debug!("the final report timed out");
+            let reported = tokio::time::timeout(FINAL_REPORT_TIMEOUT, last).await;
+            let may_be_lost = match opened.link.connection().close_reason() {
+                None => reported.is_err(),
+                Some(ConnectionError::ApplicationClosed(close)) => UnexpectedClose == close,
+                Some(_) => true,
+            };
+            if may_be_lost && reason == Success::REASON {
+                ended = Ended::Unconfirmed;
             }
         } else {
             reader.stop(VarInt::from_u32(reason.code));
@@ -275,7 +292,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         drop(offset);
         tracing::debug!(producer = %self.producer.fmt_short(), ?reason, "subscription ended");
         self.outcome = Some(self.disconnected(event_reason));
-        Ended::Connected(reason)
+        ended
     }
 
     /// Records how the attempt ended. If the worker should keep reconnecting, returns the time from
@@ -291,6 +308,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 (SourceState::Lost, true, None)
             }
             Ended::Connected(_) => (SourceState::Expected, true, Some(Instant::now())),
+            Ended::Unconfirmed => (SourceState::Expected, false, Some(Instant::now())),
             Ended::Refused(Some(StreamNotFound::REASON)) if reconnecting_since.is_none() => {
                 return None;
             }
@@ -309,6 +327,10 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 }
                 (SourceState::Lost, false, None)
             }
+        };
+        let state = match ended {
+            Ended::Refused(_) if self.has_everything => SourceState::Ended,
+            _ => state,
         };
         self.shared.sources.leave(self.producer, state, torn);
         reconnecting_since
