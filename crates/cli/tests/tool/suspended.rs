@@ -26,8 +26,7 @@ struct Suspended {
 }
 
 impl Suspended {
-    /// Suspends a subscriber after the first of `lines` numbered lines, and waits until the
-    /// publisher has noticed.
+    /// Suspends a subscriber after the first of `lines` numbered lines.
     fn start(subscribers: usize, lines: usize, options: &[&str]) -> Self {
         let place = Place::new();
         let wait = subscribers.to_string();
@@ -42,8 +41,6 @@ impl Suspended {
         let rest: Vec<_> = (1..lines).map(|number| number.to_string()).collect();
         let write = move || stdin.write_all(rest.join("\n").as_bytes()).expect("read");
         let input = thread::spawn(write);
-        let gone = format!("peer {} is gone", wait_id(&subscribers[0]));
-        publisher.wait_said(&gone, |line| line.contains(&gone).then_some(()));
         Self {
             publisher,
             subscribers,
@@ -61,6 +58,9 @@ impl Suspended {
     }
 
     fn assert_nothing_is_lost(mut self) {
+        let gone = format!("peer {} is gone", wait_id(&self.subscribers[0]));
+        let is_noticed = |line: &str| line.contains(&gone).then_some(());
+        self.publisher.wait_said(&gone, is_noticed);
         thread::sleep(ABSENCE);
         self.subscribers[0].signal("CONT");
         self.publisher.succeed(seconds(120));
