@@ -18,8 +18,9 @@ mod named;
 mod reader;
 #[cfg(test)]
 mod tests;
+mod tree;
+mod unknown;
 
-pub use reader::Unreadable;
 use {
     crate::{
         codec::{self, DecodeError, EncodeError},
@@ -38,6 +39,10 @@ use {
             atomic::{AtomicU32, Ordering},
         },
     },
+};
+pub use {
+    reader::Unreadable,
+    unknown::{Stored, WouldErase},
 };
 
 /// The prefix that marks a value as encoded with its field names. Part of the on-disk format.

@@ -91,7 +91,7 @@ pub(super) const NUMBERED_NAMES: usize = 256;
 
 pub(super) struct Named<'b> {
     out: &'b mut BytesMut,
-    names: Vec<&'static str>,
+    names: Vec<&'b str>,
 }
 
 impl<'b> Named<'b> {
@@ -102,11 +102,15 @@ impl<'b> Named<'b> {
         }
     }
 
-    fn tag(&mut self, tag: Tag) {
+    pub(super) fn tag(&mut self, tag: Tag) {
         self.out.put_u8(tag as u8);
     }
 
-    fn name(&mut self, name: &'static str) {
+    pub(super) fn end_struct(&mut self) {
+        varint::put(self.out, NO_NAME);
+    }
+
+    pub(super) fn name(&mut self, name: &'b str) {
         if let Some(known) = self.names.iter().position(|known| *known == name) {
             varint::put(self.out, FIRST_NAME + known as u64);
             return;
@@ -358,7 +362,7 @@ macro_rules! fields {
             }
 
             fn end(self) -> Result<()> {
-                varint::put(self.out, NO_NAME);
+                self.end_struct();
                 Ok(())
             }
         }

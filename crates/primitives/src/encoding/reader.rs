@@ -208,7 +208,7 @@ pub(super) enum Form<'de> {
 }
 
 /// The decoded start of a value: a complete scalar, or the header of a compound value.
-enum Head<'de> {
+pub(super) enum Head<'de> {
     Unit,
     Bool(bool),
     None,
@@ -259,7 +259,7 @@ impl Head<'_> {
     }
 }
 
-enum Elements<'de> {
+pub(super) enum Elements<'de> {
     Named,
     Counted(u64, Form<'de>),
     Each(&'de Shape, slice::Iter<'de, Id>),
@@ -268,7 +268,7 @@ enum Elements<'de> {
 }
 
 impl<'de> Elements<'de> {
-    fn next(&mut self, input: &mut Input<'de>) -> Result<Option<Form<'de>>> {
+    pub(super) fn next(&mut self, input: &mut Input<'de>) -> Result<Option<Form<'de>>> {
         Ok(match self {
             Self::Named => (!input.ends()?).then_some(Form::Named),
             Self::Counted(0, _) => None,
@@ -294,13 +294,16 @@ impl<'de> Elements<'de> {
     }
 }
 
-enum Entries<'de> {
+pub(super) enum Entries<'de> {
     Named,
     Counted(u64, Form<'de>, Form<'de>),
 }
 
 impl<'de> Entries<'de> {
-    fn next(&mut self, input: &mut Input<'de>) -> Result<Option<(Form<'de>, Form<'de>)>> {
+    pub(super) fn next(
+        &mut self,
+        input: &mut Input<'de>,
+    ) -> Result<Option<(Form<'de>, Form<'de>)>> {
         Ok(match self {
             Self::Named => (!input.ends()?).then_some((Form::Named, Form::Named)),
             Self::Counted(0, ..) => None,
@@ -312,13 +315,13 @@ impl<'de> Entries<'de> {
     }
 }
 
-enum Fields<'de> {
+pub(super) enum Fields<'de> {
     Named,
     Shaped(&'de Shape, slice::Iter<'de, Field>),
 }
 
 impl<'de> Fields<'de> {
-    fn next(&mut self, input: &mut Input<'de>) -> Result<Option<(&'de str, Form<'de>)>> {
+    pub(super) fn next(&mut self, input: &mut Input<'de>) -> Result<Option<(&'de str, Form<'de>)>> {
         Ok(match self {
             Self::Named => input.name()?.map(|name| (name, Form::Named)),
             Self::Shaped(shape, fields) => fields
@@ -331,7 +334,7 @@ impl<'de> Fields<'de> {
 /// A deserializer for one value whose [`Head`] has been read.
 pub(super) struct Value<'i, 'de> {
     input: &'i mut Input<'de>,
-    head: Head<'de>,
+    pub(super) head: Head<'de>,
     depth: u16,
 }
 
@@ -340,7 +343,7 @@ impl<'i, 'de> Value<'i, 'de> {
         Self::within(input, form, 0)
     }
 
-    fn within(input: &'i mut Input<'de>, form: Form<'de>, depth: u16) -> Result<Self> {
+    pub(super) fn within(input: &'i mut Input<'de>, form: Form<'de>, depth: u16) -> Result<Self> {
         if depth >= MAX_DEPTH {
             let why = format_args!("values are nested more than {MAX_DEPTH} deep").to_string();
             return Err(Unreadable::new(why));

@@ -31,6 +31,12 @@ impl Mismatch {
 pub struct Reading(Option<Arc<Shape>>);
 
 impl Reading {
+    /// Decodes values of the shape `writer` by name, even if [`Shape::reads`] rejects that shape.
+    /// Only the values that do not fit then fail, such as those with an unknown variant.
+    pub const fn by_name(writer: Arc<Shape>) -> Self {
+        Self(Some(writer))
+    }
+
     /// Decodes a value sent by the producer.
     pub fn decode<D: Datum>(&self, bytes: &[u8]) -> Result<D, Unreadable> {
         D::decode_from(self.0.as_deref(), bytes)
@@ -47,6 +53,27 @@ impl Shape {
     ///
     /// Self-describing parts always pass, because they can only be checked when a value is decoded.
     pub fn reads(&self, writer: &Arc<Self>) -> Result<Reading, Mismatch> {
+        match self.compared_to(writer).differences {
+            found if !found.is_empty() => Err(Mismatch(found)),
+            _ if self.is_laid_out_as(writer) => Ok(Reading(None)),
+            _ => Ok(Reading(Some(Arc::clone(writer)))),
+        }
+    }
+
+    /// Returns `true` if unknown variants are all that keeps this type from decoding the values of
+    /// the shape `writer`.
+    pub fn lacks_only_variants_of(&self, writer: &Self) -> bool {
+        let comparison = self.compared_to(writer);
+        comparison.reported == comparison.unknown_variants
+    }
+
+    /// Returns `true` if this type has every field and variant of the shape `writer`.
+    pub(crate) fn covers(&self, writer: &Self) -> bool {
+        let comparison = self.compared_to(writer);
+        comparison.reported == 0 && !comparison.may_skip
+    }
+
+    fn compared_to<'s>(&'s self, writer: &'s Self) -> Comparison<'s> {
         let mut comparison = Comparison {
             reader: self,
             writer,
@@ -54,13 +81,12 @@ impl Shape {
             path: Vec::new(),
             depth: 0,
             differences: Vec::new(),
+            reported: 0,
+            unknown_variants: 0,
+            may_skip: false,
         };
         comparison.compare(0, 0);
-        match comparison.differences {
-            found if !found.is_empty() => Err(Mismatch(found)),
-            _ if self.is_laid_out_as(writer) => Ok(Reading(None)),
-            _ => Ok(Reading(Some(Arc::clone(writer)))),
-        }
+        comparison
     }
 
     fn is_laid_out_as(&self, other: &Self) -> bool {
@@ -84,7 +110,13 @@ struct Comparison<'s> {
     seen: HashSet<(Id, Id)>,
     path: Vec<String>,
     depth: usize,
+    /// Descriptions of the first few differences.
     differences: Vec<String>,
+    /// The number of all differences, and of those that are variants unknown to the reader.
+    reported: usize,
+    unknown_variants: usize,
+    /// Whether the reader may skip parts of the writer's values.
+    may_skip: bool,
 }
 
 impl<'s> Comparison<'s> {
@@ -104,6 +136,7 @@ impl<'s> Comparison<'s> {
     }
 
     fn report(&mut self, text: &str) {
+        self.reported += 1;
         if self.differences.len() < MAX_DIFFERENCES {
             let text = text.chars().take(MAX_DIFFERENCE_CHARS).collect();
             self.differences.push(text);
@@ -118,6 +151,7 @@ impl<'s> Comparison<'s> {
 
     fn compare(&mut self, reader: Id, writer: Id) {
         let is_enough = self.depth >= MAX_DEPTH || self.seen.len() >= MAX_PAIRS;
+        self.may_skip |= is_enough;
         if is_enough || !self.seen.insert((reader, writer)) {
             return;
         }
@@ -129,10 +163,8 @@ impl<'s> Comparison<'s> {
     fn compare_parts(&mut self, reader: Id, writer: Id) {
         let (r, w) = (self.reader.node(reader), self.writer.node(writer));
         match (r, w) {
-            (Node::Any, _)
-            | (_, Node::Any)
-            | (Node::Option(_), Node::Unit)
-            | (Node::Text, Node::Char) => {}
+            (Node::Any, _) | (_, Node::Any) => self.may_skip = true,
+            (Node::Option(_), Node::Unit) | (Node::Text, Node::Char) => {}
             (Node::Option(r), Node::Option(w)) => self.compare(*r, *w),
             (Node::Option(r), _) => self.compare(*r, writer),
             (Node::Number(r), Node::Number(w)) if w.fits(*r) => {}
@@ -157,6 +189,7 @@ impl<'s> Comparison<'s> {
                 }
             }
             (Node::Struct(r), Node::Map(key, w)) if self.writer.takes_names(*key) => {
+                self.may_skip = true;
                 for field in &r.fields {
                     self.within(&field.name, field.of, *w);
                 }
@@ -196,16 +229,16 @@ impl<'s> Comparison<'s> {
                 None => {}
             }
         }
-        if !reader.is_strict {
-            return;
-        }
         for sent in &writer.fields {
             if !reader
                 .fields
                 .iter()
                 .any(|field| field.is_called(&sent.name))
             {
-                self.differ_at(&sent.name, "is refused by the consumer");
+                self.may_skip = true;
+                if reader.is_strict {
+                    self.differ_at(&sent.name, "is refused by the consumer");
+                }
             }
         }
     }
@@ -214,6 +247,7 @@ impl<'s> Comparison<'s> {
         for sent in writer {
             let name = Shown(&sent.name);
             let Some(known) = reader.iter().find(|known| known.name == sent.name) else {
+                self.unknown_variants += 1;
                 self.differ(format_args!(
                     "the producer sends the variant \"{name}\", the consumer does not know it"
                 ));
@@ -244,7 +278,7 @@ impl<'s> Comparison<'s> {
 }
 
 impl Field {
-    fn is_called(&self, name: &str) -> bool {
+    pub(crate) fn is_called(&self, name: &str) -> bool {
         *self.name == *name || self.aliases.iter().any(|alias| **alias == *name)
     }
 }

@@ -13,8 +13,11 @@ mod probe;
 #[cfg(test)]
 mod tests;
 
-pub use compare::{Mismatch, Reading};
 pub(crate) use probe::{Probed, probe};
+pub use {
+    crate::encoding::{Stored, WouldErase},
+    compare::{Mismatch, Reading},
+};
 use {
     crate::{
         codec::{BoundedDecodeError, DecodeError, Versioned},
@@ -168,6 +171,14 @@ impl Shape {
 
     pub(crate) fn node(&self, id: Id) -> &Node {
         &self.nodes[usize::from(id)]
+    }
+
+    /// Returns the fields of all structs in the type.
+    pub(crate) fn fields(&self) -> impl Iterator<Item = &Field> {
+        self.nodes.iter().flat_map(|node| match node {
+            Node::Struct(record) => &*record.fields,
+            _ => &[],
+        })
     }
 
     fn parts(node: &Node) -> Box<dyn Iterator<Item = Id> + '_> {
