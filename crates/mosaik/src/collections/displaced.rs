@@ -1,7 +1,7 @@
 //! [`Displaced`]: a write that was discarded when two diverged copies of a collection merged.
 
 use super::{
-    Version,
+    Unreadable, Version,
     replicated::Replicated,
     state::{Item, State},
 };
@@ -10,8 +10,7 @@ use super::{
 /// with the winning copy. No part of it was applied. Repeat the write if you still need it.
 ///
 /// Both lists may be empty if the losing side no longer knew which entries the write affected.
-/// Entries that this program cannot decode are left out. For a vector, every entry's index is the
-/// write's first index argument, or 0 if the write had none.
+/// For a vector, every entry's index is the write's first index argument, or 0 if the write had none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Displaced<T> {
@@ -22,21 +21,28 @@ pub struct Displaced<T> {
     /// The entries that the discarded write had removed. For all collections but vectors, each
     /// entry has the value that it has in the copy that won the merge.
     pub removed: Vec<T>,
+    /// The written or removed entries that this program cannot decode.
+    pub unreadable: Vec<Unreadable>,
 }
 
 impl<S: State> Replicated<S> {
     /// Returns the latest writes that merges discarded. `read` decodes an item.
     pub(super) fn displaced<T>(
         &self,
-        read: impl Fn(&Self, u64, &Item) -> Option<T>,
+        read: impl Fn(&Self, u64, &Item) -> Result<T, Unreadable>,
     ) -> Vec<Displaced<T>> {
         let reports = self.store.read().reports.latest.clone();
         let displaced = reports.iter().map(|report| {
-            let entry = |item| read(self, report.position, item);
+            let mut unreadable = Vec::new();
+            let mut entry = |item: &Item| {
+                let entry = read(self, report.position, item);
+                entry.map_err(|why| unreadable.push(why)).ok()
+            };
             Displaced {
                 version: Version::new(report.version.into(), false),
-                written: report.written.iter().filter_map(entry).collect(),
-                removed: report.removed.iter().filter_map(entry).collect(),
+                written: report.written.iter().filter_map(&mut entry).collect(),
+                removed: report.removed.iter().filter_map(&mut entry).collect(),
+                unreadable,
             }
         });
         displaced.collect()

@@ -1,7 +1,7 @@
 //! Errors of collection operations.
 
 use {
-    super::state::Schema,
+    super::{Unreadable, state::Schema},
     crate::{
         groups::{CommandError, Halted, Hint, QueryError, StateMachine},
         primitives::encoding::EncodeError,
@@ -58,6 +58,24 @@ pub enum Error<T> {
     /// The collection has stopped on this node.
     #[error("The collection has stopped on this node: {1}")]
     Halted(T, #[source] Halted),
+    /// The operation depends on a stored value that this program cannot decode. That includes a
+    /// write that would overwrite such a value after this handle has reported it as absent.
+    #[error("{1}")]
+    Unreadable(T, Unreadable),
+    /// The stored value has fields that this program does not know, and the write could not keep
+    /// them. See [`Map::update`](super::Map::update).
+    #[error("The write would erase fields that this program does not know: {reason}")]
+    UnknownFields {
+        /// The rejected item.
+        item: T,
+        /// Which value has the fields, and why they cannot be kept.
+        reason: String,
+    },
+    /// The collection has seen a later [`Token`](super::Token) than this handle's. Only
+    /// [`Map::update`](super::Map::update) fails with this error. Other writes report it through
+    /// [`Version::applied`](super::Version::applied).
+    #[error("A later holder of the lock has written to the collection")]
+    Fenced(T),
 }
 
 impl<T> fmt::Debug for Error<T> {
@@ -72,6 +90,9 @@ impl<T> fmt::Debug for Error<T> {
             Self::OtherType(..) => "OtherType",
             Self::NotAllowed(_) => "NotAllowed",
             Self::Halted(..) => "Halted",
+            Self::Unreadable(..) => "Unreadable",
+            Self::UnknownFields { .. } => "UnknownFields",
+            Self::Fenced(_) => "Fenced",
         };
         write!(f, "{name}({self})")
     }
@@ -88,6 +109,9 @@ impl<T> Error<T> {
             | Self::Overloaded(item)
             | Self::OtherType(item, _)
             | Self::NotAllowed(item)
+            | Self::Unreadable(item, _)
+            | Self::UnknownFields { item, .. }
+            | Self::Fenced(item)
             | Self::Halted(item, _) => Some(item),
             Self::NetworkDown => None,
         }
@@ -108,6 +132,12 @@ impl<T> Error<T> {
             Self::OtherType(item, mismatch) => Error::OtherType(of(item), mismatch),
             Self::NotAllowed(item) => Error::NotAllowed(of(item)),
             Self::Halted(item, why) => Error::Halted(of(item), why),
+            Self::Unreadable(item, why) => Error::Unreadable(of(item), why),
+            Self::UnknownFields { item, reason } => Error::UnknownFields {
+                item: of(item),
+                reason,
+            },
+            Self::Fenced(item) => Error::Fenced(of(item)),
         }
     }
 
@@ -199,6 +229,8 @@ pub(super) enum Refusal {
     TooLarge { bytes: usize, max: usize },
     OtherType(Mismatch),
     NotAllowed,
+    Unreadable(Unreadable),
+    UnknownFields(String),
 }
 
 impl Refusal {
@@ -208,6 +240,8 @@ impl Refusal {
             Self::TooLarge { bytes, max } => Error::TooLarge { item, bytes, max },
             Self::OtherType(mismatch) => Error::OtherType(item, mismatch),
             Self::NotAllowed => Error::NotAllowed(item),
+            Self::Unreadable(why) => Error::Unreadable(item, why),
+            Self::UnknownFields(reason) => Error::UnknownFields { item, reason },
         }
     }
 }

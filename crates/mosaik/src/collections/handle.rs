@@ -1,7 +1,7 @@
 //! Macros that generate the methods shared by collection handles.
 
 /// Generates the common methods from a handle's name, generic parameters, generic arguments and
-/// entry type. The handle needs a `shared` field and the functions `open` and `entry`.
+/// entry type. The handle needs a `shared` field and the functions `open` and `try_entry`.
 macro_rules! handle {
     ($name:ident [$($generics:tt)*] [$($args:tt)*] $entry:ty) => {
         impl<$($generics)*, const IS_WRITER: bool> $name<$($args)*, IS_WRITER> {
@@ -28,8 +28,9 @@ macro_rules! handle {
             $crate::collections::lifecycle::lifecycle!(member);
 
             /// Returns how this program's types for the collection differ from another node's, if
-            /// they do. In that case, values that cannot be decoded are skipped, and a reader that
-            /// opened the wrong kind of collection never comes online.
+            /// they do. In that case, writes fail, and a reader that opened the wrong kind of
+            /// collection never comes online. Single entries can be
+            /// [`Unreadable`]($crate::collections::Unreadable) without a mismatch.
             pub fn mismatch(&self) -> Option<$crate::collections::Mismatch> {
                 self.shared.mismatch()
             }
@@ -37,7 +38,7 @@ macro_rules! handle {
             /// Returns the writes that were discarded as conflicts when diverged copies of the
             /// collection merged, oldest first. Each replica keeps the latest 65,536, up to 24 MiB.
             pub fn displaced(&self) -> std::vec::Vec<$crate::collections::Displaced<$entry>> {
-                self.shared.displaced(Self::entry)
+                self.shared.displaced(Self::try_entry)
             }
 
             /// Returns the total number of writes that merges discarded, including old writes that
@@ -48,7 +49,7 @@ macro_rules! handle {
 
             /// Returns a stream of the current content followed by every change.
             pub fn changes(&self) -> $crate::collections::Changes<$entry> {
-                $crate::collections::Changes::new(self.shared.clone(), None, Self::entry)
+                $crate::collections::Changes::of_all(self.shared.clone(), None, Self::try_entry)
             }
 
             /// Returns a stream of the changes after a version. If this node does not have all of
@@ -57,7 +58,7 @@ macro_rules! handle {
                 &self,
                 version: $crate::collections::Version,
             ) -> $crate::collections::Changes<$entry> {
-                $crate::collections::Changes::new(self.shared.clone(), Some(version), Self::entry)
+                $crate::collections::Changes::of_all(self.shared.clone(), Some(version), Self::try_entry)
             }
 
             /// Resolves when this replica reflects every write that had returned on any node before
@@ -114,6 +115,12 @@ macro_rules! handle {
                     shared: self.shared.fenced(token),
                     types: PhantomData,
                 }
+            }
+
+            /// Returns whether this replica has seen a later token than that of this `fenced`
+            /// handle. After a write without effect, it tells whether trying again is futile.
+            pub fn is_fenced_out(&self) -> bool {
+                self.shared.is_fenced_out()
             }
         }
 
@@ -182,8 +189,12 @@ macro_rules! single {
                 }
             }
 
-            fn entry(shared: &Replicated<Single<$kind>>, _: u64, item: &Item) -> Option<T> {
-                shared.value(item.schema(), item.value())
+            fn try_entry(
+                shared: &Replicated<Single<$kind>>,
+                _: u64,
+                item: &Item,
+            ) -> Result<T, Unreadable> {
+                shared.try_value(Place::Only, item)
             }
 
             #[doc = concat!("Opens the ", $what, " to read it.")]
@@ -200,10 +211,17 @@ macro_rules! single {
                 $name::open(network, store_id.into(), config.into(), Role::Reader)
             }
 
-            /// Returns the value, if there is one.
+            /// Returns the value, if there is one. Also returns `None` if it is [`Unreadable`],
+            /// which `try_read` tells apart.
             pub fn read(&self) -> Option<T> {
-                let item = self.shared.store.read().state.item.clone()?;
-                Self::entry(&self.shared, 0, &item)
+                self.shared.hide(self.try_read())?
+            }
+
+            /// Returns the value, or an error if this program cannot decode it.
+            pub fn try_read(&self) -> Result<Option<T>, Unreadable> {
+                let item = self.shared.store.read().state.item.clone();
+                item.map(|item| Self::try_entry(&self.shared, 0, &item))
+                    .transpose()
             }
 
             /// The same as `read`.
@@ -215,7 +233,7 @@ macro_rules! single {
             /// [`Map::get_strong`](crate::collections::Map::get_strong).
             pub async fn read_strong(&self) -> Result<Option<T>, Error<()>> {
                 self.refreshed().await?;
-                Ok(self.read())
+                self.try_read().map_err(|why| Error::Unreadable((), why))
             }
 
             /// Returns `true` if there is no value.

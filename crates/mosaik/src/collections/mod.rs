@@ -71,6 +71,11 @@
 //! Other changes to the value or key type open a different collection. If two programs' types do
 //! not match, [`Error::OtherType`] names both. An encoded value may take up to [`MAX_VALUE_BYTES`],
 //! and an encoded key up to [`MAX_KEY_BYTES`].
+//!
+//! # Two versions side by side
+//! An older program keeps the fields that a newer one has added when it changes a value with
+//! [`Map::update`], compare-exchange or a [`Transaction`]. A value that it cannot decode at all,
+//! such as one with a new enum variant, is [`Unreadable`], and never counts as absent in a write.
 
 mod claim;
 mod config;
@@ -87,6 +92,7 @@ mod ordered;
 mod permit;
 mod reading;
 mod release;
+mod replacing;
 mod replicated;
 mod state;
 mod ticking;
@@ -95,6 +101,7 @@ mod transaction;
 mod turns;
 mod type_names;
 mod types;
+mod unreadable;
 mod value;
 mod version;
 mod watch;
@@ -124,6 +131,7 @@ pub use {
         set::{Set, SetReader, SetWriter},
         vec::{Vec, VecReader, VecWriter},
     },
+    unreadable::Unreadable,
     value::{Integer, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, OrderedKey, Value},
     version::Version,
     watch::{Change, Changes, Update},

@@ -4,9 +4,11 @@
 
 use {
     super::{
-        Changes, Key, Map, OrderedKey, Set, Value,
+        Changes, Key, Map, OrderedKey, Set, Unreadable, Value,
+        reading::try_key,
         replicated::Replicated,
         state::{Item, State, Table, Tabled},
+        unreadable::Place,
         value::Encoded,
     },
     core::{
@@ -133,7 +135,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         let wanted = Encoded::default().key(key).ok();
         Changes::new(self.shared.clone(), None, move |shared, index, item| {
             let is_match = wanted.as_ref().is_some_and(|key| key.nth(0) == item.key());
-            is_match.then(|| Self::entry(shared, index, item)).flatten()
+            is_match.then(|| Self::try_entry(shared, index, item))
         })
     }
 }
@@ -142,7 +144,7 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Iterates over a snapshot of the entries whose keys are in a range, in key order.
     ///
     /// The first call on a handle builds a sorted index, which stays in memory. Later calls update
-    /// it with the writes made since the previous call.
+    /// it with the writes made since the previous call. Leaves out [`Unreadable`] entries.
     ///
     /// ```no_run
     /// # fn example(prices: &mosaik::collections::Map<String, u64>) {
@@ -151,11 +153,18 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// # }
     /// ```
     pub fn range(&self, keys: impl RangeBounds<K>) -> impl DoubleEndedIterator<Item = (K, V)> {
-        let entry = |(key, item): (K, Item)| {
-            let value = self.shared.value(item.schema(), item.value());
-            value.map(|value| (key, value))
-        };
-        self.shared.range(&keys).filter_map(entry)
+        self.try_range(keys)
+            .filter_map(|entry| self.shared.hide(entry))
+    }
+
+    /// Like [`Map::range`], but yields an error for each value that this program cannot decode.
+    /// A key that it cannot decode is in no range; only [`Map::try_iter`] reports it.
+    pub fn try_range(
+        &self,
+        keys: impl RangeBounds<K>,
+    ) -> impl DoubleEndedIterator<Item = Result<(K, V), Unreadable>> {
+        let items = self.shared.range(&keys);
+        items.map(|(key, item)| Ok((key, self.value(&item)?)))
     }
 
     /// Iterates over the entries whose keys begin with `prefix`, in key order. See [`Map::range`].
@@ -163,11 +172,17 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     where
         K: Borrow<str>,
     {
-        let entry = |(key, item): (K, Item)| {
-            let value = self.shared.value(item.schema(), item.value());
-            value.map(|value| (key, value))
-        };
-        self.shared.with_prefix(prefix).filter_map(entry)
+        self.try_with_prefix(prefix)
+            .filter_map(|entry| self.shared.hide(entry))
+    }
+
+    /// Like [`Map::with_prefix`], but yields errors as [`Map::try_range`] does.
+    pub fn try_with_prefix(&self, prefix: &str) -> impl Iterator<Item = Result<(K, V), Unreadable>>
+    where
+        K: Borrow<str>,
+    {
+        let items = self.shared.with_prefix(prefix);
+        items.map(|(key, item)| Ok((key, self.value(&item)?)))
     }
 
     /// Watches the entries whose keys are in a range. See [`Map::changes`].
@@ -186,8 +201,16 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
 
     fn changes_where(&self, is_wanted: impl Fn(&K) -> bool + Send + 'static) -> Changes<(K, V)> {
         Changes::new(self.shared.clone(), None, move |shared, _, item| {
-            let key = shared.key(item.key()).filter(&is_wanted)?;
-            Some((key, shared.value(item.schema(), item.value())?))
+            match try_key(item.key()) {
+                Ok(key) if !is_wanted(&key) => None,
+                Ok(key) => Some(
+                    shared
+                        .try_value(Place::key::<K>(), item)
+                        .map(|value| (key, value)),
+                ),
+                // The key may be a wanted one.
+                Err(unreadable) => Some(Err(unreadable)),
+            }
         })
     }
 }

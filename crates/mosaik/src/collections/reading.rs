@@ -2,18 +2,18 @@
 
 use {
     super::{
-        Key, Mismatch, Value,
-        error::Refusal,
+        Key, Mismatch, Unreadable, Value,
         ordered::IndexCache,
         replicated::Replicated,
         state::{Fingerprint, Item, Schema, State, Tabled},
+        unreadable::{Hidden, Place},
         value::Encoded,
     },
     crate::primitives::shape::Reading,
     core::{
         borrow::Borrow,
         hash::Hash,
-        sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+        sync::atomic::{AtomicUsize, Ordering},
     },
     parking_lot::Mutex,
     std::collections::BTreeMap,
@@ -29,18 +29,18 @@ pub(super) struct Reader {
     /// The number of value types declared in the collection at the last successful
     /// compatibility check. The check is skipped until this number changes.
     checked: AtomicUsize,
-    error_logged: AtomicBool,
+    pub(super) hidden: Hidden,
     pub(super) order: IndexCache,
 }
 
 impl Reader {
-    pub(super) fn new(description: String, schema: Schema) -> Self {
+    pub(super) fn new(description: String, schema: Schema, group: String) -> Self {
         Self {
             description,
             schema,
             readings: Mutex::default(),
             checked: AtomicUsize::new(0),
-            error_logged: AtomicBool::new(false),
+            hidden: Hidden::new(group),
             order: IndexCache::default(),
         }
     }
@@ -68,18 +68,45 @@ impl<S: State> Replicated<S> {
         self.reader.schema.fingerprint
     }
 
+    /// Decodes the value of an item.
+    pub(super) fn try_value<V: Value>(&self, place: Place, item: &Item) -> Result<V, Unreadable> {
+        let value = self.decode(item.schema(), item.value());
+        value.map_err(|why| self.unreadable(place, item, why))
+    }
+
+    /// Describes an item that cannot be decoded.
+    pub(super) fn unreadable(&self, place: Place, item: &Item, why: String) -> Unreadable {
+        Unreadable::new(place, item.key(), self.type_name(item.schema()), why)
+    }
+
+    /// Returns the name of a declared value type.
+    fn type_name(&self, written_as: Fingerprint) -> Option<String> {
+        let content = self.store.read();
+        content.schemas.get(written_as).map(|one| one.name.clone())
+    }
+
+    /// Turns an error into `None`, for the methods that cannot report it. See [`Hidden`].
+    pub(super) fn hide<T>(&self, read: Result<T, Unreadable>) -> Option<T> {
+        self.reader.hidden.hide(read)
+    }
+
     /// Decodes a value. Failures return `None` and are logged once.
     pub(super) fn value<V: Value>(&self, written_as: Fingerprint, bytes: &[u8]) -> Option<V> {
+        let unreadable = |why| Unreadable::new(Place::Only, &[], self.type_name(written_as), why);
+        self.hide(self.decode(written_as, bytes).map_err(unreadable))
+    }
+
+    pub(super) fn decode<V: Value>(
+        &self,
+        written_as: Fingerprint,
+        bytes: &[u8],
+    ) -> Result<V, String> {
         let reading = if written_as == self.schema() {
-            Ok(Reading::default())
+            Reading::default()
         } else {
-            self.reading(written_as)
+            self.reading(written_as)?
         };
-        let value = reading.and_then(|reading| {
-            let value = reading.decode(bytes);
-            value.map_err(|why| why.to_string())
-        });
-        value.inspect_err(|why| self.log_decode_error(why)).ok()
+        reading.decode(bytes).map_err(|why| why.to_string())
     }
 
     fn reading(&self, written_as: Fingerprint) -> Result<Reading, String> {
@@ -99,47 +126,9 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Decodes a key. Failures return `None` and are logged once.
+    /// Decodes a key. Failures return `None` and are logged.
     pub(super) fn key<K: Key>(&self, bytes: &[u8]) -> Option<K> {
-        match K::decode(bytes) {
-            Ok(key) => Some(key),
-            Err(why) => {
-                self.log_decode_error(&why.to_string());
-                None
-            }
-        }
-    }
-
-    fn log_decode_error(&self, why: &str) {
-        if !self.reader.error_logged.swap(true, Ordering::Relaxed) {
-            tracing::error!(
-                collection = %self.group, kind = S::KIND, type = self.reader.schema.name, %why,
-                "entries cannot be read as this program's type, and are left out",
-            );
-        }
-    }
-
-    /// Encodes the expected value of a compare-exchange, which compares bytes. If `stored` is the
-    /// same value encoded with another schema, returns the stored bytes so that the two still
-    /// match.
-    pub(super) fn expected<V: Value>(
-        &self,
-        stored: Option<(Fingerprint, &[u8])>,
-        value: Option<&V>,
-    ) -> Result<Option<Vec<u8>>, Refusal> {
-        let Some(value) = value else {
-            return Ok(None);
-        };
-        let expected = Encoded::default().value(value)?;
-        let expected = expected.nth(0);
-        let theirs = stored.filter(|(written_as, _)| *written_as != self.schema());
-        let is_same = |(written_as, bytes): &(Fingerprint, &[u8])| {
-            let read = self.value::<V>(*written_as, bytes);
-            let again = read.and_then(|value| Encoded::default().value(&value).ok());
-            again.is_some_and(|again| again.nth(0) == expected)
-        };
-        let bytes = theirs.filter(is_same).map_or(expected, |(_, bytes)| bytes);
-        Ok(Some(bytes.to_vec()))
+        self.hide(try_key(bytes))
     }
 
     /// Returns a predicate that matches items holding `value`, or `None` if no item can.
@@ -154,6 +143,13 @@ impl<S: State> Replicated<S> {
             again.is_some_and(|again| again.nth(0) == wanted.nth(0))
         })
     }
+}
+
+pub(super) fn try_key<K: Key>(bytes: &[u8]) -> Result<K, Unreadable> {
+    K::decode(bytes).map_err(|why| {
+        let why = format!("the key itself cannot be decoded: {why}");
+        Unreadable::new(Place::key::<K>(), bytes, None, why)
+    })
 }
 
 impl<S: State + Tabled> Replicated<S> {

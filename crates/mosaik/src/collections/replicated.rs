@@ -62,6 +62,8 @@ pub(super) struct Replicated<S: State> {
     pub(super) votes: bool,
     /// The fencing token attached to this handle's writes.
     token: Option<Token>,
+    /// Whether this handle's writes may erase what the program cannot read.
+    pub(super) is_lossy: bool,
     ticker: Option<Arc<Ticker>>,
     permit: Arc<Permit>,
     pub(super) tasks: Tasks,
@@ -76,6 +78,7 @@ impl<S: State> Clone for Replicated<S> {
             reader: Arc::clone(&self.reader),
             votes: self.votes,
             token: self.token,
+            is_lossy: self.is_lossy,
             ticker: self.ticker.clone(),
             permit: Arc::clone(&self.permit),
             tasks: self.tasks.clone(),
@@ -157,10 +160,11 @@ impl<S: State> Replicated<S> {
                     Box::pin(async move { answer.await.is_ok() })
                 }
             }),
-            reader: Arc::new(Reader::new(description, schema)),
+            reader: Arc::new(Reader::new(description, schema, group.to_string())),
             group,
             votes: votes && permit.is_granted(),
             token: None,
+            is_lossy: false,
             ticker,
             permit: Arc::new(permit),
             tasks: network.discovery().tasks().clone(),
@@ -171,6 +175,20 @@ impl<S: State> Replicated<S> {
     pub(super) fn fenced(&self, token: Token) -> Self {
         Self {
             token: Some(token),
+            ..self.clone()
+        }
+    }
+
+    /// Returns whether this replica has seen a later token than this handle's.
+    pub(super) fn is_fenced_out(&self) -> bool {
+        self.token
+            .is_some_and(|token| self.store.read().fences.is_stale(token))
+    }
+
+    /// Returns a clone whose writes may erase what the program cannot read.
+    pub(super) fn lossy(&self) -> Self {
+        Self {
+            is_lossy: true,
             ..self.clone()
         }
     }

@@ -4,11 +4,14 @@ use {
     super::{
         Error, Key, Value, Version,
         error::Refusal,
+        replacing::{Original, encode},
         replicated::Replicated,
         state::{Edit, Entry, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
+        unreadable::Place,
         value::Encoded,
     },
     core::{fmt, future::Future, time::Duration},
+    std::collections::{BTreeMap, BTreeSet},
 };
 
 /// Changes to a [`Map`](super::Map) that are applied atomically if all conditions hold.
@@ -34,6 +37,13 @@ use {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// On a `fenced` handle, such a loop must also end if `is_fenced_out()`.
+///
+/// A key that is both expected and inserted keeps its unknown fields, as in
+/// [`Map::update`](super::Map::update). So does a value that is expected and removed under one key,
+/// and inserted unchanged under a new one. Expecting anything of an
+/// [`Unreadable`](super::Unreadable) value fails the commit.
 #[must_use = "a transaction does nothing until it is committed"]
 pub struct Transaction<K: Key, V: Value> {
     map: Replicated<Keyed<MapKind>>,
@@ -106,22 +116,76 @@ impl<K: Key, V: Value> Transaction<K, V> {
     }
 
     fn encode(&self) -> Result<Encodings, Refusal> {
-        let expected = self.expected.iter().map(|(key, value)| {
-            let stored = self.map.find::<K, K>(key);
-            let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
-            Ok((
-                Encoded::default().key(key)?,
-                self.map.expected(stored, value.as_ref())?,
-            ))
-        });
-        let expected = expected.collect::<Result<_, _>>()?;
-        let changes = self.changes.iter().map(|(key, value, ttl)| {
-            let value = value.as_ref().map(|value| Encoded::default().value(value));
-            let value = value.transpose()?.map(|value| value.nth(0).to_vec());
-            Ok(((Encoded::default().key(key)?, value), *ttl))
-        });
-        Ok((expected, changes.collect::<Result<_, _>>()?))
+        let place = Place::key::<K>();
+        let mut expected = Vec::with_capacity(self.expected.len());
+        // The expected values that may have unknown fields, by encoded key.
+        let mut originals = BTreeMap::new();
+        for (key, value) in &self.expected {
+            let (encoded, stored) = (Encoded::default().key(key)?, self.map.find::<K, K>(key));
+            let (bytes, original) = self.map.condition(place, stored.as_ref(), value.as_ref())?;
+            if let Some(original) = original {
+                originals.insert(encoded.nth(0).to_vec(), original);
+            }
+            expected.push((encoded, bytes));
+        }
+        let moved = self.removed(&originals)?;
+        let mut changes = Vec::with_capacity(self.changes.len());
+        let mut removed = BTreeSet::new();
+        for (key, value, ttl) in &self.changes {
+            let encoded = Encoded::default().key(key)?;
+            let key = encoded.nth(0);
+            let value = match value {
+                None => {
+                    removed.insert(key.to_vec());
+                    None
+                }
+                // The old value is removed first, so nothing of it is to be kept.
+                Some(value) if removed.contains(key) => Some(encode(value)?),
+                Some(value) => {
+                    self.map
+                        .check_overwrite::<V>(place, key, |map| map.table.get(key))?;
+                    let original = match originals.get(key) {
+                        None if !moved.is_empty() => source(&moved, &encode(value)?)?,
+                        original => original,
+                    };
+                    Some(self.map.replacement(original, value)?)
+                }
+            };
+            changes.push(((encoded, value), *ttl));
+        }
+        Ok((expected, changes))
     }
+
+    /// Returns those of `originals` that the transaction removes.
+    fn removed<'o>(
+        &self,
+        originals: &'o BTreeMap<Vec<u8>, Original>,
+    ) -> Result<Moved<'o>, Refusal> {
+        let mut removed = Moved::new();
+        for (key, ..) in self.changes.iter().filter(|(_, value, _)| value.is_none()) {
+            if let Some(original) = originals.get(Encoded::default().key(key)?.nth(0)) {
+                removed
+                    .entry(original.as_read())
+                    .or_default()
+                    .push(original);
+            }
+        }
+        Ok(removed)
+    }
+}
+
+/// Removed values that may have unknown fields, by their encoding as the program's type.
+type Moved<'o> = BTreeMap<&'o [u8], Vec<&'o Original>>;
+
+/// Returns the removed value that an inserted `value` is a copy of, if any.
+fn source<'o>(moved: &Moved<'o>, value: &[u8]) -> Result<Option<&'o Original>, Refusal> {
+    let Some((first, others)) = moved.get(value).and_then(|all| all.split_first()) else {
+        return Ok(None);
+    };
+    if others.iter().any(|other| other.stored() != first.stored()) {
+        return Err(first.refusal("the write moves it and another that differs only in them"));
+    }
+    Ok(Some(first))
 }
 
 /// A key and a value, encoded.

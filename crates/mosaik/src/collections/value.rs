@@ -116,6 +116,11 @@ impl Encoded {
             .map(|(start, end)| &self.bytes[start..*end])
     }
 
+    /// Returns the key or value that was appended last.
+    pub(super) fn last(&self) -> &[u8] {
+        self.nth(self.ends.len() - 1)
+    }
+
     pub(super) fn nth(&self, nth: usize) -> &[u8] {
         let start = nth.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start..self.ends[nth]]

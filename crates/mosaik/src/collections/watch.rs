@@ -2,7 +2,8 @@
 
 use {
     super::{
-        Version,
+        Unreadable, Version,
+        reading::Reader,
         replicated::Replicated,
         state::{Item, ItemChange, State, Step},
     },
@@ -13,6 +14,7 @@ use {
         task::{Context, Poll, ready},
     },
     futures::{Stream, StreamExt, stream},
+    std::sync::Arc,
     tokio::sync::watch,
 };
 
@@ -62,6 +64,28 @@ impl<T> Update<T> {
             | Self::Resumed { version } => *version,
         }
     }
+
+    /// Converts the entries, and leaves out those for which `convert` returns `None`.
+    fn filter_map<U>(self, convert: impl Fn(T) -> Option<U>) -> Update<U> {
+        match self {
+            Self::Content {
+                version,
+                entries,
+                has_missed,
+            } => Update::Content {
+                version,
+                entries: entries.into_iter().filter_map(convert).collect(),
+                has_missed,
+            },
+            Self::Changed { version, changes } => {
+                let changes = changes.into_iter().filter_map(|it| it.filter_map(&convert));
+                let changes = changes.collect();
+                Update::Changed { version, changes }
+            }
+            Self::Stalled { version, stall } => Update::Stalled { version, stall },
+            Self::Resumed { version } => Update::Resumed { version },
+        }
+    }
 }
 
 /// A change to an entry. For a vector, `T` is `(index, value)`, where `index` is the element's
@@ -86,6 +110,21 @@ pub enum Change<T> {
     Expired(T),
 }
 
+impl<T> Change<T> {
+    fn filter_map<U>(self, convert: impl Fn(T) -> Option<U>) -> Option<Change<U>> {
+        Some(match self {
+            Self::Added(entry) => Change::Added(convert(entry)?),
+            Self::Removed(entry) => Change::Removed(convert(entry)?),
+            Self::Replaced { before, after } => match (convert(before), convert(after)?) {
+                (Some(before), after) => Change::Replaced { before, after },
+                (None, after) => Change::Added(after),
+            },
+            Self::Cleared => Change::Cleared,
+            Self::Expired(entry) => Change::Expired(convert(entry)?),
+        })
+    }
+}
+
 /// Maximum number of writes that one poll skips, because they affect no watched key, before
 /// it yields to other tasks.
 const MAX_SKIPPED: usize = 256;
@@ -94,8 +133,13 @@ const MAX_SKIPPED: usize = 256;
 ///
 /// Slow watchers never block writers. A watcher that lags by more than 65,536 writes or 32 MiB
 /// receives the full content again. The stream ends when the network closes.
+///
+/// [`Unreadable`] entries are logged and left out, unless you use [`Changes::with_unreadable`]. So
+/// nothing is yielded when an entry becomes unreadable, and [`Change::Added`] when it becomes
+/// readable.
 pub struct Changes<T> {
-    next: Next<T>,
+    next: Next<Result<T, Unreadable>>,
+    reader: Arc<Reader>,
     when: groups::When,
     /// Yields an item when a stall begins, changes or ends. Set by `with_stalls`.
     stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
@@ -119,38 +163,72 @@ impl<T> Changes<T> {
         self
     }
 
-    /// Watches from `since`, or starts with the full content if it is `None`. `read` decodes items.
+    /// Yields every entry as a `Result`, so that those that this program cannot decode are not left
+    /// out. Call it before you poll the stream.
+    pub fn with_unreadable(self) -> Changes<Result<T, Unreadable>>
+    where
+        T: 'static,
+    {
+        let mut next = self.next;
+        let keep_all = |update: Update<_>| update.filter_map(|entry| Some(Ok(entry)));
+        Changes {
+            next: Box::new(move |cx| next(cx).map(|update| update.map(keep_all))),
+            reader: self.reader,
+            when: self.when,
+            stalls: self.stalls,
+            version: self.version,
+        }
+    }
+
+    /// Like [`Changes::new`], for all items.
+    pub(super) fn of_all<S: State>(
+        shared: Replicated<S>,
+        since: Option<Version>,
+        read: impl Fn(&Replicated<S>, u64, &Item) -> Result<T, Unreadable> + Send + 'static,
+    ) -> Self {
+        Self::new(shared, since, move |shared, index, item| {
+            Some(read(shared, index, item))
+        })
+    }
+
+    /// Watches from `since`, or starts with the full content if it is `None`. `read` decodes the
+    /// items that are watched, and returns `None` for the others.
     pub(super) fn new<S: State>(
         shared: Replicated<S>,
         since: Option<Version>,
-        read: impl Fn(&Replicated<S>, u64, &Item) -> Option<T> + Send + 'static,
+        read: impl Fn(&Replicated<S>, u64, &Item) -> Option<Result<T, Unreadable>> + Send + 'static,
     ) -> Self {
-        let when = shared.group.when().clone();
+        let (when, reader) = (shared.group.when().clone(), Arc::clone(&shared.reader));
         let version = since.unwrap_or_else(|| shared.version());
         let mut watcher = Watcher::new(shared, since);
         let next = move |cx: &mut Context<'_>| {
-            for _ in 0..MAX_SKIPPED {
-                let Some(raw) = ready!(watcher.poll(cx)) else {
-                    return Poll::Ready(None);
-                };
-                let read = |index: u64, item: &Item| read(&watcher.shared, index, item);
-                let update = raw.update(read);
-                let is_empty =
-                    matches!(&update, Update::Changed { changes, .. } if changes.is_empty());
-                if !is_empty {
-                    return Poll::Ready(Some(update));
-                }
-            }
-            // Yield to other tasks.
-            cx.waker().wake_by_ref();
-            Poll::Pending
+            let raw = ready!(watcher.poll(cx));
+            let read = |index: u64, item: &Item| read(&watcher.shared, index, item);
+            Poll::Ready(raw.map(|raw| raw.update(read)))
         };
         Self {
             next: Box::new(next),
+            reader,
             when,
             stalls: None,
             version,
         }
+    }
+
+    /// Polls for the next update that has anything to report.
+    fn poll_content(&mut self, cx: &mut Context<'_>) -> Poll<Option<Update<T>>> {
+        for _ in 0..MAX_SKIPPED {
+            let Some(update) = ready!((self.next)(cx)) else {
+                return Poll::Ready(None);
+            };
+            let update = update.filter_map(|entry| self.reader.hidden.hide(entry));
+            if !matches!(&update, Update::Changed { changes, .. } if changes.is_empty()) {
+                return Poll::Ready(Some(update));
+            }
+        }
+        // Yield to other tasks.
+        cx.waker().wake_by_ref();
+        Poll::Pending
     }
 }
 
@@ -158,7 +236,7 @@ impl<T> Stream for Changes<T> {
     type Item = Update<T>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Update<T>>> {
-        if let Poll::Ready(update) = (self.next)(cx) {
+        if let Poll::Ready(update) = self.poll_content(cx) {
             self.version = update.as_ref().map_or(self.version, Update::version);
             return Poll::Ready(update);
         }
@@ -181,7 +259,7 @@ impl<T> fmt::Debug for Changes<T> {
 
 enum RawUpdate<S> {
     Content(S, u64, bool),
-    Changed(std::sync::Arc<[ItemChange]>, u64),
+    Changed(Arc<[ItemChange]>, u64),
 }
 
 impl<S: State> RawUpdate<S> {

@@ -21,6 +21,7 @@ mod refusals;
 mod released;
 mod transactions;
 mod types;
+mod versions;
 mod watching;
 
 use {

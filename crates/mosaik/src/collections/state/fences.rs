@@ -33,11 +33,16 @@ struct Latest {
 pub(crate) struct Fence(Digest, Latest);
 
 impl Fences {
+    /// Returns whether a newer token of the same lock has been seen.
+    pub(crate) fn is_stale(&self, token: Token) -> bool {
+        let known = self.latest.get(&token.lock);
+        known.is_some_and(|latest| latest.token > token.number)
+    }
+
     /// Accepts `token` unless a newer token of the same lock has been seen. `command` is the log
     /// index, and must increase with each call.
     pub(crate) fn admit(&mut self, token: Token, command: u64) -> bool {
-        let known = self.latest.get(&token.lock);
-        if known.is_some_and(|latest| latest.token > token.number) {
+        if self.is_stale(token) {
             return false;
         }
         self.insert(Fence(

@@ -71,6 +71,10 @@ impl Schema {
         }
     }
 
+    pub(crate) const fn shape(&self) -> Option<&Arc<Shape>> {
+        self.shape.as_ref()
+    }
+
     pub(crate) fn declared(&self) -> Declared<'_> {
         Declared {
             fingerprint: self.fingerprint,
@@ -86,6 +90,13 @@ impl Schema {
             (Some(ours), Some(theirs)) => ours.reads(theirs).map_err(|why| why.to_string()),
             _ => Err("types with custom encodings cannot be converted".to_owned()),
         }
+    }
+
+    /// Returns whether `other` reads all values of this type, and differs only by added variants.
+    fn is_extended_by(&self, other: &Self) -> bool {
+        let shapes = self.shape.as_ref().zip(other.shape.as_ref());
+        shapes.is_some_and(|(ours, theirs)| ours.lacks_only_variants_of(theirs))
+            && other.reads(self).is_ok()
     }
 }
 
@@ -124,19 +135,27 @@ impl Schemas {
     }
 
     /// Returns the first type that was declared before `ours` and is incompatible with `ours`,
-    /// together with the reason.
+    /// together with the reason. A type with more variants is compatible, so that the previous
+    /// version of a program can write to a collection that the next version has created.
     pub(crate) fn mismatch(&self, ours: &Schema) -> Option<(&Schema, String)> {
         let before = |one: &&Arc<Schema>| one.fingerprint != ours.fingerprint;
         let mut earlier = self.0.iter().take_while(before);
-        earlier.find_map(|theirs| ours.reads(theirs).err().map(|why| (&**theirs, why)))
+        earlier.find_map(|theirs| {
+            let why = ours.reads(theirs).err()?;
+            (!ours.is_extended_by(theirs)).then_some((&**theirs, why))
+        })
     }
 
     /// Returns the conversion from `written_as` to `ours`, or `None` if `written_as` is undeclared.
+    /// If `ours` cannot read all values of that type, the conversion fails only for those it cannot.
     pub(crate) fn reading(
         &self,
         written_as: Fingerprint,
         ours: &Schema,
     ) -> Option<Result<Reading, String>> {
-        self.get(written_as).map(|theirs| ours.reads(theirs))
+        let theirs = self.get(written_as)?;
+        let shape = ours.shape.as_ref().and(theirs.shape.clone());
+        let reading = ours.reads(theirs);
+        Some(reading.or_else(|why| shape.map(Reading::by_name).ok_or(why)))
     }
 }

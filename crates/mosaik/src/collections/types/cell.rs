@@ -8,11 +8,12 @@
 use {
     crate::{
         collections::{
-            CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
+            CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
             handle::{handle, single},
             replicated::{Opening, Replicated, Role},
             state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
             type_names,
+            unreadable::Place,
             value::Encoded,
         },
         network::Network,
@@ -54,12 +55,27 @@ impl CellKind {
 }
 
 impl<T: Value> Cell<T, WRITER> {
-    /// Sets the value.
+    /// Returns a handle whose writes may erase what this program cannot read. See
+    /// [`Map::lossy`](crate::collections::Map::lossy).
+    #[must_use = "other handles keep protecting what they cannot read"]
+    pub fn lossy(&self) -> Self {
+        Self {
+            shared: self.shared.lossy(),
+            types: PhantomData,
+        }
+    }
+
+    /// Replaces the value as a whole, including fields that this program does not know.
+    ///
+    /// Fails if the previous value is [`Unreadable`] and this handle has reported it as absent.
     pub fn write(
         &self,
         value: T,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        let encoded = Encoded::default().value(&value);
+        let encoded = self
+            .shared
+            .check_overwrite::<T>(Place::Only, &[], |cell| cell.item.as_ref())
+            .and_then(|()| Encoded::default().value(&value));
         let operation = encoded
             .as_ref()
             .map(|it| SingleOperation::Write(Raw(it.nth(0))));
@@ -76,6 +92,9 @@ impl<T: Value> Cell<T, WRITER> {
 
     /// Sets or removes the value if it equals `current`. `None` stands for no value.
     /// [`Version::applied`] tells whether the comparison succeeded.
+    ///
+    /// Treats unknown fields and unreadable values as
+    /// [`Map::update`](crate::collections::Map::update) does.
     pub fn compare_exchange(
         &self,
         current: Option<T>,
@@ -86,17 +105,13 @@ impl<T: Value> Cell<T, WRITER> {
     + 'static
     + use<T> {
         let stored = self.shared.store.read().state.item.clone();
-        let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
-        let expect = || self.shared.expected(stored, current.as_ref());
-        let encoded = Encoded::default()
-            .option(new.as_ref())
-            .and_then(|it| Ok((it, expect()?)));
-        let operation = encoded
-            .as_ref()
-            .map(|(it, expected)| SingleOperation::Exchange {
-                expected: expected.as_deref().map(Raw),
-                new: new.is_some().then(|| Raw(it.nth(0))),
-            });
+        let exchange =
+            self.shared
+                .exchange(Place::Only, stored.as_ref(), current.as_ref(), new.as_ref());
+        let operation = exchange.as_ref().map(|it| SingleOperation::Exchange {
+            expected: it.expected.as_deref().map(Raw),
+            new: it.new.as_deref().map(Raw),
+        });
         self.shared.submit((current, new), operation)
     }
 

@@ -8,21 +8,30 @@
 use {
     crate::{
         collections::{
-            CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Value, Version,
-            WRITER,
+            CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Unreadable, Value,
+            Version, WRITER,
+            error::Refusal,
             handle::handle,
+            reading::try_key,
+            replacing::Exchange,
             replicated::{Opening, Replicated, Role},
             state::{
                 self, Entry, Item, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, Schema,
                 timers::millis,
             },
             type_names,
+            unreadable::Place,
             value::Encoded,
         },
         network::Network,
     },
     core::{borrow::Borrow, future::Future, hash::Hash, marker::PhantomData, time::Duration},
+    mosaik_primitives::backoff::Backoff,
 };
+
+/// How many conflicts in a row [`Map::update`] retries at once. After that, it backs off.
+const IMMEDIATE_RETRIES: u32 = 3;
+const CONFLICT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(32));
 
 /// A replicated map.
 ///
@@ -88,13 +97,17 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         Map::open(network, store_id.into(), config.into(), Role::Reader)
     }
 
-    pub(in crate::collections) fn entry(
+    pub(in crate::collections) fn try_entry(
         shared: &Replicated<Keyed<MapKind>>,
         _: u64,
         item: &Item,
-    ) -> Option<(K, V)> {
-        let key = shared.key(item.key())?;
-        Some((key, shared.value(item.schema(), item.value())?))
+    ) -> Result<(K, V), Unreadable> {
+        let key = try_key(item.key())?;
+        Ok((key, shared.try_value(Place::key::<K>(), item)?))
+    }
+
+    pub(in crate::collections) fn value(&self, item: &Item) -> Result<V, Unreadable> {
+        self.shared.try_value(Place::key::<K>(), item)
     }
 
     /// Returns the number of entries.
@@ -116,14 +129,24 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.find::<K, Q>(key).is_some()
     }
 
-    /// Returns the value of this key.
+    /// Returns the value of this key. Also returns `None` if the value is [`Unreadable`], which
+    /// [`Map::try_get`] tells apart.
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let item = self.shared.find::<K, Q>(key)?;
-        self.shared.value(item.schema(), item.value())
+        self.shared.hide(self.try_get(key))?
+    }
+
+    /// Returns the value of this key, or an error if this program cannot decode it.
+    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, Unreadable>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let item = self.shared.find::<K, Q>(key);
+        item.map(|item| self.value(&item)).transpose()
     }
 
     /// Returns the time that `key` had left to live at the map's latest write, or `None` if the
@@ -139,20 +162,26 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     }
 
     /// Returns the value of `key` with a linearizable read, which reflects every write that had
-    /// returned on any node before the call.
+    /// returned on any node before the call. Fails if the value is [`Unreadable`].
     pub async fn get_strong<Q>(&self, key: &Q) -> Result<Option<V>, Error<()>>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
         self.refreshed().await?;
-        Ok(self.get(key))
+        self.try_get(key).map_err(|why| Error::Unreadable((), why))
     }
 
-    /// Iterates over a snapshot of the entries, in no particular order.
+    /// Iterates over a snapshot of the entries, in no particular order. Leaves out [`Unreadable`]
+    /// entries, as [`Map::keys`] and [`Map::values`] do if their part is unreadable.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> {
+        self.try_iter().filter_map(|entry| self.shared.hide(entry))
+    }
+
+    /// Like [`Map::iter`], but yields an error for each entry that this program cannot decode.
+    pub fn try_iter(&self) -> impl Iterator<Item = Result<(K, V), Unreadable>> {
         let items = self.shared.store.frozen().table.into_items();
-        items.filter_map(|item| Self::entry(&self.shared, 0, &item))
+        items.map(|item| Self::try_entry(&self.shared, 0, &item))
     }
 
     /// Iterates over a snapshot of the keys, in no particular order.
@@ -164,11 +193,31 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Iterates over a snapshot of the values, in no particular order.
     pub fn values(&self) -> impl Iterator<Item = V> {
         let items = self.shared.store.frozen().table.into_items();
-        items.filter_map(|item| self.shared.value(item.schema(), item.value()))
+        items.filter_map(|item| self.shared.hide(self.value(&item)))
     }
 }
 
 impl<K: Key, V: Value> Map<K, V, WRITER> {
+    /// Returns a handle whose writes may erase what this program cannot read: `insert` overwrites
+    /// [`Unreadable`] values, and `update`, compare-exchange and transactions discard unknown
+    /// fields. Use it to repair entries, or to get rid of a field that no version needs any more.
+    #[must_use = "other handles keep protecting what they cannot read"]
+    pub fn lossy(&self) -> Self {
+        Self {
+            shared: self.shared.lossy(),
+            types: PhantomData,
+        }
+    }
+
+    /// Appends an entry that is written whatever its key holds.
+    fn encode_entry(&self, encoded: Encoded, key: &K, value: &V) -> Result<Encoded, Refusal> {
+        let encoded = encoded.key(key)?;
+        let key = encoded.last();
+        self.shared
+            .check_overwrite::<V>(Place::key::<K>(), key, |map| map.table.get(key))?;
+        encoded.value(value)
+    }
+
     /// Removes all entries.
     pub fn clear(
         &self,
@@ -176,14 +225,17 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         self.shared.submit((), Ok(KeyedOperation::Clear))
     }
 
-    /// Inserts an entry, replacing any previous value.
+    /// Inserts an entry, replacing any previous value as a whole, including fields that this
+    /// program does not know. To change a value, use [`Map::update`].
+    ///
+    /// Fails if the previous value is [`Unreadable`] and this handle has reported it as absent.
     pub fn insert(
         &self,
         key: K,
         value: V,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
-        let encoded = Encoded::default().key(&key).and_then(|it| it.value(&value));
+        let encoded = self.encode_entry(Encoded::default(), &key, &value);
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Insert(entry(it, 0)));
@@ -205,7 +257,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         ttl: Duration,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
-        let encoded = Encoded::default().key(&key).and_then(|it| it.value(&value));
+        let encoded = self.encode_entry(Encoded::default(), &key, &value);
         let operation = encoded.as_ref().map(|it| {
             let ttl = Some(millis(ttl));
             KeyedOperation::Insert(Entry {
@@ -231,8 +283,15 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
 
     /// Sets `key` to `change(current)` and returns the new value. `None` stands for no entry.
     ///
-    /// `change` is called again after a concurrent write to the key. If the future is dropped, the
-    /// last attempt may still take effect.
+    /// `change` is called again after a concurrent write to the key, with a short delay if that
+    /// keeps happening. If the future is dropped, the last attempt may still take effect. On a
+    /// `fenced` handle whose token is out of date, the call fails with [`Error::Fenced`].
+    ///
+    /// If another version of the program wrote the value, the fields that `V` does not know are
+    /// kept, at any depth. They stay with the same field, map key, tuple position or variant, and
+    /// with unchanged list elements. If `change` moves a part that has such fields, or edits such a
+    /// list element, the call fails with [`Error::UnknownFields`]. If `V` cannot decode the value
+    /// at all, it fails with [`Error::Unreadable`] without calling `change`.
     ///
     /// ```no_run
     /// # use mosaik::collections::{Error, Map};
@@ -250,31 +309,65 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     where
         F: FnMut(Option<V>) -> Option<V> + Send,
     {
+        let (mut conflicts, mut backoff) = (0u32, CONFLICT_BACKOFF);
         loop {
-            let stored = self.shared.find::<K, K>(&key);
-            let read = |item: &Item| self.shared.value(item.schema(), item.value());
-            let new = change(stored.as_ref().and_then(read));
-            let encoded = Encoded::default()
-                .key(&key)
-                .and_then(|it| it.option(new.as_ref()));
-            // Use the stored bytes as the expected value. Encoding the decoded value again could
-            // give different bytes, and the exchange would then never match.
-            let operation = encoded.as_ref().map(|it| KeyedOperation::Exchange {
-                key: Raw(it.nth(0)),
-                expected: stored.as_ref().map(|item| Raw(item.value())),
-                new: new.is_some().then(|| Raw(it.nth(1))),
-            });
-            let exchanged = self.shared.submit((), operation);
-            match exchanged.await {
+            let (new, stored_key, exchange) = match self.prepare_update(&key, &mut change) {
+                Ok(prepared) => prepared,
+                Err(refusal) => return Err(refusal.error(key)),
+            };
+            let operation = exchange_at(&stored_key, &exchange);
+            match self.shared.submit((), Ok(operation)).await {
                 Ok(version) if version.applied() => return Ok(new),
-                Ok(_) => {}
+                Ok(_) if self.shared.is_fenced_out() => return Err(Error::Fenced(key)),
+                // Another write to the key has succeeded, so the map as a whole makes progress.
+                Ok(_) if conflicts < IMMEDIATE_RETRIES => conflicts += 1,
+                Ok(_) => tokio::time::sleep(backoff.next_jittered()).await,
                 Err(error) => return Err(error.map(|()| key)),
             }
         }
     }
 
+    /// Applies `change` to this replica's value. Returns the new value, and the encoded key and
+    /// exchange that write it.
+    fn prepare_update(
+        &self,
+        key: &K,
+        change: impl FnOnce(Option<V>) -> Option<V>,
+    ) -> Result<(Option<V>, Vec<u8>, Exchange), Refusal> {
+        // Expect the stored bytes of both key and value. Encoding them again could give different
+        // bytes, and the exchange would then never match.
+        let encoded = Encoded::default().key(key)?;
+        let stored = self
+            .shared
+            .store
+            .read()
+            .state
+            .table
+            .get(encoded.nth(0))
+            .cloned();
+        let stored = stored.or_else(|| self.shared.find::<K, K>(key));
+        let (current, original) = match &stored {
+            Some(item) => {
+                let current = self.value(item).map_err(Refusal::Unreadable)?;
+                let original = self.shared.original(Place::key::<K>(), item, &current)?;
+                (Some(current), original)
+            }
+            None => (None, None),
+        };
+        let new = change(current);
+        let replace = |new: &V| self.shared.replacement(original.as_ref(), new);
+        let exchange = Exchange {
+            expected: stored.as_ref().map(|item| item.value().to_vec()),
+            new: new.as_ref().map(replace).transpose()?,
+        };
+        let key = stored.as_ref().map_or(encoded.nth(0), Item::key);
+        Ok((new, key.to_vec(), exchange))
+    }
+
     /// Sets or removes the value of a key if it equals `expected`. `None` stands for no value.
     /// [`Version::applied`] tells whether the comparison succeeded.
+    ///
+    /// Treats unknown fields and unreadable values as [`Map::update`] does.
     pub fn compare_exchange(
         &self,
         key: K,
@@ -285,20 +378,17 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     + Sync
     + 'static
     + use<K, V> {
-        let stored = self.shared.find::<K, K>(&key);
-        let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
-        let expect = || self.shared.expected(stored, expected.as_ref());
-        let encoded = Encoded::default()
-            .key(&key)
-            .and_then(|it| it.option(new.as_ref()))
-            .and_then(|it| Ok((it, expect()?)));
+        let encoded = Encoded::default().key(&key).and_then(|encoded| {
+            let (place, stored) = (Place::key::<K>(), self.shared.find::<K, K>(&key));
+            let (expected, new) = (expected.as_ref(), new.as_ref());
+            let exchange = self
+                .shared
+                .exchange(place, stored.as_ref(), expected, new)?;
+            Ok((encoded, exchange))
+        });
         let operation = encoded
             .as_ref()
-            .map(|(it, expected)| KeyedOperation::Exchange {
-                key: Raw(it.nth(0)),
-                expected: expected.as_deref().map(Raw),
-                new: new.is_some().then(|| Raw(it.nth(1))),
-            });
+            .map(|(key, exchange)| exchange_at(key.nth(0), exchange));
         self.shared.submit((key, expected, new), operation)
     }
 
@@ -321,7 +411,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let encoded = entries
             .iter()
             .try_fold(Encoded::default(), |it, (key, value)| {
-                it.key(key)?.value(value)
+                self.encode_entry(it, key, value)
             });
         let operation = encoded.as_ref().map(|it| {
             let each = (0..entries.len()).map(|nth| entry(it, nth));
@@ -387,6 +477,14 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
             },
         });
         self.shared.submit(key, operation)
+    }
+}
+
+fn exchange_at<'a>(key: &'a [u8], exchange: &'a Exchange) -> KeyedOperation<'a> {
+    KeyedOperation::Exchange {
+        key: Raw(key),
+        expected: exchange.expected.as_deref().map(Raw),
+        new: exchange.new.as_deref().map(Raw),
     }
 }
 

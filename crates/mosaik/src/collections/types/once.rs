@@ -3,12 +3,13 @@
 use {
     crate::{
         collections::{
-            CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
+            CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
             config::warn_if_split_brain_possible,
             handle::{handle, single},
             replicated::{Opening, Replicated, Role},
             state::{Item, OnceKind, Raw, Schema, Single, SingleOperation},
             type_names,
+            unreadable::Place,
             value::Encoded,
         },
         network::Network,
@@ -64,12 +65,24 @@ impl OnceKind {
 }
 
 impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
-    /// Resolves with the value as soon as there is one.
+    /// Resolves with the value as soon as there is one. If it is [`Unreadable`], this logs an
+    /// error and keeps waiting, whereas [`Once::try_await_value`] fails.
     pub async fn await_value(&self) -> T {
         loop {
             let updated = self.when().updated();
             if let Some(value) = self.read() {
                 return value;
+            }
+            updated.await;
+        }
+    }
+
+    /// Resolves as soon as there is a value, with an error if this program cannot decode it.
+    pub async fn try_await_value(&self) -> Result<T, Unreadable> {
+        loop {
+            let updated = self.when().updated();
+            if let Some(value) = self.try_read()? {
+                return Ok(value);
             }
             updated.await;
         }

@@ -3,8 +3,9 @@
 use {
     crate::{
         collections::{
-            CollectionConfig, Error, Key, READER, StoreId, Version, WRITER,
+            CollectionConfig, Error, Key, READER, StoreId, Unreadable, Version, WRITER,
             handle::handle,
+            reading::try_key,
             replicated::{Opening, Replicated, Role},
             state::{
                 Entry, Item, KeyHasher, Keyed, KeyedOperation, Raw, Schema, SetKind, timers::millis,
@@ -55,8 +56,8 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         }
     }
 
-    fn entry(shared: &Replicated<Keyed<SetKind>>, _: u64, item: &Item) -> Option<T> {
-        shared.key(item.key())
+    fn try_entry(_: &Replicated<Keyed<SetKind>>, _: u64, item: &Item) -> Result<T, Unreadable> {
+        try_key(item.key())
     }
 
     /// Opens the set as a reader.
@@ -122,10 +123,16 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         ours.table.len() <= theirs.table.len() && ours.table.iter().all(has)
     }
 
-    /// Iterates over a snapshot of the values, in no particular order.
+    /// Iterates over a snapshot of the values, in no particular order. Leaves out [`Unreadable`]
+    /// values.
     pub fn iter(&self) -> impl Iterator<Item = T> {
+        self.try_iter().filter_map(|value| self.shared.hide(value))
+    }
+
+    /// Like [`Set::iter`], but yields an error for each value that this program cannot decode.
+    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, Unreadable>> {
         let items = self.shared.store.frozen().table.into_items();
-        items.filter_map(|item| self.shared.key(item.key()))
+        items.map(|item| try_key(item.key()))
     }
 }
 

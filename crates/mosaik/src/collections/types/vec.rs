@@ -3,16 +3,18 @@
 use {
     crate::{
         collections::{
-            CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
+            CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
+            error::Refusal,
             handle::handle,
             replicated::{Opening, Replicated, Role},
             state::{Item, List, ListOperation, Raw, Schema},
             type_names,
+            unreadable::Place,
             value::Encoded,
         },
         network::Network,
     },
-    core::{future::Future, marker::PhantomData},
+    core::{future::Future, marker::PhantomData, ops::RangeInclusive, sync::atomic::Ordering},
     std::vec::Vec as StdVec,
 };
 
@@ -33,6 +35,9 @@ use {
 /// ```
 ///
 /// Indices are resolved at commit time, so concurrent writes can change which value they refer to.
+///
+/// The methods that return an `Option` return `None` for an [`Unreadable`] value, and [`Vec::iter`]
+/// skips it. Their `try_` forms return an error instead.
 ///
 /// See [the module](crate::collections) for what all collections have in common.
 pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
@@ -71,17 +76,23 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         Self::open(network, store_id.into(), config.into(), Role::Reader)
     }
 
-    fn entry(shared: &Replicated<List>, index: u64, item: &Item) -> Option<(u64, T)> {
-        Some((index, shared.value(item.schema(), item.value())?))
+    fn try_entry(
+        shared: &Replicated<List>,
+        index: u64,
+        item: &Item,
+    ) -> Result<(u64, T), Unreadable> {
+        Ok((index, shared.try_value(Place::Index(index), item)?))
     }
 
-    fn value(&self, item: &Item) -> Option<T> {
-        self.shared.value(item.schema(), item.value())
-    }
-
-    fn item(&self, of: impl FnOnce(&List) -> Option<&Item>) -> Option<T> {
-        let item = of(&self.shared.store.read().state).cloned();
-        item.and_then(|item| self.value(&item))
+    /// Decodes the value at the index that `index` computes from the length.
+    fn at(&self, index: impl FnOnce(usize) -> Option<usize>) -> Result<Option<T>, Unreadable> {
+        let found = {
+            let content = self.shared.store.read();
+            let items = &content.state.0;
+            index(items.len()).and_then(|index| Some((index as u64, items.get(index)?.clone())))
+        };
+        let value = found.map(|(index, item)| self.shared.try_value(Place::Index(index), &item));
+        value.transpose()
     }
 
     /// Returns the number of values.
@@ -96,7 +107,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Returns the last value.
     pub fn back(&self) -> Option<T> {
-        self.item(|list| list.0.back())
+        self.shared.hide(self.try_back())?
+    }
+
+    /// Returns the last value, or an error if this program cannot decode it.
+    pub fn try_back(&self) -> Result<Option<T>, Unreadable> {
+        self.at(|len| len.checked_sub(1))
     }
 
     /// Returns the last value.
@@ -106,7 +122,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Returns the first value.
     pub fn front(&self) -> Option<T> {
-        self.item(|list| list.0.front())
+        self.get(0)
+    }
+
+    /// Returns the first value, or an error if this program cannot decode it.
+    pub fn try_front(&self) -> Result<Option<T>, Unreadable> {
+        self.try_get(0)
     }
 
     /// Returns the first value.
@@ -116,13 +137,34 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Returns the value at this index.
     pub fn get(&self, index: u64) -> Option<T> {
-        self.item(|list| list.0.get(usize::try_from(index).ok()?))
+        self.shared.hide(self.try_get(index))?
+    }
+
+    /// Returns the value at this index, or an error if this program cannot decode it.
+    pub fn try_get(&self, index: u64) -> Result<Option<T>, Unreadable> {
+        self.at(|_| usize::try_from(index).ok())
     }
 
     /// Iterates over a snapshot of the values in order.
+    ///
+    /// Skips [`Unreadable`] values, after which positions in the iterator are not indices. From
+    /// then on, this handle refuses the writes that a wrong position could misdirect: `insert`,
+    /// `remove` and `swap` at or after an unreadable value, popping one, and `truncate` while there
+    /// is one. [`Vec::try_iter`] avoids that.
     pub fn iter(&self) -> impl Iterator<Item = T> {
-        let items = self.shared.store.frozen().0.into_iter();
-        items.filter_map(|item| self.value(&item))
+        self.try_iter().filter_map(|value| {
+            if value.is_err() {
+                let hidden = &self.shared.reader.hidden;
+                hidden.has_shifted.store(true, Ordering::Release);
+            }
+            self.shared.hide(value)
+        })
+    }
+
+    /// Like [`Vec::iter`], but yields an error for each value that this program cannot decode.
+    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, Unreadable>> {
+        let items = (0..).zip(self.shared.store.frozen().0);
+        items.map(|(index, item)| self.shared.try_value(Place::Index(index), &item))
     }
 
     /// Returns `true` if the vector contains `value`. Takes linear time.
@@ -147,6 +189,39 @@ enum InsertPosition {
 }
 
 impl<T: Value> Vec<T, WRITER> {
+    /// Returns a handle that writes by index even after [`Vec::iter`] has skipped a value. Use it
+    /// to remove an [`Unreadable`] value on purpose.
+    #[must_use = "other handles keep protecting what they cannot read"]
+    pub fn lossy(&self) -> Self {
+        Self {
+            shared: self.shared.lossy(),
+            types: PhantomData,
+        }
+    }
+
+    /// Refuses a write if [`Vec::iter`] has skipped a value and one of `indices` is unreadable,
+    /// because the program may then mean another position.
+    fn check_positions(&self, indices: RangeInclusive<u64>) -> Result<(), Refusal> {
+        let hidden = &self.shared.reader.hidden;
+        if self.shared.is_lossy || !hidden.has_shifted.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let mut values = indices.map_while(|index| self.try_get(index).transpose());
+        values.try_for_each(|value| value.map(drop).map_err(Refusal::Unreadable))
+    }
+
+    /// Submits an operation unless [`Vec::check_positions`] refuses it.
+    fn submit_at<I: Send + Sync + 'static>(
+        &self,
+        item: I,
+        indices: RangeInclusive<u64>,
+        operation: ListOperation<'_>,
+    ) -> impl Future<Output = Result<Version, Error<I>>> + Send + Sync + 'static + use<T, I> {
+        let checked = self.check_positions(indices);
+        self.shared
+            .submit(item, checked.as_ref().map(|()| operation))
+    }
+
     /// Removes all values.
     pub fn clear(
         &self,
@@ -177,7 +252,7 @@ impl<T: Value> Vec<T, WRITER> {
         i: u64,
         j: u64,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        self.shared.submit((), Ok(ListOperation::Swap(i, j)))
+        self.submit_at((), 0..=i.max(j), ListOperation::Swap(i, j))
     }
 
     /// Inserts a value at this index and moves those that follow. Has no effect if the index is
@@ -210,14 +285,15 @@ impl<T: Value> Vec<T, WRITER> {
     pub fn pop_back(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        self.shared.submit((), Ok(ListOperation::PopBack))
+        let last = (self.len() as u64).saturating_sub(1);
+        self.submit_at((), last..=last, ListOperation::PopBack)
     }
 
     /// Removes the first value. [`Version::applied`] tells whether there was one.
     pub fn pop_front(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        self.shared.submit((), Ok(ListOperation::PopFront))
+        self.submit_at((), 0..=0, ListOperation::PopFront)
     }
 
     /// Removes the value at `index` and shifts the following values. [`Version::applied`] tells
@@ -226,7 +302,7 @@ impl<T: Value> Vec<T, WRITER> {
         &self,
         index: u64,
     ) -> impl Future<Output = Result<Version, Error<u64>>> + Send + Sync + 'static + use<T> {
-        self.shared.submit(index, Ok(ListOperation::Remove(index)))
+        self.submit_at(index, 0..=index, ListOperation::Remove(index))
     }
 
     /// Keeps only the first `len` values. [`Version::applied`] tells whether any were removed.
@@ -234,8 +310,7 @@ impl<T: Value> Vec<T, WRITER> {
         &self,
         len: usize,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        self.shared
-            .submit((), Ok(ListOperation::Truncate(len as u64)))
+        self.submit_at((), 0..=u64::MAX, ListOperation::Truncate(len as u64))
     }
 
     fn put(
@@ -243,7 +318,11 @@ impl<T: Value> Vec<T, WRITER> {
         value: T,
         position: InsertPosition,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        let encoded = Encoded::default().value(&value);
+        let checked = match position {
+            InsertPosition::At(index) => self.check_positions(0..=index),
+            InsertPosition::Back | InsertPosition::Front => Ok(()),
+        };
+        let encoded = checked.and_then(|()| Encoded::default().value(&value));
         let operation = encoded.as_ref().map(|it| match position {
             InsertPosition::Back => ListOperation::PushBack(Raw(it.nth(0))),
             InsertPosition::Front => ListOperation::PushFront(Raw(it.nth(0))),

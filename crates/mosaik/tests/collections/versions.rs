@@ -1,0 +1,432 @@
+//! Tests an old and a new version of a program that share collections.
+
+use {
+    super::{
+        alone, among,
+        support::{
+            data_dirs, network_id, node, nodes, nodes_on_disk, on_disk, succeeds, until, within,
+        },
+    },
+    futures::StreamExt,
+    mosaik::{
+        Network,
+        collections::{self, Cell, Change, Error, Lock, Map, Once, Set, Unreadable, Update},
+    },
+    serde::{Deserialize, Serialize},
+};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+enum OldPlan {
+    #[default]
+    Free,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+enum NewPlan {
+    Team,
+    #[default]
+    Free,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct OldCard {
+    number: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct NewCard {
+    #[serde(default)]
+    is_blocked: bool,
+    number: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Old {
+    balance: u64,
+    plan: OldPlan,
+    cards: Vec<OldCard>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct New {
+    #[serde(default)]
+    audits: u64,
+    balance: u64,
+    plan: NewPlan,
+    cards: Vec<NewCard>,
+}
+
+/// Returns an account that has fields that the old version does not know.
+fn extended(balance: u64) -> New {
+    New {
+        audits: 7,
+        balance,
+        plan: NewPlan::Free,
+        cards: vec![NewCard {
+            is_blocked: true,
+            number: 1,
+        }],
+    }
+}
+
+/// Returns an account that the old version cannot read.
+fn team() -> New {
+    New {
+        plan: NewPlan::Team,
+        ..extended(1_000)
+    }
+}
+
+fn plus_one(account: &Old) -> Old {
+    Old {
+        balance: account.balance + 1,
+        ..account.clone()
+    }
+}
+
+/// Opens a collection with two types, on the first two of `nodes`.
+macro_rules! side_by_side {
+    ($nodes:expr, $name:literal, $old:ty, $new:ty) => {{
+        let old = <$old>::writer_with_config(&$nodes[0], $name, among(2));
+        let new = <$new>::writer_with_config(&$nodes[1], $name, among(2));
+        within("online", old.when().online()).await;
+        within("online", new.when().online()).await;
+        (old, new)
+    }};
+}
+
+#[track_caller]
+fn unreadable<T, I>(result: Result<T, Error<I>>) -> Unreadable {
+    match result {
+        Err(Error::Unreadable(_, why)) => why,
+        Err(other) => panic!("another error: {other:?}"),
+        Ok(_) => panic!("an unreadable value was taken for absent"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_operation_on_a_map_takes_an_unreadable_value_for_absent() {
+    let nodes = nodes(network_id(), 2).await;
+    let (old, new) = side_by_side!(nodes, "map", Map<String, Old>, Map<String, New>);
+    let (key, other) = (|| "team".to_owned(), || "free".to_owned());
+    succeeds(
+        "a write",
+        new.extend([(key(), team()), (other(), extended(5))]),
+    )
+    .await;
+    succeeds("up to date", old.refreshed()).await;
+
+    assert!(old.mismatch().is_none());
+    assert_eq!(old.get("free").map(|it| it.balance), Some(5));
+    let why = old.try_get("team").expect_err("it has a new variant");
+    assert_eq!(why.key(), Some(key()));
+    let text = why.to_string();
+    assert!(
+        ["\"team\"", "New", "Team"]
+            .iter()
+            .all(|it| text.contains(it)),
+        "{text}"
+    );
+    let errors = [
+        old.try_iter().filter_map(Result::err).collect::<Vec<_>>(),
+        old.try_range(..).filter_map(Result::err).collect(),
+        old.try_with_prefix("t").filter_map(Result::err).collect(),
+    ];
+    assert!(errors.iter().all(|errors| *errors == [why.clone()]));
+    assert!(old.contains_key("team") && old.len() == 2);
+
+    let fresh = || Some(Old::default());
+    unreadable(within("a read", old.get_strong("team")).await);
+    unreadable(old.update(key(), |_| panic!("called")).await);
+    unreadable(old.compare_exchange(key(), None, fresh()).await);
+    unreadable(old.compare_exchange(key(), fresh(), None).await);
+    unreadable(old.transaction().expect(key(), None).commit().await);
+
+    // From here on, the program may believe that the key is absent.
+    assert_eq!((old.get("team"), old.iter().count()), (None, 1));
+    let minute = core::time::Duration::from_mins(1);
+    unreadable(old.insert(key(), Old::default()).await);
+    unreadable(old.insert_with_ttl(key(), Old::default(), minute).await);
+    unreadable(old.extend([(key(), Old::default())]).await);
+    unreadable(
+        old.transaction()
+            .insert(key(), Old::default())
+            .commit()
+            .await,
+    );
+    assert_eq!(
+        succeeds("a read", new.get_strong("team")).await,
+        Some(team())
+    );
+
+    succeeds("on purpose", old.lossy().insert(key(), Old::default())).await;
+    succeeds("readable again", old.insert(key(), Old::default())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watchers_can_see_entries_become_unreadable_and_readable() {
+    let nodes = nodes(network_id(), 2).await;
+    let (old, new) = side_by_side!(nodes, "map", Map<u8, Old>, Map<u8, New>);
+    succeeds("a write", new.extend([(1, extended(1)), (2, team())])).await;
+    succeeds("up to date", old.refreshed()).await;
+    let (mut plain, mut all) = (old.changes(), old.changes_in(1..).with_unreadable());
+    let Some(Update::Content { entries, .. }) = within("content", all.next()).await else {
+        panic!("the content comes first");
+    };
+    assert_eq!(entries.iter().filter(|entry| entry.is_err()).count(), 1);
+    within("content", plain.next()).await;
+
+    succeeds("a write", new.insert(1, team())).await;
+    succeeds("a write", new.insert(1, extended(3))).await;
+    fn only<T>(update: Option<Update<T>>) -> Change<T> {
+        let Some(Update::Changed { mut changes, .. }) = update else {
+            panic!("a change is next");
+        };
+        changes.remove(0)
+    }
+    let change = only(within("a change", all.next()).await);
+    assert!(matches!(
+        change,
+        Change::Replaced {
+            before: Ok(_),
+            after: Err(_)
+        }
+    ));
+    let change = only(within("a change", all.next()).await);
+    assert!(matches!(
+        change,
+        Change::Replaced {
+            before: Err(_),
+            after: Ok(_)
+        }
+    ));
+    let change = only(within("a change", plain.next()).await);
+    assert!(matches!(change, Change::Added((1, Old { balance: 3, .. }))));
+    unreadable(old.insert(2, Old::default()).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cells_and_vectors_do_not_take_an_unreadable_value_for_absent() {
+    let nodes = nodes(network_id(), 2).await;
+    let (old, new) = side_by_side!(nodes, "cell", Cell<Old>, Cell<New>);
+    succeeds("a write", new.write(team())).await;
+    unreadable(within("a read", old.read_strong()).await);
+    assert!(old.try_read().is_err() && old.is_some());
+    unreadable(old.compare_exchange(None, Some(Old::default())).await);
+    assert_eq!(old.read(), None);
+    unreadable(old.write(Old::default()).await);
+    succeeds("on purpose", old.lossy().write(Old::default())).await;
+
+    let (old, new) = side_by_side!(nodes, "once", Once<Old>, Once<New>);
+    succeeds("a write", new.write(team())).await;
+    assert!(within("the value", old.try_await_value()).await.is_err());
+    assert!(
+        !succeeds("a write", old.write(Old::default()))
+            .await
+            .applied()
+    );
+
+    let (old, new) = side_by_side!(nodes, "vec", collections::Vec<Old>, collections::Vec<New>);
+    succeeds("a write", new.extend([extended(0), team(), extended(2)])).await;
+    succeeds("up to date", old.refreshed()).await;
+    assert_eq!(old.try_get(1).expect_err("a new variant").index(), Some(1));
+    assert_eq!(old.try_iter().filter(Result::is_err).count(), 1);
+    // The iterator skips a value, so this position is the index of another one.
+    assert_eq!(old.iter().position(|it| it.balance == 2), Some(1));
+    unreadable(old.remove(1).await);
+    unreadable(old.swap(0, 2).await);
+    unreadable(old.insert(2, Old::default()).await);
+    unreadable(old.truncate(1).await);
+    succeeds("before the gap", old.pop_front()).await;
+    unreadable(old.pop_front().await);
+    succeeds("on purpose", old.lossy().pop_front()).await;
+    assert_eq!(
+        old.try_back().map(|it| it.map(|it| it.balance)),
+        Ok(Some(2))
+    );
+}
+
+/// A key type whose versions accept different numbers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(try_from = "u8")]
+struct Below<const LIMIT: u8>(u8);
+
+impl<const LIMIT: u8> TryFrom<u8> for Below<LIMIT> {
+    type Error = &'static str;
+
+    fn try_from(number: u8) -> Result<Self, Self::Error> {
+        (number < LIMIT).then_some(Self(number)).ok_or("too large")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unreadable_keys_are_reported() {
+    let nodes = nodes(network_id(), 2).await;
+    let (old, new) = side_by_side!(nodes, "set", Set<Below<10>>, Set<Below<100>>);
+    succeeds("a write", new.extend([Below(1), Below(b'A')])).await;
+    succeeds("up to date", old.refreshed()).await;
+    let why = old
+        .try_iter()
+        .find_map(Result::err)
+        .expect("65 is too large");
+    assert!(why.to_string().contains("key b\"A\""), "{why}");
+    assert_eq!((old.len(), old.iter().count()), (2, 1));
+
+    let (old, new) = side_by_side!(nodes, "map", Map<Below<10>, u8>, Map<Below<100>, u8>);
+    succeeds("a write", new.insert(Below(50), 1)).await;
+    succeeds("up to date", old.refreshed()).await;
+    assert!(old.try_iter().next().is_some_and(|entry| entry.is_err()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_conditional_write_keeps_unknown_fields_or_is_refused() {
+    let nodes = nodes(network_id(), 2).await;
+    let (old, new) = side_by_side!(nodes, "map", Map<u8, Old>, Map<u8, New>);
+    succeeds("a write", new.insert(1, extended(0))).await;
+    succeeds("up to date", old.refreshed()).await;
+    let read = |key: u8| old.get(&key).expect("it is readable");
+
+    succeeds("an update", old.update(1, |it| it.as_ref().map(plus_one))).await;
+    let exchange = old.compare_exchange(1, Some(read(1)), Some(plus_one(&read(1))));
+    assert!(succeeds("an exchange", exchange).await.applied());
+    let expecting = || old.transaction().expect(1, Some(read(1)));
+    let edit = expecting().insert(1, plus_one(&read(1)));
+    assert!(succeeds("an edit", edit.commit()).await.applied());
+    let rename = expecting().insert(2, read(1)).remove(1);
+    assert!(succeeds("a move", rename.commit()).await.applied());
+    assert_eq!(
+        succeeds("a read", new.get_strong(&2)).await,
+        Some(extended(3))
+    );
+
+    let renumber = |account: Option<Old>| {
+        let mut account = account?;
+        account.cards[0].number = 2;
+        Some(account)
+    };
+    let refused = within("an answer", old.update(2, renumber)).await;
+    assert!(matches!(refused, Err(Error::UnknownFields { item: 2, .. })));
+    let exchange = new.compare_exchange(2, Some(extended(3)), Some(extended(4)));
+    assert!(succeeds("an exchange", exchange).await.applied());
+    succeeds("on purpose", old.lossy().update(2, renumber)).await;
+    let erased = succeeds("a read", new.get_strong(&2)).await;
+    assert_eq!(erased.map(|it| (it.balance, it.audits)), Some((4, 0)));
+
+    let (old, new) = side_by_side!(nodes, "cell", Cell<Old>, Cell<New>);
+    succeeds("a write", new.write(extended(0))).await;
+    for _ in 0..2 {
+        let read = succeeds("a read", old.read_strong()).await;
+        let exchange = old.compare_exchange(read.clone(), read.as_ref().map(plus_one));
+        assert!(succeeds("an exchange", exchange).await.applied());
+    }
+    assert_eq!(
+        succeeds("a read", new.read_strong()).await,
+        Some(extended(2))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unknown_fields_survive_concurrent_updates_a_rollback_and_restarts() {
+    const TURNS: u64 = 50;
+    let (network, directories) = (network_id(), data_dirs::<2>());
+    let nodes = nodes_on_disk(network, &directories).await;
+    let (old, new) = side_by_side!(nodes, "map", Map<u8, Old>, Map<u8, New>);
+    succeeds("a write", new.insert(1, extended(0))).await;
+    succeeds("up to date", old.refreshed()).await;
+    let deposits = async {
+        for _ in 0..TURNS {
+            succeeds("a deposit", old.update(1, |it| it.as_ref().map(plus_one))).await;
+        }
+    };
+    let audits = async {
+        for _ in 0..TURNS {
+            let audit = |it: New| New {
+                audits: it.audits + 1,
+                ..it
+            };
+            succeeds("an audit", new.update(1, |it| it.map(audit))).await;
+        }
+    };
+    tokio::join!(deposits, audits);
+    drop((old, new));
+    let close =
+        |nodes: Vec<Network>| futures::future::join_all(nodes.into_iter().map(Network::close));
+    within("closed", close(nodes)).await;
+
+    let nodes = nodes_on_disk(network, &directories).await;
+    let (old, other) = side_by_side!(nodes, "map", Map<u8, Old>, Map<u8, Old>);
+    succeeds(
+        "after the rollback",
+        old.update(1, |it| it.as_ref().map(plus_one)),
+    )
+    .await;
+    drop((old, other));
+    within("closed", close(nodes)).await;
+
+    let first = on_disk(network, directories[0].path(), None).await;
+    let second = on_disk(network, directories[1].path(), Some(&first)).await;
+    let nodes = [first, second];
+    let (new, _other) = side_by_side!(nodes, "map", Map<u8, New>, Map<u8, New>);
+    let wanted = New {
+        audits: 7 + TURNS,
+        ..extended(TURNS + 1)
+    };
+    assert_eq!(new.get(&1), Some(wanted));
+}
+
+// Guarantees: G8
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_with_an_outdated_token_fails_after_one_attempt() {
+    let node = node(network_id()).await;
+    let lock = Lock::new_with_config(&node, "lock", alone());
+    let map = Map::<u8, u8>::writer_with_config(&node, "map", alone());
+    within("online", map.when().online()).await;
+    let former = map.fenced(succeeds("the lock", lock.acquire()).await.token());
+    succeeds("an update", former.update(1, |_| Some(1))).await;
+    let next = map.fenced(succeeds("the lock", lock.acquire()).await.token());
+    succeeds("an update", next.update(1, |_| Some(2))).await;
+    until("it is known", || former.is_fenced_out()).await;
+
+    let mut attempts = 0;
+    let update = former.update(1, |_| {
+        attempts += 1;
+        Some(3)
+    });
+    assert!(matches!(
+        within("an end", update).await,
+        Err(Error::Fenced(1))
+    ));
+    assert_eq!((attempts, map.get(&1)), (1, Some(2)));
+    assert!(!next.is_fenced_out() && !map.is_fenced_out());
+}
+
+/// A key whose equal values can have different encodings.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct AnyCase(String);
+
+impl PartialEq for AnyCase {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.eq_ignore_ascii_case(&other.0)
+    }
+}
+
+impl Eq for AnyCase {}
+
+impl core::hash::Hash for AnyCase {
+    fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
+        self.0.to_ascii_lowercase().hash(state);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_ends_if_the_stored_key_has_another_encoding() {
+    let node = node(network_id()).await;
+    let map = Map::<AnyCase, u8>::writer_with_config(&node, "map", alone());
+    within("online", map.when().online()).await;
+    succeeds("a write", map.insert(AnyCase("A".to_owned()), 1)).await;
+    let update = map.update(AnyCase("a".to_owned()), |it| it.map(|it| it + 1));
+    assert_eq!(
+        (succeeds("an update", update).await, map.len()),
+        (Some(2), 1)
+    );
+}
