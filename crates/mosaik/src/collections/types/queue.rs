@@ -124,6 +124,20 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         ))
     }
 
+    fn try_entry(
+        shared: &Replicated<Queue<P>>,
+        _: u64,
+        item: &Item,
+    ) -> Result<(P, K, V), crate::collections::Unreadable> {
+        use crate::collections::{reading::try_key, unreadable::Place};
+        let unreadable = |why| shared.unreadable(Place::key::<K>(), item, why);
+        let queued = Queued::of(item).ok_or_else(|| unreadable("it is malformed".to_owned()))?;
+        let priority = P::decode(queued.priority)
+            .map_err(|why| unreadable(format!("its priority cannot be decoded: {why}")))?;
+        let value = shared.decode(item.schema(), queued.value);
+        Ok((priority, try_key(item.key())?, value.map_err(unreadable)?))
+    }
+
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.shared.len()
