@@ -20,6 +20,7 @@ use {
     },
     core::time::Duration,
     futures::future::BoxFuture,
+    mosaik_primitives::backoff::Backoff,
 };
 
 /// How often a handler that waits for another handler to execute the same request checks
@@ -73,10 +74,18 @@ impl MapKeys {
             request: Digest::hash(request),
             outcome: None,
         };
+        let mut backoff = Backoff::new(Duration::from_millis(10), POLL_INTERVAL);
         loop {
             // Subscribe before reading, so that no update is missed.
             let updated = self.map.when().updated();
-            match self.map.get(&key) {
+            let existing = match self.map.try_get(&key) {
+                Ok(existing) => existing,
+                Err(error) => {
+                    tracing::warn!(%error, "failed to claim a request; refusing the call");
+                    return Claiming::Unavailable;
+                }
+            };
+            match existing {
                 // The claim is our own, so an earlier insert whose outcome was unknown did succeed.
                 Some(existing) if existing.id == claim.id => break,
                 Some(existing) if existing.request != claim.request => return Claiming::Reused,
@@ -109,8 +118,14 @@ impl MapKeys {
                     return Claiming::Unavailable;
                 }
                 Err(Error::NetworkDown) => return Claiming::Unavailable,
-                // Another handler claimed the key first, or the outcome is unknown. Read it again.
-                Ok(_) | Err(_) => {}
+                Ok(_) if self.map.is_fenced_out() => {
+                    tracing::warn!("the map of shared keys is fenced out; refusing the call");
+                    return Claiming::Unavailable;
+                }
+                // Another handler claimed the key first. Read it again.
+                Ok(_) => {}
+                // The outcome is unknown, and shows in the map if the claim succeeded.
+                Err(_) => tokio::time::sleep(backoff.next_jittered()).await,
             }
         }
         Claiming::Mine(Box::new(MapClaim {
