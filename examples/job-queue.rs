@@ -1,10 +1,11 @@
 //! A job queue shared by three nodes, without a server. A worker claims a job and removes it when
-//! done. If a worker dies, another takes over its job.
+//! done. If a worker dies, another takes over its job. A job that keeps failing becomes a dead
+//! letter, and does not hold up the others.
 
 use {
     mosaik::{
         Network,
-        collections::{CollectionConfig, PriorityQueue},
+        collections::{CollectionConfig, PriorityQueue, RetryPolicy},
         groups::ConsensusConfig,
         network::{NetworkError, Preset},
     },
@@ -17,30 +18,40 @@ type Jobs = PriorityQueue<u8, u32, String>;
 
 /// How long an unresponsive worker keeps its claim on a job.
 const LEASE: Duration = Duration::from_secs(2);
+/// The id of a job that always fails.
+const UNDELIVERABLE: u32 = 99;
 
 async fn join(name: &str) -> Result<Network, NetworkError> {
     let builder = Network::builder(name).with_preset(Preset::Local);
     builder.build().await
 }
 
-/// Processes jobs, most urgent first, until the queue is empty. Returns the ids that it completed.
+/// Processes jobs, most urgent first, until only dead letters remain. Returns the completed ids.
 async fn work(worker: usize, jobs: Jobs) -> Result<Vec<u32>, Box<dyn Error + Send + Sync>> {
     let mut done = Vec::new();
-    while !jobs.is_empty() {
+    let policy = RetryPolicy::default().with_max_attempts(3);
+    loop {
         let updated = jobs.when().updated();
-        let Some(job) = jobs.claim(LEASE).await? else {
-            // All remaining jobs are claimed. Wait, because a claim may expire.
+        if jobs.len() == jobs.dead_letters().len() {
+            return Ok(done);
+        }
+        let Some(job) = jobs.claim_with(LEASE, policy).await? else {
+            // All remaining jobs are claimed or delayed. Wait, because that will end.
             updated.await;
             continue;
         };
         let (id, text) = (*job.key(), job.value().clone());
+        if id == UNDELIVERABLE {
+            println!("worker {worker}: attempt {} fails: {text}", job.attempt());
+            job.fail().await?;
+            continue;
+        }
         // `done` is not applied if the worker has lost its claim in the meantime.
         if job.done().await?.applied() {
             println!("worker {worker}: {text}");
             done.push(id);
         }
     }
-    Ok(done)
 }
 
 #[tokio::main]
@@ -61,7 +72,9 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     }
     let (_, jobs) = &nodes[0];
     let all = (0..JOBS).map(|id| (u8::from(id % 3 != 0), id, format!("send letter {id}")));
-    let version = jobs.extend(all).await?;
+    jobs.extend(all).await?;
+    let letter = "send a letter without an address".to_owned();
+    let version = jobs.insert(0, UNDELIVERABLE, letter).await?;
 
     // One worker claims the most urgent job and stops without finishing it.
     let (network, jobs) = nodes.pop().ok_or("there are three")?;
@@ -83,5 +96,9 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     }
     println!("{count} jobs were done, each of them by one worker");
     assert_eq!((done.len(), count), (JOBS as usize, JOBS as usize));
+    for letter in nodes[0].1.dead_letters() {
+        let (_, _, text) = letter?;
+        println!("given up: {text}");
+    }
     Ok(())
 }

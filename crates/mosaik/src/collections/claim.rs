@@ -1,168 +1,127 @@
 //! [`Claim`]: a queue entry leased to one worker.
 
+mod next;
+mod retry;
+
+pub use retry::RetryPolicy;
 use {
     super::{
-        Error, Key, OrderedKey, PriorityQueue, Token, Value, Version, WRITER,
-        config::warn_if_split_brain_possible,
+        Error, Key, OrderedKey, Token, Value, Version,
         release::release_in_background,
         replicated::Replicated,
-        state::{Queue, QueueOperation, timers::millis},
+        state::{Item, Next, Queue, QueueOperation, State, timers::millis},
     },
     crate::groups::Role,
     core::{fmt, future::Future, mem, time::Duration},
-    mosaik_primitives::EncodeError,
 };
 
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The delay after a failure while the queue is not upgraded, and so counts no attempts.
+const FIXED_BACKOFF_MS: u64 = 1_000;
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
-    /// Claims the unclaimed entry with the lowest priority for `lease`, if there is one.
-    ///
-    /// The entry stays visible, but cannot be claimed again until the lease expires. Remove it with
-    /// [`Claim::done`]. If the worker dies first, another worker gets the entry, so a job may run
-    /// more than once, but only the latest worker can complete it.
-    ///
-    /// ```no_run
-    /// use mosaik::collections::{Error, PriorityQueue};
-    /// use std::time::Duration;
-    ///
-    /// # async fn send(_: &str) {}
-    /// # async fn example(jobs: PriorityQueue<u8, u64, String>) -> Result<(), Error<()>> {
-    /// loop {
-    ///     let job = jobs.claim_next(Duration::from_secs(30)).await?;
-    ///     send(job.value()).await;
-    ///     if !job.done().await.is_ok_and(|version| version.applied()) {
-    ///         eprintln!("the lease expired, so another worker will repeat the job");
-    ///     }
-    /// }
-    /// # }
-    /// ```
-    ///
-    /// After a recovery that may have lost commands, existing entries cannot be claimed for the
-    /// duration of `lease`, because a worker could still hold a claim whose record was lost.
-    ///
-    /// An undecodable entry is released, and the call fails with [`Error::Encoding`].
-    ///
-    /// A call that is cancelled or fails with [`Error::Unknown`] may still have claimed an entry,
-    /// which becomes available again when the lease expires.
-    ///
-    /// **With the default settings, two partitioned workers can claim the same entry**, see
-    /// [`CollectionConfig::with_consensus`](super::CollectionConfig::with_consensus).
-    pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
-        let consensus = self.shared.group.config().consensus();
-        warn_if_split_brain_possible(consensus, "two workers can have the same job");
-        let has_free = || self.shared.store.read().state.has_free();
-        if !has_free() {
-            // The local replica may lag, so let it catch up before returning `None`. Submitting a
-            // claim instead would count as an update to the queue, which wakes all idle workers.
-            self.shared.refreshed().await?;
-            if !has_free() {
-                return Ok(None);
-            }
-        }
-        loop {
-            let operation = QueueOperation::Claim(millis(lease));
-            let claimed = self.shared.submit((), Ok(operation)).await?;
-            if !claimed.applied() {
-                return Ok(None);
-            }
-            let claim = claimed.as_u64();
-            let found = {
-                let content = self.shared.store.read();
-                let item = content.state.claimed(claim);
-                item.map(|item| (item.clone(), content.state.token(claim)))
-            };
-            let Some((item, number)) = found else {
-                // The new claim has already expired, so try again.
-                continue;
-            };
-            let shared = self.shared.clone();
-            let lock = shared.id().derive(item.key());
-            let token = Token { lock, number };
-            let Some(entry) = Self::entry(&shared, 0, &item) else {
-                let tasks = shared.tasks.clone();
-                release_in_background(&tasks, move || settle(&shared, claim, token, false));
-                return Err(Error::Encoding((), EncodeError::SerdeSerCustom));
-            };
-            return Ok(Some(Claim {
-                shared,
-                command: claim,
-                token,
-                entry,
-                is_settled: false,
-            }));
-        }
-    }
-
-    /// Returns whether entries look unclaimed but cannot be claimed yet, because a recent recovery
-    /// may have lost the record of a claim whose lease is still running.
-    fn is_waiting_out(&self, lease: Duration) -> bool {
-        self.shared.is_waiting_out(lease) && self.shared.store.read().state.has_free()
-    }
-
-    /// Like [`PriorityQueue::claim`], but waits for an unclaimed entry.
-    ///
-    /// Keeps waiting while there is no quorum, and logs why. To give up instead, select on
-    /// [`When::stalled`](super::When::stalled). Fails if the network closes, the queue has stopped
-    /// on this node, this node has no ticket, or the entry cannot be decoded.
-    pub async fn claim_next(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
-        self.shared
-            .wait_for("a job", self.keep_claiming(lease))
-            .await
-    }
-
-    async fn keep_claiming(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
-        loop {
-            let updated = self.when().updated();
-            match self.claim(lease).await {
-                Ok(Some(claim)) => return Ok(claim),
-                Ok(None) if self.is_waiting_out(lease) => tokio::time::sleep(RETRY_DELAY).await,
-                Ok(None) => updated.await,
-                Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-    }
+/// How a worker ends its claim.
+#[derive(Clone, Copy)]
+enum Ending {
+    Done,
+    Released,
+    Failed(Next),
 }
 
-/// Returns `claim` if that claim still holds the entry for which `token` was issued, and
-/// otherwise 0, which is never a valid claim id. Comparing the entry is necessary because a
-/// claim id can be reused for another entry after a merge or recovery.
-fn current<P: OrderedKey>(shared: &Replicated<Queue<P>>, claim: u64, token: Token) -> u64 {
-    let item = shared.store.read().state.claimed(claim).cloned();
-    let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == token.lock);
-    if is_same && shared.status().role != Role::Merging {
-        claim
-    } else {
-        0
-    }
+impl Ending {
+    const FAILED: Self = Self::Failed(Next::AfterBackoff);
 }
 
-fn settle<P: OrderedKey>(
-    shared: &Replicated<Queue<P>>,
-    claim: u64,
-    token: Token,
-    is_done: bool,
-) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
-    let claim = current(shared, claim, token);
-    let operation = QueueOperation::Settle { claim, is_done };
-    shared.submit((), Ok(operation))
-}
-
-/// A [claimed](PriorityQueue::claim) entry. Dropping it releases the entry to other workers.
-#[must_use = "others can claim the entry when its claim is dropped"]
-pub struct Claim<P: OrderedKey, K: Key, V: Value> {
+/// A claim without its decoded entry.
+#[derive(Clone)]
+struct Grant<P: OrderedKey> {
     shared: Replicated<Queue<P>>,
     /// The log index of the command that created the claim.
     command: u64,
     token: Token,
+    attempt: u32,
+}
+
+impl<P: OrderedKey> Grant<P> {
+    /// Returns the claim that the command at `version` created, and its entry. Returns `None` if
+    /// the command was refused or the claim has already expired.
+    fn of(shared: &Replicated<Queue<P>>, version: Version) -> Option<(Self, Item)> {
+        let (command, state) = (version.as_u64(), &shared.store.read().state);
+        let item = state.claimed(command)?.clone();
+        let grant = Self {
+            shared: shared.clone(),
+            command,
+            token: Token {
+                lock: shared.id().derive(item.key()),
+                number: state.token(command),
+            },
+            attempt: state.attempts(item.key()).max(1),
+        };
+        Some((grant, item))
+    }
+
+    /// Returns the claim's id if it still holds the entry for which the token was issued, and
+    /// otherwise 0, which is never a valid claim id. Comparing the entry is necessary because a
+    /// claim id can be reused for another entry after a merge or recovery.
+    fn current(&self) -> u64 {
+        let shared = &self.shared;
+        let item = shared.store.read().state.claimed(self.command).cloned();
+        let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == self.token.lock);
+        if is_same && shared.status().role != Role::Merging {
+            self.command
+        } else {
+            0
+        }
+    }
+
+    fn end(
+        &self,
+        ending: Ending,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
+        let claim = self.current();
+        let is_upgraded = self.shared.store.read().state.is_upgraded();
+        let operation = match ending {
+            Ending::Done | Ending::Released => QueueOperation::Settle {
+                claim,
+                is_done: matches!(ending, Ending::Done),
+            },
+            // Older versions know no delays, but an abandoned lease has the same effect.
+            Ending::Failed(Next::AfterBackoff) if !is_upgraded => QueueOperation::Renew {
+                claim,
+                lease: FIXED_BACKOFF_MS,
+            },
+            Ending::Failed(Next::AfterMillis(lease)) if !is_upgraded => {
+                QueueOperation::Renew { claim, lease }
+            }
+            Ending::Failed(next) => QueueOperation::Fail { claim, next },
+        };
+        self.shared.submit((), Ok(operation))
+    }
+
+    fn end_in_background(&self, ending: Ending) {
+        let grant = self.clone();
+        release_in_background(&self.shared.tasks, move || grant.end(ending));
+    }
+}
+
+/// A [claimed](super::PriorityQueue::claim) entry. Dropping it counts as a [failure](Claim::fail).
+///
+/// If the entry's key is inserted again during the claim, the claim holds, and the new entry is a
+/// new job. It can be claimed as soon as this claim ends, whatever the outcome.
+#[must_use = "dropping a claim counts as a failed attempt"]
+pub struct Claim<P: OrderedKey, K: Key, V: Value> {
+    grant: Grant<P>,
     entry: (P, K, V),
     is_settled: bool,
 }
 
 impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
+    const fn new(grant: Grant<P>, entry: (P, K, V)) -> Self {
+        Self {
+            grant,
+            entry,
+            is_settled: false,
+        }
+    }
+
     /// Returns the entry's priority at the time of the claim.
     pub const fn priority(&self) -> &P {
         &self.entry.0
@@ -180,7 +139,12 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
 
     /// Returns this claim's fencing [`Token`].
     pub const fn token(&self) -> Token {
-        self.token
+        self.grant.token
+    }
+
+    /// Returns which attempt at the job this is, starting at 1.
+    pub const fn attempt(&self) -> u32 {
+        self.grant.attempt
     }
 
     /// Resets the lease to `lease` from now. [`Version::applied`] is `false` if the claim was lost.
@@ -190,26 +154,49 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P, K, V>
     {
         let operation = QueueOperation::Renew {
-            claim: current(&self.shared, self.command, self.token),
+            claim: self.grant.current(),
             lease: millis(lease),
         };
-        self.shared.submit((), Ok(operation))
+        self.grant.shared.submit((), Ok(operation))
     }
 
     /// Completes the job and removes its entry. If the claim was lost, this has no effect and
     /// [`Version::applied`] is `false`. Another worker may then repeat the job.
     pub async fn done(self) -> Result<Version, Error<Self>> {
-        self.settle(true).await
+        self.settle(Ending::Done).await
     }
 
-    /// Releases the entry to other workers. [`Version::applied`] is `false` if the claim was lost.
+    /// Hands the job back untried, as when the worker shuts down. It can be claimed again at once,
+    /// and the attempt is not counted. [`Version::applied`] is `false` if the claim was lost.
     pub async fn release(self) -> Result<Version, Error<Self>> {
-        self.settle(false).await
+        self.settle(Ending::Released).await
     }
 
-    async fn settle(mut self, is_done: bool) -> Result<Version, Error<Self>> {
+    /// Reports that the attempt has failed. The claim's [`RetryPolicy`] delays the job or gives it
+    /// up. [`Version::applied`] is `false` if the claim was lost.
+    pub async fn fail(self) -> Result<Version, Error<Self>> {
+        self.settle(Ending::FAILED).await
+    }
+
+    /// Like [`Claim::fail`], but delays the job by `delay` instead of the policy's backoff.
+    pub async fn retry_after(self, delay: Duration) -> Result<Version, Error<Self>> {
+        let next = Next::AfterMillis(retry::delay_ms(delay));
+        self.settle(Ending::Failed(next)).await
+    }
+
+    /// Like [`Claim::fail`], but makes the job a [dead letter](super::PriorityQueue::dead_letters)
+    /// however many attempts it has left. Fails with [`Error::OutdatedMember`] while a member runs
+    /// an older version of mosaik.
+    pub async fn dead_letter(self) -> Result<Version, Error<Self>> {
+        match self.grant.shared.check_upgrade().await {
+            Ok(()) => self.settle(Ending::Failed(Next::Never)).await,
+            Err(error) => Err(error.map(|()| self)),
+        }
+    }
+
+    async fn settle(mut self, ending: Ending) -> Result<Version, Error<Self>> {
         self.is_settled = true;
-        let settled = settle(&self.shared, self.command, self.token, is_done).await;
+        let settled = self.grant.end(ending).await;
         settled.map_err(|error| {
             error.map(|()| {
                 self.is_settled = false;
@@ -222,10 +209,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
 impl<P: OrderedKey, K: Key, V: Value> Drop for Claim<P, K, V> {
     fn drop(&mut self) {
         if !mem::replace(&mut self.is_settled, true) {
-            let (shared, claim, token) = (self.shared.clone(), self.command, self.token);
-            release_in_background(&self.shared.tasks, move || {
-                settle(&shared, claim, token, false)
-            });
+            self.grant.end_in_background(Ending::FAILED);
         }
     }
 }
@@ -233,7 +217,7 @@ impl<P: OrderedKey, K: Key, V: Value> Drop for Claim<P, K, V> {
 impl<P: OrderedKey, K: Key, V: Value> fmt::Debug for Claim<P, K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Claim")
-            .field("token", &self.token)
+            .field("token", &self.grant.token)
             .finish_non_exhaustive()
     }
 }

@@ -1,7 +1,18 @@
 //! [`Queue`]: the state of priority queues.
 //!
-//! Unlike other collection states, this one runs user code: the comparison of priorities.
+//! Unlike other collection states, this one runs user code: it decodes and compares priorities. A
+//! member that cannot decode a priority stores the entry, but leaves it out of its order.
+//!
+//! A queue behaves as in older versions of mosaik until the first operation that those cannot
+//! decode [upgrades](QueueOperation::upgrades) it. Their logs therefore replay unchanged (ADR 16).
 
+mod claims;
+mod eviction;
+mod operation;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use operation::{End, Failures, Next, Policy, Pushed, QueueOperation};
 use {
     super::{
         super::OrderedKey,
@@ -10,9 +21,10 @@ use {
         table::{KeyHasher, Table, Tabled},
         timers::{Timer, Timers},
     },
+    claims::Progress,
     core::ops::Bound,
-    imbl::OrdMap,
-    serde::{Deserialize, Serialize},
+    eviction::Evictions,
+    imbl::{OrdMap, OrdSet},
     std::{
         collections::HashSet,
         panic::{AssertUnwindSafe, catch_unwind},
@@ -20,71 +32,12 @@ use {
     },
 };
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Pushed<'a> {
-    #[serde(borrow)]
-    pub(crate) priority: Raw<'a>,
-    #[serde(borrow)]
-    pub(crate) key: Raw<'a>,
-    #[serde(borrow)]
-    pub(crate) value: Raw<'a>,
-}
-
-/// An operation on a queue. Add new variants last, because they are encoded by position.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum QueueOperation<'a> {
-    Clear,
-    Insert(#[serde(borrow)] Pushed<'a>),
-    Extend(#[serde(borrow)] Vec<Pushed<'a>>),
-    /// Changes an entry's priority. Has no effect if the key is absent.
-    SetPriority {
-        #[serde(borrow)]
-        key: Raw<'a>,
-        #[serde(borrow)]
-        priority: Raw<'a>,
-    },
-    /// Changes an entry's value. Has no effect if the key is absent.
-    SetValue {
-        #[serde(borrow)]
-        key: Raw<'a>,
-        #[serde(borrow)]
-        value: Raw<'a>,
-    },
-    /// Replaces the value, or removes the entry, if the value is the expected one.
-    Exchange {
-        #[serde(borrow)]
-        key: Raw<'a>,
-        #[serde(borrow)]
-        expected: Raw<'a>,
-        #[serde(borrow)]
-        new: Option<Raw<'a>>,
-    },
-    Remove(#[serde(borrow)] Raw<'a>),
-    RemoveMany(#[serde(borrow)] Vec<Raw<'a>>),
-    /// Removes all entries whose priority is in this range.
-    RemoveRange(
-        #[serde(borrow)] Bound<Raw<'a>>,
-        #[serde(borrow)] Bound<Raw<'a>>,
-    ),
-    /// Claims the first unclaimed entry for the given milliseconds.
-    Claim(u64),
-    /// Restarts a claim's lease.
-    Renew {
-        /// The index of the command that created the claim.
-        claim: u64,
-        /// The new lease duration in milliseconds.
-        lease: u64,
-    },
-    /// Ends a worker's claim. Removes the entry if `is_done`, or else lets it be claimed again.
-    Settle {
-        claim: u64,
-        is_done: bool,
-    },
-}
-
 /// Orders entries of equal priority: the log index of the command that set the priority, then the
 /// entry's position within that command.
 type Since = (u64, u32);
+
+const FIRST: Since = (0, 0);
+const LAST: Since = (u64::MAX, u32::MAX);
 
 /// An entry's sort key.
 pub(crate) type Rank<P> = (P, Since);
@@ -127,19 +80,21 @@ impl<'a> Queued<'a> {
 #[derive(Clone)]
 pub(crate) struct Queue<P> {
     pub(crate) table: Table,
+    /// The entries whose priority this program can decode.
     pub(crate) order: OrdMap<Rank<P>, Item>,
-    /// The entries of `order` that no worker has claimed. `None` while there are no claims, in
-    /// which case all of `order` is available.
+    /// The entries of `order` that are not claimed, delayed or dead. `None` if that is all of them.
     free: Option<OrdMap<Rank<P>, Item>>,
     /// Claimed keys, by the index of the claiming command.
     claims: OrdMap<u64, Arc<[u8]>>,
+    /// The leases of claimed entries, and the delays of failed ones.
     timers: Timers,
+    /// The entries that have been tried. This includes every dead letter.
+    progress: OrdMap<Arc<[u8]>, Progress>,
+    dead: OrdSet<Arc<[u8]>>,
+    evictions: Evictions,
+    is_upgraded: bool,
     capacity: u64,
 }
-
-/// Maximum number of entries that a claim scans shortly after the group was recovered. At
-/// that time, only entries pushed since the recovery may be claimed.
-const MAX_SCANNED: usize = 1_024;
 
 /// Decodes a priority. Returns `None` if the user's decoder fails or panics.
 fn read<P: OrderedKey>(bytes: &[u8]) -> Option<P> {
@@ -155,6 +110,10 @@ impl<P: OrderedKey> Queue<P> {
             free: None,
             claims: OrdMap::new(),
             timers: Timers::default(),
+            progress: OrdMap::new(),
+            dead: OrdSet::new(),
+            evictions: Evictions::default(),
+            is_upgraded: false,
             capacity,
         }
     }
@@ -165,14 +124,17 @@ impl<P: OrderedKey> Queue<P> {
     }
 
     /// Inserts or replaces an entry, keeping any claim on its key.
-    fn put(&mut self, rank: Rank<P>, item: Item, notes: &mut Notes) {
-        let is_claimed = self.timers.get(item.key()).is_some();
+    fn put(&mut self, item: Item, notes: &mut Notes) {
+        let is_held = self.is_held(item.key());
         let before = self.table.insert(item.clone());
         if let Some(old) = &before {
             self.forget(old);
         }
         notes.put(0, before, notes.keep(&item));
-        if let Some(free) = self.free.as_mut().filter(|_| !is_claimed) {
+        let Some(rank) = Self::rank(&item) else {
+            return;
+        };
+        if let Some(free) = self.free.as_mut().filter(|_| !is_held) {
             free.insert(rank.clone(), item.clone());
         }
         self.order.insert(rank, item);
@@ -187,80 +149,38 @@ impl<P: OrderedKey> Queue<P> {
         }
     }
 
-    fn unclaim(&mut self, key: &[u8]) {
-        if let Some(timer) = self.timers.remove(key) {
-            self.put_back(key, timer);
-        }
+    /// Iterates from the highest priority down. Entries of equal priority come oldest first.
+    pub(crate) fn highest_first(&self) -> impl Iterator<Item = &Item> {
+        let highest = self.order.get_max().map(|((priority, _), _)| priority);
+        let priorities = core::iter::successors(highest, |priority| {
+            let lower = self.order.range(..((*priority).clone(), FIRST)).next_back();
+            lower.map(|((priority, _), _)| priority)
+        });
+        priorities.flat_map(|priority| self.with_priority(priority))
     }
 
-    /// Ends the claim on `key`, so that the entry can be claimed again. The caller has already
-    /// removed the claim's `timer`.
-    fn put_back(&mut self, key: &[u8], timer: Timer) {
-        self.claims.remove(&timer.given);
-        if self.claims.is_empty() {
-            self.free = None;
-            return;
-        }
-        let item = self.table.get(key).cloned();
-        let rank = item.as_ref().and_then(Self::rank);
-        if let (Some(free), Some(rank), Some(item)) = (&mut self.free, rank, item) {
-            free.insert(rank, item);
-        }
+    fn with_priority(&self, priority: &P) -> impl DoubleEndedIterator<Item = &Item> {
+        let all = (priority.clone(), FIRST)..=(priority.clone(), LAST);
+        self.order.range(all).map(|(_, item)| item)
     }
 
-    /// Marks an existing entry as claimed.
-    fn take(&mut self, rank: &Rank<P>, key: Arc<[u8]>, claim: u64) {
-        let free = self.free.get_or_insert_with(|| self.order.clone());
-        free.remove(rank);
-        self.claims.insert(claim, key);
+    /// Returns the entries whose priority this program cannot decode.
+    pub(crate) fn unranked(&self) -> impl Iterator<Item = &Item> {
+        let unranked = self.table.iter().filter(|item| Self::rank(item).is_none());
+        unranked.take(self.table.len().saturating_sub(self.order.len()))
     }
 
-    /// Claims the first free entry.
-    fn claim(&mut self, lease: u64, cx: Cx) -> bool {
-        let free = self.free.as_ref().unwrap_or(&self.order);
-        let first = match self.timers.waiting_since(lease) {
-            None => free.get_min().cloned(),
-            // The group was recovered recently and may have lost claims that workers still hold.
-            // Only entries pushed since then are safe to hand out.
-            Some(start) => free
-                .iter()
-                .take(MAX_SCANNED)
-                .find(|((_, (pushed, _)), _)| *pushed >= start)
-                .map(|(rank, item)| (rank.clone(), item.clone())),
-        };
-        let Some((rank, item)) = first else {
-            return false;
-        };
-        self.timers.set(item.key(), lease, cx.index);
-        self.take(&rank, item.key().into(), cx.index);
-        true
-    }
-
-    /// Returns the entry claimed by command `claim`, if the claim is still active.
-    pub(crate) fn claimed(&self, claim: u64) -> Option<&Item> {
-        self.table.get(self.claims.get(&claim)?)
-    }
-
-    pub(crate) const fn token(&self, claim: u64) -> u64 {
-        self.timers.token(claim)
-    }
-
-    pub(crate) fn has_free(&self) -> bool {
-        !self.free.as_ref().unwrap_or(&self.order).is_empty()
-    }
-
-    pub(crate) fn first(&self) -> Option<&Item> {
-        self.order.get_min().map(|(_, item)| item)
-    }
-
-    pub(crate) fn first_of_highest(&self) -> Option<&Item> {
-        let ((highest, _), _) = self.order.get_max()?;
-        let first: Rank<P> = (highest.clone(), (0, 0));
-        self.order.range(first..).next().map(|(_, item)| item)
+    /// Logs that the result of an operation on the order may be specific to this member.
+    fn report_unranked(operation: &str) {
+        tracing::error!(
+            operation,
+            "this program cannot decode some of a queue's priorities, so its copy of the queue may \
+             now differ: upgrade the program, and let this node leave the queue and open it again",
+        );
     }
 
     fn remove(&mut self, key: &[u8], notes: &mut Notes) -> bool {
-        self.unclaim(key);
+        self.reset(key);
         let Some(item) = self.table.remove(key) else {
             return false;
         };
@@ -277,25 +197,17 @@ impl<P: OrderedKey> Queue<P> {
             .filter(is_new)
             .map(|entry| entry.key.0)
             .collect();
-        let ranks = entries.iter().zip(0u32..).map(|(entry, nth)| {
-            let priority = read(entry.priority.0)?;
-            Some((priority, (cx.index, nth)))
-        });
-        let Some(ranks) = ranks.collect::<Option<Vec<Rank<P>>>>() else {
-            return false;
-        };
         if self.table.len() as u64 + new.len() as u64 > self.capacity {
             return false;
         }
-        for (entry, rank) in entries.iter().zip(ranks) {
+        for (entry, nth) in entries.iter().zip(0u32..) {
             let queued = Queued {
-                since: rank.1,
+                since: (cx.index, nth),
                 priority: entry.priority.0,
                 value: entry.value.0,
             };
-            // An entry that replaces another is a new job, so release any claim on the old one.
-            self.unclaim(entry.key.0);
-            self.put(rank, queued.item(cx.schema, entry.key.0), notes);
+            self.replace_job(entry.key.0);
+            self.put(queued.item(cx.schema, entry.key.0), notes);
         }
         !entries.is_empty()
     }
@@ -319,17 +231,12 @@ impl<P: OrderedKey> Queue<P> {
             priority: priority.map_or(was.priority, |(priority, _)| priority.0),
             value: value.map_or(was.value, |(value, _)| value.0),
         };
-        let Some(priority) = read(queued.priority) else {
-            return false;
-        };
         let schema = value.map_or(old.schema(), |(_, schema)| schema);
-        self.put((priority, queued.since), queued.item(schema, key), notes);
+        self.put(queued.item(schema, key), notes);
         true
     }
 
     fn range(&self, from: Bound<Raw<'_>>, to: Bound<Raw<'_>>) -> Option<Vec<Item>> {
-        const FIRST: Since = (0, 0);
-        const LAST: Since = (u64::MAX, u32::MAX);
         let edge = |bound: Bound<Raw<'_>>, included: Since, excluded: Since| {
             Some(match bound {
                 Bound::Included(priority) => Bound::Included((read(priority.0)?, included)),
@@ -362,11 +269,23 @@ impl<P: OrderedKey> Queue<P> {
         to: Bound<Raw<'_>>,
         notes: &mut Notes,
     ) -> bool {
-        let found = self.range(from, to).unwrap_or_default();
+        let found = self.range(from, to);
+        if found.is_none() || self.order.len() < self.table.len() {
+            Self::report_unranked("remove_range");
+        }
+        let found = found.unwrap_or_default();
         for item in &found {
             self.remove(item.key(), notes);
         }
         !found.is_empty()
+    }
+
+    fn remove_all(&mut self) {
+        self.table.clear();
+        self.order = OrdMap::new();
+        self.timers.clear();
+        (self.free, self.claims) = (None, OrdMap::new());
+        (self.progress, self.dead) = (OrdMap::new(), OrdSet::new());
     }
 }
 
@@ -385,13 +304,11 @@ impl<P: OrderedKey> State for Queue<P> {
     type Merge = Self;
 
     fn apply(&mut self, operation: QueueOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
+        self.is_upgraded |= operation.upgrades();
         match operation {
             QueueOperation::Clear => {
                 notes.clear(self);
-                self.table.clear();
-                self.order = OrdMap::new();
-                self.timers.clear();
-                (self.free, self.claims) = (None, OrdMap::new());
+                self.remove_all();
                 true
             }
             QueueOperation::Insert(entry) => self.extend(&[entry], cx, notes),
@@ -418,22 +335,32 @@ impl<P: OrderedKey> State for Queue<P> {
                 removed.fold(false, |any, one| any | one)
             }
             QueueOperation::RemoveRange(from, to) => self.remove_range(from, to, notes),
-            QueueOperation::Claim(lease) => self.claim(lease, cx),
-            QueueOperation::Renew { claim, lease } => {
-                let key = self.claims.get(&claim).cloned();
-                if let Some(key) = &key {
-                    self.timers.set(key, lease, claim);
-                }
-                key.is_some()
+            QueueOperation::Claim(lease) => !self.is_upgraded && self.claim_first(lease, cx),
+            QueueOperation::Renew { claim, lease } => self.renew(claim, lease),
+            QueueOperation::Settle { claim, is_done } => self.settle(claim, is_done, notes),
+            QueueOperation::Take {
+                candidates,
+                lease,
+                policy,
+            } => self.take(&candidates, lease, policy, cx, notes),
+            QueueOperation::Fail { claim, next } => self.fail(claim, next, notes),
+            QueueOperation::Requeue(key) => self.requeue(key.0),
+            QueueOperation::InsertIfAbsent(entry) => {
+                self.table.get(entry.key.0).is_none() && self.extend(&[entry], cx, notes)
             }
-            QueueOperation::Settle { claim, is_done } => {
-                let key = self.claims.get(&claim).cloned();
-                match &key {
-                    Some(key) if is_done => drop(self.remove(key, notes)),
-                    Some(key) => self.unclaim(key),
-                    None => {}
-                }
-                key.is_some()
+            QueueOperation::InsertEvicting(entry, end) => {
+                self.make_room(entry, end, cx, notes);
+                self.extend(&[entry], cx, notes)
+            }
+            QueueOperation::Adopt {
+                key,
+                value,
+                failures,
+                token,
+            } => {
+                self.timers.raise_tokens(token);
+                self.adopt(key.0, value, failures, notes);
+                true
             }
         }
     }
@@ -443,10 +370,9 @@ impl<P: OrderedKey> State for Queue<P> {
     }
 
     fn clear(&mut self) {
-        self.table.clear();
-        self.order = OrdMap::new();
-        (self.free, self.claims) = (None, OrdMap::new());
+        self.remove_all();
         self.timers = Timers::default();
+        (self.evictions, self.is_upgraded) = (Evictions::default(), false);
     }
 
     fn items(&self) -> impl Iterator<Item = &Item> {
@@ -454,11 +380,11 @@ impl<P: OrderedKey> State for Queue<P> {
     }
 
     fn add(&mut self, item: Item) -> bool {
-        let Some(rank) = Self::rank(&item) else {
-            return false;
-        };
-        self.put(rank, item, &mut Notes::default());
-        true
+        let is_entry = Queued::of(&item).is_some();
+        if is_entry {
+            self.put(item, &mut Notes::default());
+        }
+        is_entry
     }
 
     fn timers(&self) -> Option<&Timers> {
@@ -470,14 +396,23 @@ impl<P: OrderedKey> State for Queue<P> {
     }
 
     fn end(&mut self, key: &[u8], timer: Timer, _: &mut Notes) {
-        self.put_back(key, timer);
+        self.expire(key, timer);
     }
 
     fn resume(&mut self, key: &[u8], timer: Timer) -> bool {
-        let Some(rank) = self.table.get(key).and_then(Self::rank) else {
-            return false;
-        };
-        self.take(&rank, key.into(), timer.given);
-        true
+        self.restore_timer(key, timer)
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.is_upgraded
+    }
+
+    fn records(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.saved_progress()
+    }
+
+    fn restore_records(&mut self, records: &[Vec<u8>]) -> bool {
+        self.is_upgraded = true;
+        records.iter().all(|record| self.restore_progress(record))
     }
 }

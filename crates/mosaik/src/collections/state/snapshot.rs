@@ -17,6 +17,9 @@ use {
 };
 
 const FORMAT: u8 = 1;
+/// The format of an [upgraded](State::is_upgraded) state, which older versions of mosaik must
+/// refuse. It is `FORMAT`, followed by the state's records and an empty part.
+const UPGRADED_FORMAT: u8 = 2;
 /// Maximum size of a snapshot's header or of one item. No command can write a larger item.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
@@ -199,7 +202,8 @@ impl<S: State> Content<S> {
             out.write_all(&(bytes.len() as u32).to_le_bytes())?;
             out.write_all(bytes)
         }
-        out.write_all(&[FORMAT])?;
+        let is_upgraded = self.state.is_upgraded();
+        out.write_all(&[if is_upgraded { UPGRADED_FORMAT } else { FORMAT }])?;
         let appendix = Appendix {
             epoch: self.state.timers().and_then(|timers| timers.epoch),
             displaced: self.reports.total,
@@ -215,15 +219,19 @@ impl<S: State> Content<S> {
             .try_for_each(|item| part(out, item.bytes()))?;
         let mut timers = self.state.timers().into_iter().flat_map(Timers::saved);
         timers.try_for_each(|timer| part(out, &timer))?;
-        let mut reports = self.reports.latest.iter();
-        reports.try_for_each(|report| part(out, &postcard::to_stdvec(&**report).map_err(damaged)?))
+        for report in &self.reports.latest {
+            part(out, &postcard::to_stdvec(&**report).map_err(damaged)?)?;
+        }
+        let end = is_upgraded.then(Vec::new);
+        let mut records = self.state.records().chain(end);
+        records.try_for_each(|record| part(out, &record))
     }
 
     /// Reads what [`Content::save`] wrote. `empty` is a state without items.
     pub(crate) fn restore(empty: S, from: &mut dyn Read) -> io::Result<Self> {
         let mut format = [0];
         from.read_exact(&mut format)?;
-        if format != [FORMAT] {
+        if !matches!(format, [FORMAT | UPGRADED_FORMAT]) {
             return Err(damaged("the state was saved by a later version"));
         }
         let mut buffer = Vec::new();
@@ -257,7 +265,26 @@ impl<S: State> Content<S> {
         if !appendix.is_empty() {
             content.restore_appendix(&appendix, from)?;
         }
+        if format == [UPGRADED_FORMAT] {
+            content.restore_records(from)?;
+        }
         Ok(content)
+    }
+
+    fn restore_records(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        let mut records = Vec::new();
+        loop {
+            let mut record = Vec::new();
+            read_part(from, &mut record)?;
+            if record.is_empty() {
+                break;
+            }
+            records.push(record);
+        }
+        let is_valid = self.state.restore_records(&records);
+        is_valid
+            .then_some(())
+            .ok_or_else(|| damaged("invalid record in snapshot"))
     }
 
     fn restore_appendix(&mut self, appendix: &[u8], from: &mut dyn Read) -> io::Result<()> {
@@ -291,8 +318,10 @@ impl<S: State> Content<S> {
         }
         let sum: Vec<u8> = sum.iter().flat_map(|part| part.to_le_bytes()).collect();
         let timers = self.state.timers().into_iter().flat_map(Timers::saved);
-        let head = timers.fold(Digest::hash(&self.head()?), |digest, timer| {
-            digest.derive(timer)
+        let end = self.state.is_upgraded().then(Vec::new);
+        let parts = timers.chain(self.state.records()).chain(end);
+        let head = parts.fold(Digest::hash(&self.head()?), |digest, part| {
+            digest.derive(part)
         });
         Ok(head.derive(sum))
     }

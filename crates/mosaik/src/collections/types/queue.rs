@@ -6,6 +6,11 @@
 )]
 #![allow(clippy::type_complexity, reason = "an entry has three parts")]
 
+mod admission;
+mod unreadable;
+mod upgrade;
+
+pub(in crate::collections) use unreadable::Skipped;
 use {
     crate::{
         collections::{
@@ -26,11 +31,14 @@ use {
         ops::{Bound, RangeBounds},
     },
 };
+pub use {admission::Admission, unreadable::UnreadableJob};
 
 /// A replicated queue of keyed entries, ordered by priority.
 ///
 /// Entries of equal priority are ordered by when that priority was assigned. A full queue rejects
-/// new entries, see [`Version::applied`].
+/// new entries, see [`Version::applied`], unless they are inserted with
+/// [`insert_evicting_min`](Self::insert_evicting_min) or
+/// [`insert_evicting_max`](Self::insert_evicting_max).
 ///
 /// ```no_run
 /// use mosaik::collections::PriorityQueue;
@@ -162,14 +170,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.shared.find::<K, Q>(key).is_some()
     }
 
-    /// Returns the value of this key.
+    /// Returns the value of this key, if this program can decode it. See [`Self::try_get`].
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let item = self.shared.find::<K, Q>(key)?;
-        self.shared.value(item.schema(), Queued::of(&item)?.value)
+        self.try_get(key).ok().flatten()
     }
 
     /// Returns the priority of this key.
@@ -183,27 +190,31 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 
     /// Returns the entry with the lowest priority. If several entries have that priority,
-    /// returns the one that has had it longest.
+    /// returns the one that has had it longest. Skips [unreadable](Self::unreadable_jobs) entries.
     pub fn get_min(&self) -> Option<(P, K, V)> {
-        let first = self.shared.store.read().state.first().cloned();
-        first.and_then(|item| Self::entry(&self.shared, 0, &item))
+        let state = self.searchable();
+        state.order.values().find_map(|item| self.job_or_skip(item))
     }
 
     /// Returns the entry with the highest priority. If several entries have that priority,
-    /// returns the one that has had it longest.
+    /// returns the one that has had it longest. Skips [unreadable](Self::unreadable_jobs) entries.
     pub fn get_max(&self) -> Option<(P, K, V)> {
-        let first = self.shared.store.read().state.first_of_highest().cloned();
-        first.and_then(|item| Self::entry(&self.shared, 0, &item))
+        let state = self.searchable();
+        state
+            .highest_first()
+            .find_map(|item| self.job_or_skip(item))
     }
 
     /// Returns the highest priority of any entry.
     pub fn max_priority(&self) -> Option<P> {
-        self.get_max().map(|(priority, ..)| priority)
+        let content = self.shared.store.read();
+        content.state.order.get_max().map(|((it, _), _)| it.clone())
     }
 
     /// Returns the lowest priority of any entry.
     pub fn min_priority(&self) -> Option<P> {
-        self.get_min().map(|(priority, ..)| priority)
+        let content = self.shared.store.read();
+        content.state.order.get_min().map(|((it, _), _)| it.clone())
     }
 
     /// Iterates over a snapshot of the entries, the lowest priority first.
@@ -213,21 +224,24 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 
     /// Iterates over a snapshot of the entries, the lowest priority first.
     pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> {
-        let items = self.shared.store.frozen().order.into_iter();
-        items.filter_map(|(_, item)| Self::entry(&self.shared, 0, &item))
+        let items = self.searchable().order.into_iter();
+        items.filter_map(|(_, item)| self.job_or_skip(&item))
     }
 
     /// Iterates over a snapshot of the entries, the highest priority first. This is the exact
     /// reverse of `iter_asc`, including among entries of equal priority.
     pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> {
-        let items = self.shared.store.frozen().order.into_iter().rev();
-        items.filter_map(|(_, item)| Self::entry(&self.shared, 0, &item))
+        let items = self.searchable().order.into_iter().rev();
+        items.filter_map(|(_, item)| self.job_or_skip(&item))
     }
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
     /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and the
     /// queue is full, see [`Version::applied`].
+    ///
+    /// The entry is a new job, with no attempts counted. If the key is claimed, the claim holds, and
+    /// the new job waits for it to end. To avoid repeating a job, use [`Self::insert_if_absent`].
     pub fn insert(
         &self,
         priority: P,
@@ -287,7 +301,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.shared.submit(key.clone(), operation)
     }
 
-    /// Changes the value of a key. [`Version::applied`] tells whether the key existed.
+    /// Replaces the whole value of a key. [`Version::applied`] tells whether the key existed.
+    ///
+    /// The entry remains the same job: if it is claimed, [`Claim::done`](crate::collections::Claim::done)
+    /// still removes it.
     pub fn update_value(
         &self,
         key: &K,

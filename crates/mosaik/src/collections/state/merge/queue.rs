@@ -1,10 +1,17 @@
-//! Merges the two sides of a forked queue: replays pushes, removes finished jobs, revokes claims.
+//! Merges the two sides of a forked queue: replays pushes, removes finished jobs, revokes claims,
+//! and keeps the failures of both sides.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
-    crate::collections::{
-        OrderedKey,
-        state::{Cx, Item, Notes, Pushed, Queue, QueueOperation, Queued, Raw, State},
+    crate::{
+        collections::{
+            OrderedKey,
+            state::{
+                Cx, Item, Notes, Pushed, Queue, QueueOperation, Queued, Raw, State,
+                snapshot::Content,
+            },
+        },
+        primitives::Digest,
     },
     std::collections::HashSet,
 };
@@ -22,7 +29,40 @@ const fn pushed<'a>(entry: &Pushed<'a>) -> Job<'a> {
 
 impl<P: OrderedKey> Rules<Self> for Queue<P> {
     fn grants(operation: &QueueOperation<'_>) -> bool {
-        matches!(operation, QueueOperation::Claim(_))
+        matches!(
+            operation,
+            QueueOperation::Claim(_) | QueueOperation::Take { .. } | QueueOperation::Adopt { .. }
+        )
+    }
+
+    fn upgrades(operation: &QueueOperation<'_>) -> bool {
+        operation.upgrades()
+    }
+
+    /// Attempts cannot be replayed, because claims end in a merge and leases expire without a
+    /// command. Each is replaced by the failures that its job has in the end.
+    fn carry_effect<'a>(
+        content: &Content<Self>,
+        operation: &QueueOperation<'a>,
+        past: Past<'a>,
+    ) -> Option<Carried<QueueOperation<'a>>> {
+        let (
+            QueueOperation::Take { .. }
+            | QueueOperation::Fail { .. }
+            | QueueOperation::Adopt { .. },
+            Some([item]),
+            true,
+        ) = (operation, past.found, past.can_guard)
+        else {
+            return None;
+        };
+        let adopt = QueueOperation::Adopt {
+            key: Raw(item.key()),
+            failures: content.state.failures(item.key())?,
+            value: Digest::hash(Queued::of(item)?.value),
+            token: content.state.token(content.version),
+        };
+        Some(Carried::new(Form::Plain, adopt))
     }
 
     fn carry<'a>(
@@ -36,22 +76,34 @@ impl<P: OrderedKey> Rules<Self> for Queue<P> {
             let exchange = QueueOperation::Exchange { key, expected, new };
             Some(Carried::new(Form::Plain, exchange).blind(true))
         };
+        let push = |operation| {
+            let form = if past.can_guard {
+                Form::Guarded
+            } else {
+                Form::Plain
+            };
+            Carried::new(form, operation).blind(true).finding(found)
+        };
         Some(match (&operation, past.found) {
             (
                 QueueOperation::Claim(_)
                 | QueueOperation::Renew { .. }
-                | QueueOperation::Settle { is_done: false, .. },
+                | QueueOperation::Settle { is_done: false, .. }
+                | QueueOperation::Take { .. }
+                | QueueOperation::Fail { .. }
+                | QueueOperation::Adopt { .. },
                 _,
             )
-            | (QueueOperation::Clear, Some([])) => return None,
-            (QueueOperation::Insert(_) | QueueOperation::Extend(_), _) => {
-                let form = if past.can_guard {
-                    Form::Guarded
-                } else {
-                    Form::Plain
-                };
-                Carried::new(form, operation).blind(true).finding(found)
+            | (QueueOperation::Clear | QueueOperation::Settle { .. }, Some([])) => return None,
+            (QueueOperation::Requeue(_), _) => {
+                return past.can_guard.then(|| Carried::new(Form::Plain, operation));
             }
+            (QueueOperation::InsertEvicting(..), _) if past.can_guard => push(operation),
+            (
+                QueueOperation::InsertIfAbsent(entry) | QueueOperation::InsertEvicting(entry, _),
+                _,
+            ) => push(QueueOperation::Insert(*entry)),
+            (QueueOperation::Insert(_) | QueueOperation::Extend(_), _) => push(operation),
             (QueueOperation::Exchange { .. }, _) => {
                 Carried::new(Form::Plain, operation).finding(found)
             }
@@ -84,6 +136,15 @@ impl<P: OrderedKey> Rules<Self> for Queue<P> {
         let is_there = |entry: &Pushed<'_>| current(&entry.key) == Some(pushed(entry));
         let holds = match &operation {
             QueueOperation::Insert(entry) => is_unchanged(&entry.key),
+            // Only the entry whose eviction the caller was told of may make room.
+            QueueOperation::InsertEvicting(entry, _) if is_unchanged(&entry.key) => {
+                let evicted = found.iter().find(|(key, ..)| *key != entry.key.0);
+                let evicted = evicted.filter(|evicted| current(&Raw(evicted.0)) == Some(**evicted));
+                if let Some((key, ..)) = evicted.filter(|(key, ..)| !state.is_claimed(key)) {
+                    state.apply(QueueOperation::Remove(Raw(key)), cx, notes);
+                }
+                return state.apply(QueueOperation::Insert(*entry), cx, notes);
+            }
             QueueOperation::Extend(entries) => {
                 let fits = |entry: &Pushed<'_>| is_unchanged(&entry.key) || is_there(entry);
                 entries.iter().all(fits)
@@ -124,7 +185,9 @@ impl<P: OrderedKey> Rules<Self> for Queue<P> {
             (!trailer.is_blind || !report.removed.is_empty()).then_some(report)
         };
         let written: Vec<Item> = match operation {
-            QueueOperation::Insert(entry) => vec![item(cx.schema, pushed(&entry))],
+            QueueOperation::Insert(entry)
+            | QueueOperation::InsertIfAbsent(entry)
+            | QueueOperation::InsertEvicting(entry, _) => vec![item(cx.schema, pushed(&entry))],
             QueueOperation::Extend(entries) => {
                 let jobs = entries.iter().map(pushed);
                 jobs.map(|job| item(cx.schema, job)).collect()
@@ -147,7 +210,11 @@ impl<P: OrderedKey> Rules<Self> for Queue<P> {
             | QueueOperation::Settle { is_done: true, .. } => Vec::new(),
             QueueOperation::Claim(_)
             | QueueOperation::Renew { .. }
-            | QueueOperation::Settle { is_done: false, .. } => return None,
+            | QueueOperation::Settle { is_done: false, .. }
+            | QueueOperation::Take { .. }
+            | QueueOperation::Fail { .. }
+            | QueueOperation::Requeue(_)
+            | QueueOperation::Adopt { .. } => return None,
         };
         let is_there = |item: &Item| current(Raw(item.key())).and_then(job) == job(item);
         let is_done = trailer.is_blind && !written.is_empty() && written.iter().all(is_there);

@@ -1,0 +1,221 @@
+//! Chooses and claims the next job.
+
+use {
+    super::{Claim, Ending, Grant, RetryPolicy},
+    crate::collections::{
+        Error, Key, OrderedKey, PriorityQueue, Value, WRITER,
+        config::warn_if_split_brain_possible,
+        state::{Item, Policy, QueueOperation, Raw, timers::millis},
+    },
+    core::time::Duration,
+    std::sync::Once,
+};
+
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How many jobs a worker names in each successive try of one call. Concurrent workers name the
+/// same jobs, and each gets the first one that is left.
+const CANDIDATES: [usize; 6] = [16, 64, 256, 1_024, 4_096, 4_096];
+/// Size of the candidates' keys at which no more are added.
+const CANDIDATE_BYTES: usize = 256 << 10;
+
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+    /// Claims the free entry with the lowest priority for `lease`, if there is one.
+    ///
+    /// The entry stays visible, but cannot be claimed again until the lease expires. Remove it with
+    /// [`Claim::done`]. If the worker dies first, another worker gets the entry, so a job may run
+    /// more than once, but only the latest worker can complete it. A job that fails is delayed,
+    /// see [`RetryPolicy`].
+    ///
+    /// ```no_run
+    /// use mosaik::collections::{Error, PriorityQueue};
+    /// use std::time::Duration;
+    ///
+    /// # async fn send(_: &str) {}
+    /// # async fn example(jobs: PriorityQueue<u8, u64, String>) -> Result<(), Error<()>> {
+    /// loop {
+    ///     let job = jobs.claim_next(Duration::from_secs(30)).await?;
+    ///     send(job.value()).await;
+    ///     if !job.done().await.is_ok_and(|version| version.applied()) {
+    ///         eprintln!("the lease expired, so another worker will repeat the job");
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// After a recovery that may have lost commands, existing entries cannot be claimed for the
+    /// duration of `lease`, because a worker could still hold a claim whose record was lost.
+    ///
+    /// Entries that this program cannot decode are logged and left for other workers, see
+    /// [`unreadable_jobs`](Self::unreadable_jobs).
+    ///
+    /// A call that is cancelled or fails with [`Error::Unknown`] may still have claimed an entry,
+    /// which becomes available again when the lease expires.
+    ///
+    /// **With the default settings, two partitioned workers can claim the same entry**, see
+    /// [`CollectionConfig::with_consensus`](crate::collections::CollectionConfig::with_consensus).
+    pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        self.claim_with(lease, RetryPolicy::default()).await
+    }
+
+    /// Like [`PriorityQueue::claim`], but `policy` decides what happens if the attempt fails.
+    ///
+    /// While a member runs an older version of mosaik, the policy is ignored and attempts are not
+    /// counted. A job that is reported as failed is then delayed by a second.
+    pub async fn claim_with(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        let consensus = self.shared.group.config().consensus();
+        warn_if_split_brain_possible(consensus, "two workers can have the same job");
+        // The job is chosen from the local replica, which may lag.
+        self.shared.refreshed().await?;
+        // Submitting a claim that cannot succeed would wake all idle workers. After a recovery it
+        // is needed, because only commands advance the wait for lost claims.
+        if !self.has_candidate(lease) && !self.is_waiting_out(lease) {
+            return Ok(None);
+        }
+        match self.shared.check_upgrade().await {
+            Ok(()) => self.take(lease, policy.0).await,
+            Err(Error::OutdatedMember((), member)) => {
+                static WARNING: Once = Once::new();
+                WARNING.call_once(|| {
+                    tracing::warn!(
+                        collection = %self.shared.group, %member,
+                        "a member runs an older version of mosaik: until it is upgraded, attempts \
+                         are not counted, and inserting a claimed job again ends its claim",
+                    );
+                });
+                self.claim_first(lease).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn has_candidate(&self, lease: Duration) -> bool {
+        !self.candidates(lease, 1).is_empty()
+    }
+
+    /// Returns the first `count` free jobs that this program can presumably decode.
+    fn candidates(&self, lease: Duration, count: usize) -> Vec<Item> {
+        let state = self.searchable();
+        let mut bytes = 0;
+        let readable = state
+            .claimable(millis(lease))
+            .filter(|item| self.seems_readable(item));
+        let fitting = readable.take(count).take_while(|item| {
+            bytes += item.key().len();
+            bytes <= CANDIDATE_BYTES
+        });
+        fitting.cloned().collect()
+    }
+
+    async fn take(
+        &self,
+        lease: Duration,
+        policy: Policy,
+    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        let mut counts = CANDIDATES.into_iter().peekable();
+        while let Some(&count) = counts.peek() {
+            let candidates = self.candidates(lease, count);
+            let operation = QueueOperation::Take {
+                candidates: candidates.iter().map(|item| Raw(item.key())).collect(),
+                lease: millis(lease),
+                policy,
+            };
+            let claimed = self.shared.submit((), Ok(operation)).await?;
+            match Grant::of(&self.shared, claimed) {
+                Some((grant, item)) => match self.job(&item) {
+                    Ok(entry) => return Ok(Some(Claim::new(grant, entry))),
+                    // This does not use up a try, as the job is no candidate from now on.
+                    Err(job) => {
+                        self.skip(&item, &job);
+                        grant.end_in_background(Ending::Released);
+                    }
+                },
+                None => drop(counts.next()),
+            }
+            if !self.has_candidate(lease) {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Claims a job with the operation of older versions, which always takes the first free one.
+    async fn claim_first(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        // Jobs that cannot be decoded stay claimed until the search is past them.
+        let mut unreadable = Unreadable(Vec::new());
+        for _ in 0..self.len() {
+            let operation = QueueOperation::Claim(millis(lease));
+            let claimed = self.shared.submit((), Ok(operation)).await?;
+            let Some((grant, item)) = Grant::of(&self.shared, claimed) else {
+                break;
+            };
+            match self.job(&item) {
+                Ok(entry) => return Ok(Some(Claim::new(grant, entry))),
+                Err(job) => {
+                    self.skip(&item, &job);
+                    unreadable.0.push(grant);
+                }
+            }
+            if !self.has_candidate(lease) {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether entries look unclaimed but cannot be claimed yet, because a recent recovery
+    /// may have lost the record of a claim whose lease is still running.
+    fn is_waiting_out(&self, lease: Duration) -> bool {
+        self.shared.is_waiting_out(lease) && self.shared.store.read().state.has_free()
+    }
+
+    /// Like [`PriorityQueue::claim`], but waits for a free entry.
+    ///
+    /// Keeps waiting while there is no quorum, and logs why. To give up instead, select on
+    /// [`When::stalled`](crate::collections::When::stalled). Fails if the network closes, the queue
+    /// has stopped on this node, or this node has no ticket.
+    pub async fn claim_next(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
+        self.claim_next_with(lease, RetryPolicy::default()).await
+    }
+
+    /// Like [`PriorityQueue::claim_next`], but `policy` decides what happens if the attempt fails.
+    pub async fn claim_next_with(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+    ) -> Result<Claim<P, K, V>, Error<()>> {
+        let claiming = async {
+            loop {
+                let updated = self.when().updated();
+                match self.claim_with(lease, policy).await {
+                    Ok(Some(claim)) => return Ok(claim),
+                    Ok(None) if !self.is_waiting_out(lease) && !self.has_candidate(lease) => {
+                        updated.await;
+                    }
+                    // A refused claim is itself an update, so waiting for one would not pause.
+                    Ok(None)
+                    | Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
+                        tokio::time::sleep(RETRY_DELAY).await;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        };
+        self.shared.wait_for("a job", claiming).await
+    }
+}
+
+/// Claims on jobs that cannot be decoded. Dropping them delays the jobs, so that the next search
+/// does not have to claim them all again.
+struct Unreadable<P: OrderedKey>(Vec<Grant<P>>);
+
+impl<P: OrderedKey> Drop for Unreadable<P> {
+    fn drop(&mut self) {
+        for grant in self.0.drain(..) {
+            grant.end_in_background(Ending::FAILED);
+        }
+    }
+}
