@@ -5,6 +5,7 @@ use {
     crate::{
         groups::{CommandError, Halted, Hint, QueryError, StateMachine},
         primitives::encoding::EncodeError,
+        util::PeerId,
     },
     core::fmt,
     std::sync::Arc,
@@ -76,6 +77,9 @@ pub enum Error<T> {
     /// [`Version::applied`](super::Version::applied).
     #[error("A later holder of the lock has written to the collection")]
     Fenced(T),
+    /// The operation needs a feature that this member's version of mosaik lacks.
+    #[error("Member {1} runs an older version of mosaik: upgrade it to use this operation")]
+    OutdatedMember(T, PeerId),
 }
 
 impl<T> fmt::Debug for Error<T> {
@@ -93,6 +97,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::Unreadable(..) => "Unreadable",
             Self::UnknownFields { .. } => "UnknownFields",
             Self::Fenced(_) => "Fenced",
+            Self::OutdatedMember(..) => "OutdatedMember",
         };
         write!(f, "{name}({self})")
     }
@@ -112,6 +117,7 @@ impl<T> Error<T> {
             | Self::Unreadable(item, _)
             | Self::UnknownFields { item, .. }
             | Self::Fenced(item)
+            | Self::OutdatedMember(item, _)
             | Self::Halted(item, _) => Some(item),
             Self::NetworkDown => None,
         }
@@ -138,6 +144,7 @@ impl<T> Error<T> {
                 reason,
             },
             Self::Fenced(item) => Error::Fenced(of(item)),
+            Self::OutdatedMember(item, peer) => Error::OutdatedMember(of(item), peer),
         }
     }
 

@@ -266,6 +266,10 @@ impl<S: State> Carrier for Store<S> {
         !S::HAS_LEASES || term.epoch() == 0
     }
 
+    fn is_upgraded(&self) -> bool {
+        self.read().state.is_upgraded()
+    }
+
     fn is_portable(&self, command: &[u8]) -> bool {
         merge::is_portable::<S>(command)
     }

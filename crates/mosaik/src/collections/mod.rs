@@ -108,7 +108,7 @@ mod watch;
 mod when;
 
 pub use {
-    claim::Claim,
+    claim::{Claim, RetryPolicy},
     config::{CollectionConfig, SyncConfig},
     definition::{
         CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef, ReaderOf,
@@ -125,8 +125,8 @@ pub use {
         map::{Map, MapReader, MapWriter},
         once::{Once, OnceReader, OnceWriter},
         queue::{
-            BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter,
-            UnboundedPriorityQueue,
+            Admission, BoundedPriorityQueue, PriorityQueue, PriorityQueueReader,
+            PriorityQueueWriter, UnboundedPriorityQueue, UnreadableJob,
         },
         set::{Set, SetReader, SetWriter},
         vec::{Vec, VecReader, VecWriter},

@@ -7,6 +7,7 @@ use {
         replicated::Replicated,
         state::{Fingerprint, Item, Schema, State, Tabled},
         unreadable::{Hidden, Place},
+        types::queue::Skipped,
         value::Encoded,
     },
     crate::primitives::shape::Reading,
@@ -31,6 +32,7 @@ pub(super) struct Reader {
     checked: AtomicUsize,
     pub(super) hidden: Hidden,
     pub(super) order: IndexCache,
+    pub(super) skipped: Skipped,
 }
 
 impl Reader {
@@ -42,6 +44,7 @@ impl Reader {
             checked: AtomicUsize::new(0),
             hidden: Hidden::new(group),
             order: IndexCache::default(),
+            skipped: Skipped::default(),
         }
     }
 }

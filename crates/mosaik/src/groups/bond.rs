@@ -53,6 +53,7 @@ pub(crate) struct BondState {
     closed: watch::Sender<Option<ApplicationClose>>,
     control: Box<dyn BondControl>,
     reads_only: AtomicBool,
+    is_legacy: AtomicBool,
 }
 
 impl BondState {
@@ -67,6 +68,7 @@ impl BondState {
             closed: watch::Sender::new(None),
             control: Box::new(control),
             reads_only: AtomicBool::new(false),
+            is_legacy: AtomicBool::new(false),
         })
     }
 
@@ -81,6 +83,15 @@ impl BondState {
 
     pub(crate) fn set_may_write(&self, may_write: bool) {
         self.reads_only.store(!may_write, Ordering::Relaxed);
+    }
+
+    /// Returns whether the peer runs an older version of mosaik.
+    pub(crate) fn is_legacy(&self) -> bool {
+        self.is_legacy.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_legacy(&self, is_legacy: bool) {
+        self.is_legacy.store(is_legacy, Ordering::Relaxed);
     }
 
     /// Marks the bond as closed. Only the first reason is kept.
@@ -295,6 +306,22 @@ impl<M: StateMachine> Bonds<M> {
         let now = self.now();
         let writers = now.iter().filter(|(_, bond)| bond.may_write());
         writers.map(|(peer, _)| *peer).collect()
+    }
+
+    /// Returns each connected peer, and whether it runs an older version of mosaik.
+    pub(crate) fn legacy_by_peer(&self) -> BTreeMap<PeerId, bool> {
+        let now = self.now();
+        let bonds = now.iter();
+        bonds
+            .map(|(peer, bond)| (*peer, bond.is_legacy()))
+            .collect()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn pretend_legacy(&self, is_legacy: bool) {
+        for bond in self.now().values() {
+            bond.set_legacy(is_legacy);
+        }
     }
 
     pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {

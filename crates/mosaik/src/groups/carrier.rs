@@ -44,6 +44,9 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// Returns whether older mosaik versions apply the commands of `term` as this version does.
     fn is_portable_term(&self, term: Term) -> bool;
 
+    /// Returns whether the state is one that older mosaik versions can neither reach nor continue.
+    fn is_upgraded(&self) -> bool;
+
     /// Returns whether older mosaik versions apply `command` as this version does.
     fn is_portable(&self, command: &[u8]) -> bool;
 }

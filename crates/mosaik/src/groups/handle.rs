@@ -104,6 +104,10 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.bonds.bonds()
     }
 
+    pub(crate) fn local_id(&self) -> PeerId {
+        self.0.local
+    }
+
     /// Returns the group's configuration.
     pub fn config(&self) -> &GroupConfig {
         &self.0.config

@@ -230,7 +230,7 @@ async fn an_expired_claim_passes_the_job_to_another_worker() {
             .expect("it is committed")
             .applied()
     );
-    // Dropping a claim makes the job available immediately.
+    // Dropping a claim makes the job available long before its lease ends.
     drop(steady);
     let next = within("it is free", queues[0].claim_next(LEASE)).await;
     assert_eq!(*next.expect("an answer").key(), 7);

@@ -17,6 +17,7 @@ mod named_locks;
 mod outcomes;
 mod permits;
 mod processes;
+mod queues;
 mod refusals;
 mod released;
 mod transactions;

@@ -37,7 +37,7 @@ pub(crate) use {
     lease::{Lease, LeaseOperation},
     leases::Leases,
     list::{List, ListOperation},
-    queue::{Pushed, Queue, QueueOperation, Queued},
+    queue::{End, Next, Policy, Pushed, Queue, QueueOperation, Queued},
     refused::Refused,
     schema::{Declared, Schema, Schemas},
     single::{CellKind, OnceKind, Single, SingleOperation},
@@ -102,5 +102,21 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
     /// Restores a timer from a snapshot, after the items. Returns `false` if the timer is invalid.
     fn resume(&mut self, _key: &[u8], _timer: Timer) -> bool {
         true
+    }
+
+    /// Returns whether an operation was applied that older versions of mosaik cannot decode. They
+    /// then receive neither commands nor snapshots of this collection.
+    fn is_upgraded(&self) -> bool {
+        false
+    }
+
+    /// Encodes what an upgraded state holds besides items and timers. No record is empty.
+    fn records(&self) -> impl Iterator<Item = Vec<u8>> {
+        core::iter::empty()
+    }
+
+    /// Completes the restore of an upgraded state. Returns `false` if a record is invalid.
+    fn restore_records(&mut self, _records: &[Vec<u8>]) -> bool {
+        false
     }
 }

@@ -361,6 +361,7 @@ impl Member {
         };
         let state = BondState::new(id, cell, control);
         state.set_may_write(rights.may_write());
+        state.set_legacy(lane.is_legacy());
         self.shared.bonds.insert(peer, Arc::clone(&state));
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;

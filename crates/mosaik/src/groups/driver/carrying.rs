@@ -65,13 +65,29 @@ impl Member {
             Body::Append { entries, .. } if self.runs_legacy(&message.to.peer) => {
                 self.may_replicate(message.to.peer, entries)
             }
+            // An older leader would commit commands that it does not apply itself.
+            Body::Forward(batch) if self.runs_legacy(&message.to.peer) => {
+                self.machine.carrier().is_none_or(|carrier| {
+                    !carrier.is_upgraded()
+                        && batch.commands.iter().all(|it| carrier.is_portable(it))
+                })
+            }
+            Body::Snapshot(_) if self.is_left_behind(&message.to.peer) => {
+                self.withhold(message.to.peer);
+                false
+            }
             _ => true,
         }
     }
 
+    /// Returns whether `peer` is too old for the collection's state, and must not catch up.
+    pub(super) fn is_left_behind(&self, peer: &PeerKey) -> bool {
+        self.runs_legacy(peer) && self.machine.carrier().is_some_and(|it| it.is_upgraded())
+    }
+
     fn runs_legacy(&self, peer: &PeerKey) -> bool {
         let up = self.bonds.get(peer).and_then(|bond| bond.up.as_ref());
-        up.is_some_and(|up| up.lane.is_legacy())
+        up.is_some_and(|up| up.state.is_legacy())
     }
 
     /// Rewrites a batch's commands for the winning side of a merge. The work runs in the
@@ -169,24 +185,31 @@ impl Member {
             return true;
         };
         let is_portable = entries.iter().all(|entry| {
-            carrier.is_portable_term(entry.term)
+            !carrier.is_upgraded()
+                && carrier.is_portable_term(entry.term)
                 && match entry.decode() {
                     Ok(EntryBody::Commands(all)) => all.iter().all(|one| carrier.is_portable(&one)),
                     _ => true,
                 }
         });
+        if !is_portable {
+            self.withhold(peer);
+        }
+        is_portable
+    }
+
+    fn withhold(&mut self, peer: PeerKey) {
         let withheld = &mut self.carrying.withheld;
-        if !is_portable && !withheld.contains(&peer) {
+        if !withheld.contains(&peer) {
             withheld.retain(|peer| self.bonds.contains_key(peer));
             withheld.push(peer);
             tracing::error!(
                 group = ?self.config.group_id(), ?peer,
                 "a member runs an older version of mosaik that cannot follow this collection's \
-                 merge or recovery: it receives no further writes until it is upgraded",
+                 merge, recovery or upgrade: it receives no further writes until it is upgraded",
             );
             self.shared.status.lock().outdated = self.outdated();
         }
-        is_portable
     }
 
     /// Returns the connected members whose mosaik version is too old to be sent some entries.

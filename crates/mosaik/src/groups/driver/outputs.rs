@@ -400,6 +400,9 @@ impl Member {
         let Some(up) = bond.and_then(|bond| bond.up.as_ref()) else {
             return;
         };
+        if self.is_left_behind(&peer_key(&peer)) {
+            return;
+        }
         let frame = Frame::Sync {
             slot: up.slot,
             message,

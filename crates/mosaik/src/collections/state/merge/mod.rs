@@ -118,6 +118,21 @@ pub(crate) trait Rules<S: State> {
         false
     }
 
+    /// Whether the operation [upgrades](State::is_upgraded) the state.
+    fn upgrades(_operation: &S::Operation<'_>) -> bool {
+        false
+    }
+
+    /// Like [`Rules::carry`], for an operation that is carried as its lasting effect on `content`,
+    /// the losing side's content. Returns `None` to leave the operation to the other rules.
+    fn carry_effect<'a>(
+        _content: &Content<S>,
+        _operation: &S::Operation<'a>,
+        _past: Past<'a>,
+    ) -> Option<Carried<S::Operation<'a>>> {
+        None
+    }
+
     /// Returns the keys that an operation writes or checks. Only collections with TTLs need this.
     fn keys<'a>(_operation: &S::Operation<'a>) -> Vec<Raw<'a>> {
         Vec::new()

@@ -14,6 +14,11 @@ use {
 pub(crate) fn is_portable<S: State>(command: &[u8]) -> bool {
     match postcard::take_from_bytes::<Command<'_, S::Operation<'_>>>(command) {
         Ok((Command::Guarded(..) | Command::RaiseTokens(_), _)) => false,
+        Ok((Command::Operate(_, operation) | Command::Fenced(_, _, operation), _))
+            if S::Merge::upgrades(&operation) =>
+        {
+            false
+        }
         Ok((_, trailer)) => Trailer::read(trailer).is_none_or(|trailer| trailer.ttls.is_empty()),
         Err(_) => true,
     }
@@ -95,6 +100,9 @@ impl<S: State> Rewriter<S> {
                 return command.to_vec();
             }
         };
+        if let Some(carried) = S::Merge::carry_effect(&self.content, &operation, past) {
+            return Self::pack_carried(schema, carried);
+        }
         if S::Merge::grants(&operation) {
             return self.raise_tokens(past);
         }
