@@ -73,8 +73,8 @@ pub enum Error<T> {
         reason: String,
     },
     /// The collection has seen a later [`Token`](super::Token) than this handle's. Only
-    /// [`Map::update`](super::Map::update) fails with this error. Other writes report it through
-    /// [`Version::applied`](super::Version::applied).
+    /// [`Map::update`](super::Map::update) and a queue's claims fail with this error. Other writes
+    /// report it through [`Version::applied`](super::Version::applied).
     #[error("A later holder of the lock has written to the collection")]
     Fenced(T),
     /// The operation needs a feature that this member's version of mosaik lacks.

@@ -126,7 +126,7 @@ pub use {
         once::{Once, OnceReader, OnceWriter},
         queue::{
             Admission, BoundedPriorityQueue, PriorityQueue, PriorityQueueReader,
-            PriorityQueueWriter, UnboundedPriorityQueue, UnreadableJob,
+            PriorityQueueWriter, UnboundedPriorityQueue,
         },
         set::{Set, SetReader, SetWriter},
         vec::{Vec, VecReader, VecWriter},

@@ -102,13 +102,6 @@ impl Encoded {
         self.push(value, MAX_VALUE_BYTES).map(|()| self)
     }
 
-    pub(super) fn option<V: Value>(self, value: Option<&V>) -> Result<Self, Refusal> {
-        match value {
-            Some(value) => self.value(value),
-            None => Ok(self),
-        }
-    }
-
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
         starts

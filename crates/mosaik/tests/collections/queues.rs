@@ -8,7 +8,9 @@ use {
     futures::future::join_all,
     mosaik::{
         Network,
-        collections::{BoundedPriorityQueue, Key, OrderedKey, PriorityQueue, RetryPolicy, Value},
+        collections::{
+            BoundedPriorityQueue, Error, Key, OrderedKey, PriorityQueue, RetryPolicy, Value,
+        },
     },
     serde::{Deserialize, Serialize},
     std::{collections::BTreeSet, time::Duration},
@@ -198,9 +200,11 @@ async fn old_worker_skips<P: OrderedKey, K: Key, V: Value, Q: OrderedKey, L: Key
     assert!(succeeds("an answer", old.claim(HOUR)).await.is_none());
     let skipped = old.unreadable_jobs();
     assert_eq!((old.len(), skipped.len()), (1, 1));
-    assert!(skipped[0].to_string().ends_with(message), "{}", skipped[0]);
-    if let Some(key) = skipped[0].key() {
-        assert!(!matches!(old.try_get(key), Ok(None)));
+    assert!(skipped[0].to_string().contains(message), "{}", skipped[0]);
+    if let Some(key) = skipped[0].key::<K>() {
+        assert!(!matches!(old.try_get(&key), Ok(None)));
+        let overwritten = old.insert(readable.0, key, readable.2).await;
+        assert!(matches!(overwritten, Err(Error::Unreadable(..))));
     }
     let job = succeeds("a job", new.claim_next(HOUR)).await;
     assert!(*job.key() == unreadable.1 && job.attempt() == 1);
@@ -218,22 +222,69 @@ async fn an_unreadable_job_is_named_and_left_for_a_newer_worker() {
         old_worker_skips(
             (1u8, mail, OldTask::Mail),
             (1u8, fax, NewTask::Fax),
-            "value of job \"fax\""
+            "key \"fax\""
         ),
         old_worker_skips(
             (1u8, 1u64, old.clone()),
             (1u8, 300u64, new.clone()),
-            "value of job 300"
+            "key 300"
         ),
         old_worker_skips(
             (1u8, old.clone(), 'a'),
             (1u8, new.clone(), 'b'),
-            "key of job 7"
+            "the key itself"
         ),
         old_worker_skips(
             (old.clone(), 1u8, 'a'),
             (new.clone(), 2u8, 'b'),
-            "priority of job 2"
+            "its priority"
         ),
     );
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Letter {
+    copies: u8,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct NewLetter {
+    copies: u8,
+    #[serde(default)]
+    is_urgent: bool,
+}
+
+// Guarantees: G3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_worker_keeps_the_fields_that_it_does_not_know() {
+    let node = node(network_id()).await;
+    let old = PriorityQueue::<u8, u8, Letter>::writer_with_config(&node, "jobs", alone());
+    let new = PriorityQueue::<u8, u8, NewLetter>::writer_with_config(&node, "jobs", alone());
+    within("online", old.when().online()).await;
+    let urgent = |copies| NewLetter {
+        copies,
+        is_urgent: true,
+    };
+    succeeds("a write", new.insert(1, 1, urgent(1))).await;
+    let job = succeeds("a job", old.claim_next(HOUR)).await;
+    let exchange = old.compare_exchange_value(&1, job.value().clone(), Some(Letter { copies: 2 }));
+    assert!(succeeds("a write", exchange).await.applied());
+    succeeds("a write", old.update_priority(&1, 2)).await;
+    succeeds("a dead letter", job.dead_letter()).await;
+    succeeds("a write", old.requeue(&1)).await;
+    assert_eq!(new.get_min(), Some((2, 1, urgent(2))));
+}
+
+// Guarantees: G8
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_for_a_job_ends_when_the_handle_is_fenced_out() {
+    let (_node, jobs) = queue_of_one_node().await;
+    succeeds("a write", jobs.insert(1, 1, 'a')).await;
+    let first = succeeds("a job", jobs.claim_next(HOUR)).await;
+    let stale = jobs.fenced(first.token());
+    succeeds("a release", first.release()).await;
+    let second = succeeds("a job", jobs.claim_next(HOUR)).await;
+    succeeds("a write", jobs.fenced(second.token()).insert(1, 2, 'b')).await;
+    let claimed = within("an answer", stale.claim_next(HOUR)).await;
+    assert!(matches!(claimed, Err(Error::Fenced(()))));
 }

@@ -70,6 +70,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         warn_if_split_brain_possible(consensus, "two workers can have the same job");
         // The job is chosen from the local replica, which may lag.
         self.shared.refreshed().await?;
+        if self.is_fenced_out() {
+            return Err(Error::Fenced(()));
+        }
         // Submitting a claim that cannot succeed would wake all idle workers. After a recovery it
         // is needed, because only commands advance the wait for lost claims.
         if !self.has_candidate(lease) && !self.is_waiting_out(lease) {
@@ -128,8 +131,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 Some((grant, item)) => match self.job(&item) {
                     Ok(entry) => return Ok(Some(Claim::new(grant, entry))),
                     // This does not use up a try, as the job is no candidate from now on.
-                    Err(job) => {
-                        self.skip(&item, &job);
+                    Err(why) => {
+                        self.skip(&item, why);
                         grant.end_in_background(Ending::Released);
                     }
                 },
@@ -145,7 +148,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Claims a job with the operation of older versions, which always takes the first free one.
     async fn claim_first(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         // Jobs that cannot be decoded stay claimed until the search is past them.
-        let mut unreadable = Unreadable(Vec::new());
+        let mut unreadable = Passed(Vec::new());
         for _ in 0..self.len() {
             let operation = QueueOperation::Claim(millis(lease));
             let claimed = self.shared.submit((), Ok(operation)).await?;
@@ -154,8 +157,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             };
             match self.job(&item) {
                 Ok(entry) => return Ok(Some(Claim::new(grant, entry))),
-                Err(job) => {
-                    self.skip(&item, &job);
+                Err(why) => {
+                    self.skip(&item, why);
                     unreadable.0.push(grant);
                 }
             }
@@ -210,9 +213,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 
 /// Claims on jobs that cannot be decoded. Dropping them delays the jobs, so that the next search
 /// does not have to claim them all again.
-struct Unreadable<P: OrderedKey>(Vec<Grant<P>>);
+struct Passed<P: OrderedKey>(Vec<Grant<P>>);
 
-impl<P: OrderedKey> Drop for Unreadable<P> {
+impl<P: OrderedKey> Drop for Passed<P> {
     fn drop(&mut self) {
         for grant in self.0.drain(..) {
             grant.end_in_background(Ending::FAILED);

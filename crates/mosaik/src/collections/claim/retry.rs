@@ -2,7 +2,7 @@
 
 use {
     crate::collections::{
-        Error, Key, OrderedKey, PriorityQueue, UnreadableJob, Value, Version, WRITER,
+        Error, Key, OrderedKey, PriorityQueue, Unreadable, Value, Version, WRITER,
         state::{Policy, QueueOperation, Raw},
         value::Encoded,
     },
@@ -69,7 +69,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     /// They cannot be claimed, but remain entries of the queue and count towards its length and
     /// capacity until they are [requeued](Self::requeue), removed or inserted again.
     #[allow(clippy::type_complexity, reason = "an entry has three parts")]
-    pub fn dead_letters(&self) -> Vec<Result<(P, K, V), UnreadableJob<K>>> {
+    pub fn dead_letters(&self) -> Vec<Result<(P, K, V), Unreadable>> {
         let state = self.shared.store.frozen();
         state.dead_letters().map(|item| self.job(item)).collect()
     }

@@ -10,6 +10,7 @@ mod admission;
 mod unreadable;
 mod upgrade;
 
+pub use admission::Admission;
 pub(in crate::collections) use unreadable::Skipped;
 use {
     crate::{
@@ -17,8 +18,9 @@ use {
             CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
             handle::handle,
             replicated::{Opening, Replicated, Role},
-            state::{Item, KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
+            state::{KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
             type_names,
+            unreadable::Place,
             value::Encoded,
         },
         network::Network,
@@ -31,7 +33,6 @@ use {
         ops::{Bound, RangeBounds},
     },
 };
-pub use {admission::Admission, unreadable::UnreadableJob};
 
 /// A replicated queue of keyed entries, ordered by priority.
 ///
@@ -119,33 +120,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         PriorityQueue::open(network, store_id.into(), config.into(), Role::Reader)
     }
 
-    pub(in crate::collections) fn entry(
-        shared: &Replicated<Queue<P>>,
-        _: u64,
-        item: &Item,
-    ) -> Option<(P, K, V)> {
-        let queued = Queued::of(item)?;
-        Some((
-            shared.key(queued.priority)?,
-            shared.key(item.key())?,
-            shared.value(item.schema(), queued.value)?,
-        ))
-    }
-
-    fn try_entry(
-        shared: &Replicated<Queue<P>>,
-        _: u64,
-        item: &Item,
-    ) -> Result<(P, K, V), crate::collections::Unreadable> {
-        use crate::collections::{reading::try_key, unreadable::Place};
-        let unreadable = |why| shared.unreadable(Place::key::<K>(), item, why);
-        let queued = Queued::of(item).ok_or_else(|| unreadable("it is malformed".to_owned()))?;
-        let priority = P::decode(queued.priority)
-            .map_err(|why| unreadable(format!("its priority cannot be decoded: {why}")))?;
-        let value = shared.decode(item.schema(), queued.value);
-        Ok((priority, try_key(item.key())?, value.map_err(unreadable)?))
-    }
-
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.shared.len()
@@ -176,7 +150,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        self.try_get(key).ok().flatten()
+        self.shared.hide(self.try_get(key))?
     }
 
     /// Returns the priority of this key.
@@ -237,6 +211,16 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+    /// Returns a handle whose writes may erase what this program cannot read, see
+    /// [`Map::lossy`](crate::collections::Map::lossy).
+    #[must_use = "other handles keep protecting what they cannot read"]
+    pub fn lossy(&self) -> Self {
+        Self {
+            shared: self.shared.lossy(),
+            types: PhantomData,
+        }
+    }
+
     /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and the
     /// queue is full, see [`Version::applied`].
     ///
@@ -253,7 +237,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     + 'static
     + use<P, K, V, CAP> {
         let encoded = Encoded::default().key(&priority);
-        let encoded = encoded.and_then(|it| it.key(&key)?.value(&value));
+        let encoded = encoded.and_then(|it| self.overwritten(it, &key)?.value(&value));
         let operation = encoded
             .as_ref()
             .map(|it| QueueOperation::Insert(pushed(it, 0)));
@@ -276,7 +260,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = entries
             .iter()
             .try_fold(Encoded::default(), |it, (priority, key, value)| {
-                it.key(priority)?.key(key)?.value(value)
+                self.overwritten(it.key(priority)?, key)?.value(value)
             });
         let operation = encoded.as_ref().map(|it| {
             let each = (0..entries.len()).map(|nth| pushed(it, nth));
@@ -311,7 +295,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         new_value: V,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
-        let encoded = Encoded::default().key(key);
+        let encoded = self.overwritten(Encoded::default(), key);
         let encoded = encoded.and_then(|it| it.value(&new_value));
         let operation = encoded.as_ref().map(|it| QueueOperation::SetValue {
             key: Raw(it.nth(0)),
@@ -322,6 +306,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 
     /// Changes the value of a key, or removes the entry, if the current value is as expected.
     /// [`Version::applied`] tells whether the comparison succeeded.
+    ///
+    /// Treats unknown fields and unreadable values as [`Map::update`](crate::collections::Map::update)
+    /// does.
     pub fn compare_exchange_value(
         &self,
         key: &K,
@@ -330,19 +317,21 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
         let stored = self.shared.find::<K, K>(key);
-        let queued = stored.as_ref().and_then(Queued::of);
-        let current = stored.as_ref().zip(queued);
-        let current = current.map(|(item, queued)| (item.schema(), queued.value));
-        let encoded = Encoded::default()
-            .key(key)
-            .and_then(|it| it.option(new.as_ref()))
-            .and_then(|it| Ok((it, self.shared.expected(current, Some(&expected))?)));
+        let stored = stored.as_ref().and_then(unreadable::without_priority);
+        let encoded = Encoded::default().key(key).and_then(|key| {
+            let (place, stored) = (Place::key::<K>(), stored.as_ref());
+            Ok((
+                key,
+                self.shared
+                    .exchange(place, stored, Some(&expected), new.as_ref())?,
+            ))
+        });
         let operation = encoded
             .as_ref()
-            .map(|(it, expected)| QueueOperation::Exchange {
-                key: Raw(it.nth(0)),
-                expected: Raw(expected.as_deref().unwrap_or_default()),
-                new: new.is_some().then(|| Raw(it.nth(1))),
+            .map(|(key, exchange)| QueueOperation::Exchange {
+                key: Raw(key.nth(0)),
+                expected: Raw(exchange.expected.as_deref().unwrap_or_default()),
+                new: exchange.new.as_deref().map(Raw),
             });
         self.shared.submit(key.clone(), operation)
     }

@@ -1,9 +1,9 @@
 //! Conditional inserts: if the key is absent, or in place of a less important entry.
 
 use {
-    super::{PriorityQueue, UnreadableJob, pushed},
+    super::{PriorityQueue, pushed},
     crate::collections::{
-        Error, Key, OrderedKey, Value, Version, WRITER,
+        Error, Key, OrderedKey, Unreadable, Value, Version, WRITER,
         state::{End, QueueOperation},
         value::Encoded,
     },
@@ -16,7 +16,7 @@ pub struct Admission<P, K, V> {
     /// [`Version::applied`] is `false` if the queue is full and no entry could be evicted.
     pub version: Version,
     /// The entry that was removed to make room, if any.
-    pub evicted: Option<Result<(P, K, V), UnreadableJob<K>>>,
+    pub evicted: Option<Result<(P, K, V), Unreadable>>,
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
@@ -94,7 +94,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ) -> Result<Version, Error<()>> {
         self.shared.check_upgrade().await?;
         let encoded = Encoded::default().key(priority);
-        let encoded = encoded.and_then(|it| it.key(key)?.value(value));
+        let encoded = encoded.and_then(|it| match evict {
+            Some(_) => self.overwritten(it, key)?.value(value),
+            None => it.key(key)?.value(value),
+        });
         let operation = encoded.as_ref().map(|it| match evict {
             Some(end) => QueueOperation::InsertEvicting(pushed(it, 0), end),
             None => QueueOperation::InsertIfAbsent(pushed(it, 0)),

@@ -2,68 +2,30 @@
 
 use {
     super::PriorityQueue,
-    crate::{
-        collections::{
-            Key, OrderedKey, Value,
-            state::{Item, Queue, Queued},
-        },
-        primitives::shape::Shape,
+    crate::collections::{
+        Key, OrderedKey, Unreadable, Value,
+        error::Refusal,
+        reading::try_key,
+        replicated::Replicated,
+        state::{Item, Queue, Queued},
+        unreadable::Place,
+        value::Encoded,
     },
-    core::{borrow::Borrow, fmt, hash::Hash},
+    core::{borrow::Borrow, hash::Hash},
     parking_lot::Mutex,
     std::collections::HashMap,
 };
 
-/// Maximum number of skipped entries that are each named in a warning, until some have left.
-const MAX_WARNINGS: usize = 100;
-const MAX_NAME_CHARS: usize = 200;
-
-/// An entry whose key, priority or value this program cannot decode.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnreadableJob<K> {
-    key: Option<K>,
-    name: String,
-    part: &'static str,
+/// Returns an entry without its priority, in the form that a map stores.
+pub(super) fn without_priority(item: &Item) -> Option<Item> {
+    Some(Item::new(
+        item.schema(),
+        item.key(),
+        Queued::of(item)?.value,
+    ))
 }
 
-impl<K: Key> UnreadableJob<K> {
-    fn new(key: &[u8], part: &'static str) -> Self {
-        Self {
-            key: K::decode(key).ok(),
-            name: name::<K>(key),
-            part,
-        }
-    }
-
-    /// Returns the entry's key, unless that cannot be decoded either.
-    pub const fn key(&self) -> Option<&K> {
-        self.key.as_ref()
-    }
-}
-
-impl<K> fmt::Display for UnreadableJob<K> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, part, .. } = self;
-        write!(f, "this program cannot decode the {part} of job {name}")
-    }
-}
-
-impl<K: fmt::Debug> core::error::Error for UnreadableJob<K> {}
-
-/// Shows a key as JSON, or else its encoding in hex. Keys need not implement `Debug`.
-fn name<K: Key>(key: &[u8]) -> String {
-    let as_json = || {
-        let reading = Shape::of::<serde_json::Value>()?.reads(&Shape::of::<K>()?);
-        reading.ok()?.decode::<serde_json::Value>(key).ok()
-    };
-    let name = as_json().map_or_else(
-        || format!("0x{}", data_encoding::HEXLOWER.encode(key)),
-        |json| json.to_string(),
-    );
-    name.chars().take(MAX_NAME_CHARS).collect()
-}
-
-/// The entries that a handle has failed to decode, by key. Each is decoded and logged only once.
+/// The entries that a handle has failed to decode, by key. Each is tried only once.
 #[derive(Default)]
 pub(in crate::collections) struct Skipped(Mutex<HashMap<Box<[u8]>, Item>>);
 
@@ -71,35 +33,52 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
     /// Like [`get`](Self::get), but tells an entry that cannot be decoded from an absent one.
-    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, UnreadableJob<K>>
+    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, Unreadable>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
         let item = self.shared.find::<K, Q>(key);
-        item.map(|item| self.value_of(&item)).transpose()
+        let item = item.as_ref().and_then(without_priority);
+        item.map(|item| self.shared.try_value(Place::key::<K>(), &item))
+            .transpose()
     }
 
     /// Returns the entries that this program cannot decode, in no particular order.
     ///
     /// They count towards [`len`](Self::len), but claims, iteration, `get_min` and `get_max` skip
     /// them, and log their keys. This decodes every entry.
-    pub fn unreadable_jobs(&self) -> Vec<UnreadableJob<K>> {
+    pub fn unreadable_jobs(&self) -> Vec<Unreadable> {
         let items = self.shared.store.frozen().table.into_items();
         items.filter_map(|item| self.job(&item).err()).collect()
     }
 
-    fn value_of(&self, item: &Item) -> Result<V, UnreadableJob<K>> {
-        let value = Queued::of(item).and_then(|it| self.shared.value(item.schema(), it.value));
-        value.ok_or_else(|| UnreadableJob::new(item.key(), "value"))
+    pub(super) fn try_entry(
+        shared: &Replicated<Queue<P>>,
+        _: u64,
+        item: &Item,
+    ) -> Result<(P, K, V), Unreadable> {
+        let unreadable = |why| shared.unreadable(Place::key::<K>(), item, why);
+        let queued = Queued::of(item).ok_or_else(|| unreadable("it is malformed".to_owned()))?;
+        let priority = P::decode(queued.priority)
+            .map_err(|why| unreadable(format!("its priority cannot be decoded: {why}")))?;
+        let value = shared.decode(item.schema(), queued.value);
+        Ok((priority, try_key(item.key())?, value.map_err(unreadable)?))
     }
 
-    pub(in crate::collections) fn job(&self, item: &Item) -> Result<(P, K, V), UnreadableJob<K>> {
-        let unreadable = |part| UnreadableJob::new(item.key(), part);
-        let key = K::decode(item.key()).map_err(|_| unreadable("key"))?;
-        let priority = Queued::of(item).and_then(|it| P::decode(it.priority).ok());
-        let priority = priority.ok_or_else(|| unreadable("priority"))?;
-        Ok((priority, key, self.value_of(item)?))
+    pub(in crate::collections) fn job(&self, item: &Item) -> Result<(P, K, V), Unreadable> {
+        Self::try_entry(&self.shared, 0, item)
+    }
+
+    /// Appends a key whose entry is about to be overwritten. Fails if this handle has presented
+    /// that entry as absent, and it is still unreadable.
+    pub(super) fn overwritten(&self, encoded: Encoded, key: &K) -> Result<Encoded, Refusal> {
+        let encoded = encoded.key(key)?;
+        if !self.shared.is_lossy && self.shared.reader.hidden.contains(encoded.last()) {
+            let stored = self.shared.find::<K, K>(key).map(|item| self.job(&item));
+            stored.transpose().map_err(Refusal::Unreadable)?;
+        }
+        Ok(encoded)
     }
 
     /// Decodes an entry, or logs that it is skipped.
@@ -107,7 +86,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         if self.is_skipped(item) {
             return None;
         }
-        self.job(item).inspect_err(|job| self.skip(item, job)).ok()
+        self.job(item).map_err(|why| self.skip(item, why)).ok()
     }
 
     /// Returns whether an entry is worth claiming. A value of this program's own type is not
@@ -122,15 +101,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         skipped.get(item.key()).is_some_and(|it| it.is_same(item))
     }
 
-    pub(in crate::collections) fn skip(&self, item: &Item, job: &UnreadableJob<K>) {
+    pub(in crate::collections) fn skip(&self, item: &Item, why: Unreadable) {
+        self.shared.hide::<()>(Err(why));
         let mut skipped = self.shared.reader.skipped.0.lock();
-        let is_new = skipped.insert(item.key().into(), item.clone()).is_none();
-        if is_new && skipped.len() <= MAX_WARNINGS {
-            tracing::warn!(
-                collection = %self.shared.group,
-                "{job}, and leaves it in the queue; `unreadable_jobs()` lists all such jobs",
-            );
-        }
+        skipped.insert(item.key().into(), item.clone());
     }
 
     /// Returns a snapshot of the queue for a search. Forgets the skipped entries that have left
