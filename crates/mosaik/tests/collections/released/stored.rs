@@ -14,7 +14,7 @@ use {
 
 pub(crate) const NETWORK: &str = "collections-bc0eff1";
 /// A lease or time to live that outlasts the test.
-pub(crate) const LONG: Duration = Duration::from_secs(3_000);
+pub(crate) const LONG: Duration = Duration::from_mins(50);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Account {
