@@ -64,8 +64,9 @@ impl When {
         }
     }
 
-    /// Resolves when the collection cannot continue because too many voters are missing. The
-    /// [`Stall`] names them and the remedy. [`When::online`] resolves when the stall ends.
+    /// Resolves when the collection cannot continue because too many voters are missing, or this
+    /// node's disk is full. The [`Stall`] names the cause and the remedy. If voters are missing,
+    /// [`When::online`] resolves when the stall ends.
     pub fn stalled(&self) -> impl Future<Output = Stall> + Send + Sync + 'static + use<> {
         self.group.stalled()
     }
