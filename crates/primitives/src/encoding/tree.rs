@@ -4,7 +4,7 @@ use {
     super::{
         MARKER,
         named::{Named, Tag},
-        reader::{Form, Head, Input, Unreadable, Value},
+        reader::{Elements, Form, Head, Input, Unreadable, Value},
     },
     crate::{codec::EncodeError, shape::Shape},
     bytes::BytesMut,
@@ -15,12 +15,16 @@ use {
 
 /// Maximum number of nodes in a tree. A node takes much more memory than its encoding.
 const MAX_PARTS: usize = 1 << 20;
+/// The length from which a sequence of bytes is one node. It exceeds that of any set of bytes.
+const MIN_OCTETS: usize = 1 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tree<'a> {
     Leaf(Leaf<'a>),
     Some(Box<Self>),
     Seq(Vec<Self>),
+    /// A long sequence of numbers below 256, such as a `Vec<u8>` in the encoding with names.
+    Octets(Vec<u8>),
     /// Keys and values. The keys of a struct are texts.
     Record(Kind, Vec<(Self, Self)>),
     Variant(&'a str, Option<Box<Self>>),
@@ -62,13 +66,39 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn tree(&mut self, form: Form<'a>, depth: u16) -> Result<Tree<'a>, Unreadable> {
-        self.parts += 1;
+    fn count(&mut self, parts: usize) -> Result<(), Unreadable> {
+        self.parts += parts;
         if self.parts > MAX_PARTS {
             return Err(Unreadable::new(format_args!(
                 "the value has more than {MAX_PARTS} parts"
             )));
         }
+        Ok(())
+    }
+
+    fn seq(&mut self, mut elements: Elements<'a>, depth: u16) -> Result<Tree<'a>, Unreadable> {
+        let (mut octets, mut others) = (Vec::new(), Vec::new());
+        while let Some(form) = elements.next(&mut self.input)? {
+            match self.tree(form, depth)? {
+                Tree::Leaf(Leaf::Unsigned(number @ 0..=255)) if others.is_empty() => {
+                    self.parts -= 1;
+                    octets.push(number as u8);
+                }
+                other => others.push(other),
+            }
+        }
+        if others.is_empty() && octets.len() >= MIN_OCTETS {
+            return Ok(Tree::Octets(octets));
+        }
+        self.count(octets.len())?;
+        let number = |octet: u8| Tree::Leaf(Leaf::Unsigned(octet.into()));
+        Ok(Tree::Seq(
+            octets.into_iter().map(number).chain(others).collect(),
+        ))
+    }
+
+    fn tree(&mut self, form: Form<'a>, depth: u16) -> Result<Tree<'a>, Unreadable> {
+        self.count(1)?;
         let head = Value::within(&mut self.input, form, depth)?.head;
         let depth = depth + 1;
         Ok(Tree::Leaf(match head {
@@ -89,13 +119,7 @@ impl<'a> Parser<'a> {
                 let of = form.map(|form| self.tree(form, depth)).transpose()?;
                 return Ok(Tree::Variant(name, of.map(Box::new)));
             }
-            Head::Seq(mut elements) => {
-                let mut all = Vec::new();
-                while let Some(form) = elements.next(&mut self.input)? {
-                    all.push(self.tree(form, depth)?);
-                }
-                return Ok(Tree::Seq(all));
-            }
+            Head::Seq(elements) => return self.seq(elements, depth),
             Head::Map(mut entries) => {
                 let mut all = Vec::new();
                 while let Some((key, value)) = entries.next(&mut self.input)? {
@@ -150,6 +174,7 @@ impl<'a> Tree<'a> {
                 elements.iter().try_for_each(|one| one.write(out))?;
                 out.tag(Tag::End);
             }
+            Self::Octets(octets) => out.collect_seq(octets)?,
             Self::Record(Kind::Map, entries) => {
                 out.tag(Tag::Map);
                 for (key, value) in entries {
@@ -199,7 +224,7 @@ impl<'a> Tree<'a> {
     pub(super) fn walk(&self, visit: &mut impl FnMut(&Self)) {
         visit(self);
         match self {
-            Self::Leaf(_) | Self::Variant(_, None) => {}
+            Self::Leaf(_) | Self::Octets(_) | Self::Variant(_, None) => {}
             Self::Some(value) | Self::Variant(_, Some(value)) => value.walk(visit),
             Self::Seq(elements) => elements.iter().for_each(|one| one.walk(visit)),
             Self::Record(_, entries) => entries.iter().for_each(|(_, one)| one.walk(visit)),
@@ -221,6 +246,7 @@ impl<'a> Tree<'a> {
                 let each = entries.iter().map(|(key, one)| hash((of(key), of(one))));
                 hash((5, each.fold(0, u64::wrapping_add)))
             }
+            Self::Octets(octets) => hash((6, octets)),
         }
     }
 
@@ -240,7 +266,7 @@ impl<'a> Tree<'a> {
             path
         };
         match self {
-            Self::Leaf(_) => {}
+            Self::Leaf(_) | Self::Octets(_) => {}
             Self::Some(value) => value.count_names(path, weight, counts),
             Self::Seq(elements) => {
                 for element in elements {

@@ -469,6 +469,8 @@ fn agree(stored: &Tree<'_>, read: &Tree<'_>) -> bool {
             let number = |byte: &u8| Tree::Leaf(Leaf::Unsigned((*byte).into()));
             bytes.iter().map(number).eq(numbers.iter().cloned())
         }
+        (Tree::Leaf(Leaf::Bytes(bytes)), Tree::Octets(octets))
+        | (Tree::Octets(octets), Tree::Leaf(Leaf::Bytes(bytes))) => **bytes == **octets,
         _ => stored == read,
     }
 }

@@ -297,3 +297,25 @@ fn flattened_fields_and_catch_all_variants_are_kept() {
         Ok((NewPlan::Team, 2))
     );
 }
+
+#[test]
+fn large_byte_strings_are_kept_and_other_large_values_are_refused() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Large<T> {
+        n: i32,
+        content: Vec<T>,
+        // Leaving a field out selects the encoding with names, in which each byte is an element.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+    }
+    fn large<T: Clone>(n: i32, element: T) -> Large<T> {
+        Large {
+            n,
+            content: vec![element; (1 << 20) + 1],
+            note: None,
+        }
+    }
+    let change = |part: &mut old::Part| part.n = 2;
+    assert!(update(&large(1, 200u8), change).is_ok_and(|kept| kept == large(2, 200)));
+    assert!(update(&large(1, true), change).is_err_and(|why| why.0.contains("parts")));
+}
