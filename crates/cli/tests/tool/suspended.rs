@@ -77,8 +77,8 @@ fn the_only_subscriber_loses_nothing_while_the_input_waits() {
     Suspended::start(1, MANY, &[]).assert_nothing_is_lost();
 }
 
-// Guarantees: S1
 #[cfg(target_os = "linux")]
+// Guarantees: S1
 #[test]
 fn the_only_subscriber_loses_nothing_after_the_input_has_ended() {
     Suspended::start(1, 1_000, &[]).assert_nothing_is_lost();
