@@ -13,8 +13,9 @@ use {
 };
 
 pub(crate) const NETWORK: &str = "collections-bc0eff1";
-/// A lease or time to live that outlasts the test.
-pub(crate) const LONG: Duration = Duration::from_mins(50);
+/// An unpacked directory counts as a backup, which grants no lease until the lease's length has
+/// passed. This keeps the wait short.
+const LEASE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Account {
@@ -94,16 +95,22 @@ impl Stored {
         ];
         for queue in &self.queues {
             lines.push(format!("{:?}", queue.iter_desc().collect::<Vec<_>>()));
-            let mut claims = Vec::new();
-            while let Some(claim) = queue.claim(LONG).await.expect("a claim commits") {
-                claims.push(claim);
+            let mut free = Vec::new();
+            let mut next = Some(queue.claim_next(LEASE).await.expect("a job is free"));
+            while let Some(claim) = next {
+                free.push(*claim.key());
+                queue.remove(claim.key()).await.expect("a removal commits");
+                next = queue.claim(LEASE).await.expect("a claim commits");
             }
-            let free: Vec<_> = claims.iter().map(|claim| *claim.key()).collect();
             lines.push(format!("free jobs: {free:?}"));
         }
         for lock in &self.locks {
-            let guard = lock.try_acquire().await.expect("an attempt commits");
-            lines.push(format!("lock is free: {}", guard.is_some()));
+            let is_free = lock.holder().is_none();
+            if is_free {
+                let lock = lock.clone().with_lease(LEASE);
+                lock.acquire().await.expect("a free lock is granted");
+            }
+            lines.push(format!("lock is free: {is_free}"));
         }
         lines
     }
