@@ -16,6 +16,7 @@ use {
             transport::Transport,
             wire::Greeting,
         },
+        own_ticket::OwnTicket,
         state::{SeekGuard, State},
     },
     crate::{
@@ -36,7 +37,7 @@ use {
     mosaik_protocol::catalog::Input,
     std::{
         collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
-        sync::Arc,
+        sync::{Arc, OnceLock},
         time::Duration,
     },
     tokio::{
@@ -63,6 +64,8 @@ struct Inner {
     introducer: Introducer,
     rendezvous: Option<rendezvous::Rendezvous>,
     dht: Arc<watch::Sender<DhtStatus>>,
+    /// Set if the whole network requires tickets.
+    own_ticket: OnceLock<Arc<OwnTicket>>,
 }
 
 impl Discovery {
@@ -164,13 +167,36 @@ impl Discovery {
             introducer,
             rendezvous,
             dht,
+            own_ticket: OnceLock::new(),
         })))
     }
 
     /// Restricts all other protocols to peers that satisfy `validators`. Call this before they
     /// start, with validators that were also passed to [`Discovery::start`].
     pub(crate) fn restrict_links(&self, validators: &[Arc<dyn TicketValidator>]) {
-        Holders::start(&self.0.introducer.transport, &self.0.state, validators);
+        if validators.is_empty() {
+            return;
+        }
+        let (transport, state) = (&self.0.introducer.transport, &self.0.state);
+        Holders::start(transport, state, validators);
+        let start = || OwnTicket::start(transport.links(), state, validators);
+        self.0.own_ticket.get_or_init(start);
+    }
+
+    /// Returns whether this node fails its own network-wide ticket requirement. That can be
+    /// intended, if its peers require no ticket.
+    pub(crate) fn lacks_ticket(&self) -> bool {
+        self.own_denial().is_some()
+    }
+
+    /// Returns whether this node's ticket for the whole network has expired or was revoked.
+    pub(crate) fn has_lapsed_ticket(&self) -> bool {
+        self.own_denial()
+            .is_some_and(|denial| matches!(denial.label(), "expired" | "revoked"))
+    }
+
+    fn own_denial(&self) -> Option<crate::tickets::Denial> {
+        self.0.own_ticket.get()?.denial()
     }
 
     /// Freezes the local entry and sends the leave message, waiting for at most

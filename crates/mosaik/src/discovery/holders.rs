@@ -51,15 +51,12 @@ impl Holder {
 }
 
 impl Holders {
-    /// Restricts the links to peers that satisfy all `validators`, if there are any.
+    /// Restricts the links to peers that satisfy all `validators`.
     pub(super) fn start(
         transport: &Transport,
         state: &Arc<State>,
         validators: &[Arc<dyn TicketValidator>],
     ) {
-        if validators.is_empty() {
-            return;
-        }
         let links = transport.links();
         let holders = Arc::new(Self {
             policy: Policy::new(links.network_id(), "the network", |_| true, validators),

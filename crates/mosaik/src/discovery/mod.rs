@@ -31,6 +31,7 @@ mod io;
 mod local;
 pub(crate) mod metrics;
 pub(crate) mod nearness;
+mod own_ticket;
 mod state;
 #[cfg(test)]
 mod tests;

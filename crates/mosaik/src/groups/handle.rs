@@ -38,6 +38,7 @@ const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 pub(super) struct Inner<M: StateMachine> {
     pub(super) slot: Slot,
     pub(super) local: PeerId,
+    pub(super) discovery: crate::discovery::Discovery,
     pub(super) config: Arc<GroupConfig>,
     pub(super) shared: Arc<Shared>,
     pub(super) applier: Arc<Applier<M>>,
@@ -270,6 +271,7 @@ impl<M: StateMachine> Group<M> {
 
     fn is_refused(&self) -> bool {
         !self.0.config.auth().is_empty() && self.0.shared.is_refused()
+            || self.0.discovery.has_lapsed_ticket()
     }
 
     fn ask(&self, query: M::Query, consistency: Consistency) -> oneshot::Receiver<Answer<M>> {

@@ -392,6 +392,7 @@ impl Groups {
         GroupInner {
             slot,
             local,
+            discovery: self.0.discovery.clone(),
             config,
             when: When::new(
                 local,

@@ -35,6 +35,9 @@ pub struct Stall {
     /// Set if this node's disk is full: how much space must be freed. Until then this node refuses
     /// commands but answers queries, and other members may continue without it.
     pub needed_bytes: Option<u64>,
+    /// Whether this node fails its own [network-wide ticket requirement](crate::network::NetworkBuilder::require_ticket).
+    /// The missing members may then be running, and refusing this node.
+    pub lacks_ticket: bool,
 }
 
 impl fmt::Display for Stall {
@@ -48,6 +51,13 @@ impl fmt::Display for Stall {
             );
         }
         f.write_str("the group cannot continue: ")?;
+        if self.lacks_ticket {
+            f.write_str(
+                "this node has no valid ticket for its network, so the other members probably refuse \
+                 it. Add one with `Discovery::add_ticket` before you do anything else. If they require \
+                 no ticket: ",
+            )?;
+        }
         // Name the network too, because groups in different networks can have the same id.
         let (group, network) = (self.group.short(), self.network.short());
         if let Some(process) = self.silent_process {

@@ -142,6 +142,9 @@ impl NetworkBuilder {
     /// node's [ticket](discovery::Discovery::add_ticket) as soon as the node has started. A peer
     /// without a ticket can still read the entry of a node that it contacts, because two nodes
     /// exchange their entries to validate each other.
+    ///
+    /// If this node's own ticket expires or is revoked, its groups and collections refuse commands
+    /// and strong reads with `NotAllowed`. The other members count it as a missing voter.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.0.push(Arc::new(validator));
         self

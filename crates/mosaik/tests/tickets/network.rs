@@ -2,14 +2,14 @@
 
 use {
     crate::support::{
-        groups::{Counter, join_with, late, quick},
-        isolated, lossless_producer, network_id, node_knowing, producer_with, start_node, succeeds,
-        until, within,
+        groups::{Counter, join_with, late, quick, together},
+        isolated, knowing, lossless_producer, network_id, node_knowing, producer_with, start_node,
+        succeeds, until, within,
     },
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Group, Network, UniqueId,
-        collections::{CollectionConfig, SetReader, SetWriter},
+        collections::{CollectionConfig, Error, SetReader, SetWriter},
         discovery::PeerEntry,
         functions::{CallError, Caller, FunctionDef, Handler},
         streams::{Consumer, Producer, consumer::ConsumerEvent},
@@ -305,4 +305,58 @@ async fn renewal_interrupts_nothing_and_an_expelled_consumer_holds_up_nobody() {
         assert_eq!(within("item", consumer.recv()).await, Some(item));
     }
     assert!(channel.unwrap().disconnected().now_or_never().is_none());
+}
+
+/// The founder of two voters may continue alone, so without this check it would keep writing.
+// Guarantees: T1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_own_ticket_has_lapsed_writes_nothing_until_it_has_a_new_one() {
+    let office = Office::new();
+    let node = start_node(isolated(network_id()).require_ticket(office.jwt())).await;
+    let config = CollectionConfig::default().with_consensus(quick());
+    let set = SetWriter::<u32>::writer_with_config(&node, "set", config);
+    within("online", set.when().online()).await;
+    for is_revoked in [true, false] {
+        let lifetime = if is_revoked { HOUR } else { seconds(1) };
+        office.issue(&node, &format!("lapses {is_revoked}"), lifetime);
+        if is_revoked {
+            office.revoke("lapses true");
+        }
+        let refused = async {
+            loop {
+                match set.insert(1).await {
+                    Ok(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+                    Err(error) => return error,
+                }
+            }
+        };
+        let error = within("a refusal", refused).await;
+        assert!(matches!(error, Error::NotAllowed(_)), "{error}");
+        office.issue(&node, "valid", HOUR);
+        succeeds("a write", set.insert(2)).await;
+    }
+}
+
+// Guarantees: H4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stall_names_a_missing_ticket_before_any_other_remedy() {
+    let (office, id) = (Office::new(), network_id());
+    let a = start_node(isolated(id).require_ticket(office.jwt())).await;
+    let builder = || knowing(id, a.local().addr()).require_ticket(office.jwt());
+    let nodes = [start_node(builder()).await, start_node(builder()).await];
+    let nodes = [&a, &nodes[0], &nodes[1]];
+    let groups = nodes.map(|node| {
+        office.issue(node, "valid", HOUR);
+        join_with(node, together(3))
+    });
+    for group in &groups {
+        within("three voters", group.when().resilient(1)).await;
+    }
+    a.discovery().remove_tickets_of(Jwt::CLASS);
+    let stall = within("a stall", groups[0].when().stalled()).await;
+    let start = "the group cannot continue: this node has no valid ticket";
+    assert!(
+        stall.lacks_ticket && stall.to_string().starts_with(start),
+        "{stall}"
+    );
 }

@@ -32,6 +32,7 @@ impl Member {
                 .find(|(peer, _)| stall.silent_holder == Some(peer_key(peer)))
                 .map(|(_, process)| *process),
             needed_bytes: None,
+            lacks_ticket: io.discovery.lacks_ticket(),
         });
         if let Some(stall) = self.stall.as_ref().filter(|_| self.low_space.is_none()) {
             tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
@@ -55,6 +56,7 @@ impl Member {
                 restore_conflict: None,
                 silent_process: None,
                 needed_bytes: Some(low.shortage.needed_bytes),
+                lacks_ticket: false,
             }),
         };
         if std::mem::replace(&mut self.shared.status.lock().stall, stall.clone()) == stall {
