@@ -46,6 +46,11 @@ impl Revoked {
                 }
             }
             Self::Processor(id) => aliases.push(Self::Processor(id.to_ascii_lowercase())),
+            // Providers differ in whether their URL ends with a slash, and people rarely notice.
+            Self::Issuer(url) if url.contains("://") => aliases.push(Self::Issuer(
+                url.strip_suffix('/')
+                    .map_or_else(|| format!("{url}/"), Into::into),
+            )),
             Self::Peer(_) | Self::Issuer(_) => {}
         }
         aliases.retain(|alias| alias != self);

@@ -18,6 +18,8 @@ const KINDS: [&str; 4] = ["token", "peer", "issuer", "processor"];
 const TIME_WORDS: [&str; 6] = ["issued", "before", "after", "since", "until", "expires"];
 const QUOTES: [char; 12] = ['"', '\'', '`', '´', '‘', '’', '‚', '“', '”', '„', '«', '»'];
 const BRACKETS: [char; 8] = ['<', '>', '(', ')', '[', ']', '{', '}'];
+/// What word processors make of a hyphen.
+const DASHES: [char; 6] = ['‐', '‑', '‒', '–', '—', '−'];
 pub(super) const SEPARATORS: [char; 5] = [',', ';', '，', '；', '、'];
 const LINE_ENDS: [char; 7] = ['\n', '\r', '\x0b', '\x0c', '\u{85}', '\u{2028}', '\u{2029}'];
 
@@ -165,6 +167,8 @@ fn check_unquoted(kind: &str, name: &str) -> Result<(), Invalid> {
         Err("expected one name per line; put a name with punctuation in double quotes")
     } else if words.iter().any(is_wrapped) {
         Err("only straight double quotes (\") may surround a name")
+    } else if name.contains(DASHES) {
+        Err("found a typographic dash; type a hyphen (-), or put the name in double quotes")
     } else if is_pattern {
         Err("expected the exact and complete name; if this is it, put it in double quotes")
     } else if kind == "token" && name.starts_with("eyJ") && name.matches('.').count() == 2 {

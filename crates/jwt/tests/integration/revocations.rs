@@ -63,6 +63,22 @@ fn an_invalid_line_is_reported_by_number() {
     assert_eq!(refused, Err(RevocationsError::TooMany(MAX_REVOCATIONS + 1)));
 }
 
+#[test]
+fn an_issuers_url_is_revoked_with_and_without_a_final_slash() {
+    let urls = ["https://login.example.com", "https://login.example.com/"];
+    for listed in urls {
+        let revocations = Revocations::new();
+        assert!(revocations.add(Revocation::of(Revoked::Issuer(listed.into()))));
+        let is_revoked = |url: &str| {
+            revocations
+                .check(&Revoked::Issuer(url.into()), None)
+                .is_err()
+        };
+        assert_eq!(urls.map(is_revoked), [true; 2], "{listed}");
+        assert!(!is_revoked("https://login.example.com/other"));
+    }
+}
+
 /// Returns whether `list` revokes the token `a1` or its issuer `office`.
 fn revokes(list: Vec<Revocation>) -> bool {
     let revocations = Revocations::new();
@@ -93,6 +109,7 @@ fn a_line_as_people_type_it_revokes_or_is_rejected_with_its_number() {
         "token “a1”",
         "token `a1`",
         "token <a1>",
+        "token a–1",
         "token \"a1",
         "token a1, b2",
         "token b2;a1",
