@@ -108,7 +108,7 @@ impl Stored {
             let is_free = lock.holder().is_none();
             if is_free {
                 let lock = lock.clone().with_lease(LEASE);
-                lock.acquire().await.expect("a free lock is granted");
+                drop(lock.acquire().await.expect("a free lock is granted"));
             }
             lines.push(format!("lock is free: {is_free}"));
         }
