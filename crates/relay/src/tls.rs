@@ -111,6 +111,11 @@ fn parse(
     let key =
         key.map_err(|error| invalid_file(&files.key, &format!("no private key in PEM: {error}")))?;
     let key = CertifiedKey::from_der(chain, key, provider);
-    key.map(Arc::new)
-        .map_err(|error| invalid_file(&files.key, &error))
+    key.map(Arc::new).map_err(|error| match error {
+        rustls::Error::InvalidCertificate(_) => {
+            let why = format!("{error}; it must be of X.509 version 3, with a subjectAltName");
+            invalid_file(&files.certificates, &why)
+        }
+        _ => invalid_file(&files.key, &error),
+    })
 }

@@ -81,8 +81,8 @@ pub(crate) enum MapCommand {
         /// The value: JSON, or any other text.
         #[arg(allow_hyphen_values = true)]
         value: String,
-        /// Remove the key after this time, unless it is set again: `30`, `500ms`, `2m`
-        /// [default: never]
+        /// Remove the key after this time, unless it is set again: `30`, `500ms`, `2m`. Time in which
+        /// no keeper leads does not count [default: never]
         #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
         ttl: Option<Duration>,
     },
@@ -472,7 +472,13 @@ impl From<ManageError> for Failure {
 
 impl<T> From<Error<T>> for Failure {
     fn from(error: Error<T>) -> Self {
-        Self::new(error.to_string())
+        let advice = match error {
+            Error::Unknown(_) => {
+                "; `mosaik group status` on a keeper's machine shows causes such as a full disk"
+            }
+            _ => "",
+        };
+        Self::new(format!("{error}{advice}"))
     }
 }
 

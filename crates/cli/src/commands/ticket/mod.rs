@@ -171,6 +171,8 @@ fn token(given: Option<&str>) -> Result<String, Failure> {
     };
     // Remove all whitespace, because mail programs and terminals wrap long tokens.
     let parts = mosaik::primitives::text::strip_bom(&token).split_whitespace();
+    // Tokens are often copied from an `Authorization` header.
+    let parts = parts.skip_while(|word| word.eq_ignore_ascii_case("bearer"));
     Ok(parts.collect())
 }
 

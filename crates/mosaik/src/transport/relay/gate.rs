@@ -167,8 +167,10 @@ impl ConnectionHandler {
         }
         drop(failures);
         if count == MAX_FAILURES {
+            // A tunnel request has no scheme, so prefer the URL as it was configured.
+            let url = self.checker.relays().at(to).map_or(to, |relay| &relay.url);
             tracing::warn!(
-                relay = %to,
+                relay = %url,
                 "connections to a relay keep closing immediately; check its certificate and access policy"
             );
         }
