@@ -46,6 +46,8 @@ loss. While no subscriber is connected, the input pauses and the time does not c
 subscriber can be away for any length of time. The time does count with --wait 0, and after the end
 of the input, unless the only subscriber is suspended on the same Linux machine.
 `mosaik sub --until-end` gives up on a publisher that it cannot reach for 10 seconds.
+A subscriber that is killed and started again is a new one. It does not get the items that were on
+their way to the old process, and the publisher reports them as lost.
 
 An item is the text of a line without its line ending. Windows line endings, byte-order marks and
 UTF-16 with a byte-order mark are recognised. --frames sends any input byte for byte. Programs read

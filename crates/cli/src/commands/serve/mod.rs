@@ -24,13 +24,14 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const HELP: &str = "\
 The command gets the request on its standard input, and the caller's id as MOSAIK_CALLER. What it
-writes to its standard output is the answer. If it fails, the caller gets what it wrote to its
-standard error.
+writes to its standard output is the answer, which must be text of less than 64 MiB. If it fails,
+the caller gets what it wrote to its standard error.
   mosaik serve -n office upper -- tr a-z A-Z
   mosaik call -n office upper 'hello'
 The command runs directly, without a shell. Anyone who knows the network's name can call it.
 If a caller gives up, the command and its child processes are killed. On SIGTERM, SIGINT or SIGHUP,
-running commands get 10 s to finish and deliver their answers; a second signal kills them at once.";
+running commands get 10 s to finish and deliver their answers. Another signal, a second or more
+later, kills them at once.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ServeArgs {

@@ -171,6 +171,10 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// Time in which the producer is [offline](Self::online_when) does not count. By default, the
     /// only consumer can therefore be away for any length of time and lose nothing.
     ///
+    /// A consumer whose process is restarted is a new consumer, even with the same key. It does not
+    /// get the items that were on their way to the old process, and the producer reports those when
+    /// the window ends. To survive crashes, use [`with_history`](Self::with_history) or a queue.
+    ///
     /// Time in which the producer is closing, as in [`Producer::finish`], does count, because a
     /// consumer that is away may be dead. The exception, on Linux, is an only consumer whose
     /// process is suspended and was found through this machine's runtime directory.
