@@ -337,7 +337,7 @@ async fn a_node_whose_own_ticket_has_lapsed_writes_nothing_until_it_has_a_new_on
     }
 }
 
-// Guarantees: H4
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stall_names_a_missing_ticket_before_any_other_remedy() {
     let (office, id) = (Office::new(), network_id());
