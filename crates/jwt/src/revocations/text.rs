@@ -206,8 +206,11 @@ fn guess(text: &str) -> Vec<Revocation> {
     let listed = literal.split(SEPARATORS).map(str::trim);
     let listed = listed.flat_map(|name| [name, first_word(name).0]);
     let listed = listed.map(|name| name.trim_matches(QUOTES).trim_matches(BRACKETS));
-    let names = listed.chain([literal]);
-    let targets = names.filter_map(|name| target(&kind, name).ok());
+    let names = listed.chain([literal]).flat_map(|name| {
+        let retyped = name.contains(DASHES).then(|| name.replace(DASHES, "-"));
+        retyped.into_iter().chain([name.to_owned()])
+    });
+    let targets = names.filter_map(|name| target(&kind, &name).ok());
     let revocation = |what| Revocation {
         what,
         issued_before,

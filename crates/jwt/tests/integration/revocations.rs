@@ -79,6 +79,17 @@ fn an_issuers_url_is_revoked_with_and_without_a_final_slash() {
     }
 }
 
+#[test]
+fn a_typographic_dash_is_rejected_or_else_read_as_a_hyphen() {
+    for dash in ['‐', '‑', '‒', '–', '—', '−'] {
+        let line = format!("token a{dash}1");
+        let read = Revocations::parse(&line);
+        assert!(matches!(read, Err(RevocationsError::Line { line: 1, .. })));
+        let meant = Revocation::of(Revoked::Token("a-1".into()));
+        assert!(Revocations::parse_lossy(&line).contains(&meant), "{line}");
+    }
+}
+
 /// Returns whether `list` revokes the token `a1` or its issuer `office`.
 fn revokes(list: Vec<Revocation>) -> bool {
     let revocations = Revocations::new();
@@ -109,7 +120,6 @@ fn a_line_as_people_type_it_revokes_or_is_rejected_with_its_number() {
         "token “a1”",
         "token `a1`",
         "token <a1>",
-        "token a–1",
         "token \"a1",
         "token a1, b2",
         "token b2;a1",
