@@ -1,0 +1,1 @@
+//! Cryptography and round rules of zipnet.
