@@ -8,6 +8,7 @@ pub(crate) const PURE: &[&str] = &[
     "mosaik-protocol",
     "mosaik-sim",
     "near-intents-core",
+    "zipnet-core",
 ];
 
 /// Crates that provide runtimes, sockets, clocks or entropy, which break deterministic simulation.
@@ -31,6 +32,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("xtask", &[]),
     ("testkit", &[]),
     ("near-intents-core", &[]),
+    ("zipnet-core", &[]),
     ("mosaik-attest", &["mosaik-primitives"]),
     ("mosaik-image", &["mosaik-attest", "mosaik-primitives"]),
     ("mosaik-jwt", &["mosaik-primitives"]),
