@@ -210,6 +210,11 @@ impl Policy {
         self.look_up(peer, None)
     }
 
+    /// Like [`Policy::known`], but ignores the predicate.
+    pub(crate) fn known_by_tickets(&self, peer: &PeerInfo) -> Option<Verdict> {
+        self.look_up_tickets(peer, None)
+    }
+
     /// Notifies when a verdict may have changed.
     pub(crate) fn updates(&self) -> watch::Receiver<()> {
         self.0.updates.subscribe()
@@ -219,6 +224,14 @@ impl Policy {
         if !self.is_met(peer) {
             return Some(Err(PREDICATE_FAILED));
         }
+        self.look_up_tickets(peer, to)
+    }
+
+    fn look_up_tickets(
+        &self,
+        peer: &PeerInfo,
+        to: Option<oneshot::Sender<Verdict>>,
+    ) -> Option<Verdict> {
         if !self.needs_tickets() {
             return Some(Ok(Expiration::Never));
         }
