@@ -1,4 +1,5 @@
-//! Builds a function's admission [`Policy`], and mixes its ticket requirements into its id.
+//! Builds a function's admission [`Policy`], mixes its ticket requirements into its id, and watches
+//! the other side of a running call.
 
 use {
     super::Functions,
@@ -7,8 +8,18 @@ use {
         tickets::{Policy, TicketValidator},
         util::FunctionId,
     },
+    core::time::Duration,
     std::sync::Arc,
+    tokio::time::{sleep, timeout},
 };
+
+/// How often the other side of a running call is checked. A call must end within 5 s after a ticket
+/// does, of which a cached verdict may take 2 s.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum pause between checks, however often verdicts change.
+const CHECK_PAUSE: Duration = Duration::from_millis(50);
+/// How long a peer that is not in the catalog has to show a renewed ticket.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A predicate that a caller or handler must meet.
 pub(super) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
@@ -28,6 +39,41 @@ pub(super) fn policy(
     let policy = Policy::new(functions.0.links.network_id(), owner, all, validators);
     let for_config = move |peer: &PeerInfo| for_config.iter().all(|one| one(peer));
     (policy, Box::new(for_config))
+}
+
+/// Resolves when `admits` rejects the peer whose last known entry is `entry`. `admits` consults
+/// `policy`, and returns `None` while the verdict is pending.
+///
+/// A peer can leave the catalog while its calls keep running. Its last known tickets then decide.
+pub(super) async fn lost(
+    functions: &Functions,
+    policy: &Policy,
+    mut entry: PeerInfo,
+    admits: impl Fn(&PeerInfo) -> Option<bool>,
+) {
+    let peer = *entry.id();
+    let mut updates = policy.updates();
+    let mut may_ask = true;
+    loop {
+        // A check is due after an update as well as after the timeout.
+        drop(timeout(CHECK_INTERVAL, updates.changed()).await);
+        let listed = functions.entry(&peer);
+        let is_listed = listed.is_some();
+        entry = listed.unwrap_or(entry);
+        match admits(&entry) {
+            None => {}
+            Some(true) => may_ask = true,
+            Some(false) if is_listed || !may_ask => return,
+            Some(false) => {
+                let asked = Box::pin(functions.0.discovery.resolve(peer));
+                let Ok(Some(newer)) = timeout(RENEWAL_TIMEOUT, asked).await else {
+                    return;
+                };
+                (entry, may_ask) = (newer, false);
+            }
+        }
+        sleep(CHECK_PAUSE).await;
+    }
 }
 
 /// Mixes ticket requirements into the id, so only peers with equal requirements find each other.

@@ -71,6 +71,10 @@ impl CallContext {
         &self.0.caller
     }
 
+    pub(super) fn caller_info(&self) -> &PeerInfo {
+        &self.0.caller
+    }
+
     /// Returns only the caller's discovery entry.
     pub fn into_caller(self) -> PeerEntry {
         self.0.caller.clone().into_entry()

@@ -9,8 +9,9 @@ use {
     },
     crate::{
         discovery::Discovery,
+        peer::PeerInfo,
         transport::links::{Links, Protocol},
-        util::FunctionId,
+        util::{FunctionId, PeerId},
     },
     core::{fmt, time::Duration},
     parking_lot::RwLock,
@@ -73,6 +74,21 @@ impl Functions {
             }
         });
         functions
+    }
+
+    /// Resolves when the network has closed.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        let tasks = self.0.links.tasks().clone();
+        async move { tasks.cancelled().await }
+    }
+
+    /// Returns a peer's entry in the catalog, or this node's latest entry with a round-trip time of
+    /// zero.
+    pub(super) fn entry(&self, peer: &PeerId) -> Option<PeerInfo> {
+        if *peer == self.0.links.local_id() {
+            return Some(self.0.discovery.my_info().with_rtt(Duration::ZERO));
+        }
+        self.0.discovery.entry(peer)
     }
 
     pub(super) fn serving(&self, id: &FunctionId) -> Option<Arc<Serving>> {

@@ -30,7 +30,8 @@
 //! With an [idempotency key](caller::Call::key), a handler executes a request once and replays its
 //! response for as long as it remembers the key. Other handlers do not know the key.
 //!
-//! A caller does not call handlers on its own node.
+//! A caller ignores the handler on its own node, unless it is built with
+//! [`include_local`](caller::Builder::include_local).
 //!
 //! # How it is built
 //!

@@ -5,13 +5,17 @@ use {
         engine::{Answered, EncodedCall, Failure},
         pool::Pool,
         record::{Pending, Slot},
+        stream::Distrust,
     },
     crate::{
         functions::{
+            admission,
+            handler::server,
             status::CandidateInfo,
             types::Readings,
             wire::{self, Ask, Frame, FrameError, Frames, Reply},
         },
+        peer::PeerInfo,
         transport::{
             close::{
                 self, Reason,
@@ -23,12 +27,18 @@ use {
         },
     },
     core::{sync::atomic::AtomicBool, time::Duration},
+    futures::{FutureExt, future::BoxFuture},
     mosaik_primitives::EncodeError,
     tokio::time::Instant,
 };
 
 /// Time limit for connecting to a handler. It is short, so that another handler can be tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the error of a call whose handler lost its ticket while it had the request.
+pub(super) fn ticket_lost() -> LinkError {
+    LinkError::Lost("the handler's ticket is no longer valid".into())
+}
 
 pub(super) enum Ended {
     /// A response or a final failure.
@@ -55,7 +65,16 @@ impl Pool {
     ) -> Ended {
         let pending = Pending::new(slot, encoded_call.deadline);
         let mut ended = loop {
-            match self.ask(to, slot, encoded_call, is_sent).await {
+            let asked = self.ask(to, slot, encoded_call, is_sent);
+            let ended = match self.distrusted(to) {
+                None => asked.await,
+                Some(distrusted) => tokio::select! {
+                    biased;
+                    ended = asked => ended,
+                    () = distrusted => Ended::Unknown(ticket_lost()),
+                },
+            };
+            match ended {
                 // The handler does not recognise this caller's types. Retry with their descriptions
                 // attached, and attach them to later calls too.
                 Ended::NotRun(Refusal::Rejected(reason))
@@ -87,6 +106,22 @@ impl Pool {
             }
         }
         ended
+    }
+
+    /// If handlers need tickets, returns a future that resolves when this one's become invalid. The
+    /// caller's predicates are left out, because they only choose a handler for new calls.
+    fn distrusted(&self, handler: &CandidateInfo) -> Option<BoxFuture<'static, ()>> {
+        let settings = &self.settings;
+        if !settings.policy.needs_tickets() {
+            return None;
+        }
+        let (functions, policy) = (settings.functions.clone(), settings.policy.clone());
+        let entry = handler.peer.clone();
+        let distrusted = async move {
+            let admits = |handler: &PeerInfo| Some(policy.known_by_tickets(handler)?.is_ok());
+            admission::lost(&functions, &policy, entry, admits).await;
+        };
+        Some(distrusted.boxed())
     }
 
     async fn ask(
@@ -137,6 +172,13 @@ impl Pool {
         };
         let answering = match answering {
             Some(answering) => answering,
+            None if *to.peer.id() == links.local_id() => {
+                let server = |greeting, begun| {
+                    server::answer_local(settings.functions.clone(), settings.id, greeting, begun)
+                };
+                // Boxed, so that remote calls do not carry the size of the server's future.
+                Box::pin(links.ask_self(&request, server)).await
+            }
             None => {
                 links
                     .ask(to.peer.address(), CONNECT_TIMEOUT, &request)
@@ -144,7 +186,7 @@ impl Pool {
             }
         };
         match answering {
-            Ok(answering) => self.answered(slot, encoded_call, answering).await,
+            Ok(answering) => self.answered(to, slot, encoded_call, answering).await,
             Err(Unanswered::NotSent(error)) => Ended::NotRun(Refusal::Unreachable(error)),
             Err(Unanswered::Refused(reason)) => Ended::NotRun(Refusal::Rejected(reason)),
             Err(Unanswered::Unknown(error)) => Ended::Unknown(error),
@@ -153,6 +195,7 @@ impl Pool {
 
     async fn answered(
         &self,
+        to: &CandidateInfo,
         slot: &Slot,
         encoded_call: &EncodedCall,
         mut answering: Answering,
@@ -173,7 +216,11 @@ impl Pool {
         if encoded_call.many {
             let (rest, link) = answering.into_rest();
             let frames = Frames::new(rest, max);
+            // A task watches the handler, because the program may read only now and then.
+            let tasks = self.settings.functions.0.links.tasks();
+            let distrusted = self.distrusted(to).map(|lost| Distrust::watch(tasks, lost));
             return Ended::Settled(Ok(Answered::Many {
+                distrusted,
                 readings,
                 frames,
                 link,

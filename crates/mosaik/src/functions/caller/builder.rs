@@ -47,6 +47,8 @@ pub struct Config {
     pub idempotent: bool,
     /// The latency quantile after which a request is also sent to a second handler.
     pub hedge_at: Option<f64>,
+    /// Whether the handler on the caller's own node is a candidate.
+    pub include_local: bool,
 }
 
 type OnlineWhen = Box<dyn Fn(HandlerConditions) -> HandlerConditions + Send + Sync>;
@@ -61,6 +63,7 @@ impl fmt::Debug for Config {
             .field("preference", &self.preference)
             .field("idempotent", &self.idempotent)
             .field("hedge_at", &self.hedge_at)
+            .field("include_local", &self.include_local)
             .finish_non_exhaustive()
     }
 }
@@ -97,6 +100,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
                 preference: Preference::default(),
                 idempotent: false,
                 hedge_at: None,
+                include_local: false,
             },
             requirements: Vec::new(),
             types: PhantomData,
@@ -187,6 +191,16 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// about one attempt per five calls.
     pub const fn hedge_at(mut self, share: f64) -> Self {
         self.config.hedge_at = Some(share);
+        self
+    }
+
+    /// Sets whether the handler on this node is a candidate too. Default: `false`.
+    ///
+    /// That handler has a round-trip time of zero and is otherwise treated like any other: requests
+    /// and responses are encoded, limits apply, and both sides check their predicates and tickets
+    /// against this node's own entry. The bytes travel through memory.
+    pub const fn include_local(mut self, value: bool) -> Self {
+        self.config.include_local = value;
         self
     }
 

@@ -84,13 +84,19 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
     let before = Arc::clone(&pool.candidates.borrow());
     let mut now = CandidatesMap::new();
     let mut unmeasured = Vec::new();
-    for peer in discovery.infos() {
+    let local_id = settings.functions.0.links.local_id();
+    let local = settings
+        .config
+        .include_local
+        .then(|| settings.functions.entry(&local_id));
+    for peer in discovery.infos().into_iter().chain(local.flatten()) {
         if !peer.functions().contains(&settings.id) {
             continue;
         }
         // Measure the round-trip time if it is unknown, or if the handler's eligibility depends
         // on it.
-        if peer.rtt().is_none() || nearness::decides(&peer, |peer| discovery.is_eligible(peer)) {
+        let decides = || nearness::decides(&peer, |peer| discovery.is_eligible(peer));
+        if *peer.id() != local_id && (peer.rtt().is_none() || decides()) {
             unmeasured.push(peer.clone());
         }
         if !discovery.is_eligible(&peer) {

@@ -9,6 +9,7 @@ use {
         pool::{Choice, Pool, Tried},
         prefer::Preference,
         record::{Pending, Slot},
+        stream::Distrust,
     },
     crate::{
         functions::{status::CandidateInfo, trace::TraceContext, types::Readings, wire::Frames},
@@ -67,7 +68,8 @@ pub(super) enum Answered {
     Many {
         readings: Readings,
         frames: Frames,
-        link: LinkUse,
+        link: Option<LinkUse>,
+        distrusted: Option<Distrust>,
         slot: Slot,
         /// Set when the attempt returns, and settled by the first frame.
         pending: Option<Pending>,
@@ -265,20 +267,28 @@ impl Pool {
     ) -> Vec<(PeerId, Result<Answered, Failure>)> {
         let candidates = Arc::clone(&self.candidates.borrow());
         let attempts = candidates.iter().map(|(peer, candidate)| async move {
-            let slot = candidate.record.take(Instant::now(), 0, &self.slot_freed);
-            let is_sent = AtomicBool::new(false);
-            let attempt = self.attempt(candidate, &slot, encoded_call, &is_sent);
-            let settled = match tokio::time::timeout_at(encoded_call.deadline, attempt).await {
-                Ok(Ended::Settled(settled)) => settled,
-                Ok(Ended::NotRun(Refusal::Rejected(reason))) => Err(Failure::Rejected(reason)),
-                Ok(Ended::NotRun(Refusal::Unreachable(error))) => Err(Failure::Transport(error)),
-                Ok(Ended::Unknown(error)) => Err(Failure::Unknown(error)),
-                Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
-                Err(_) => Err(Failure::Transport(LinkError::Timeout)),
-            };
-            (*peer, settled)
+            (*peer, self.call_once(candidate, encoded_call).await)
         });
         join_all(attempts).await
+    }
+
+    /// Makes one attempt on the given handler.
+    pub(super) async fn call_once(
+        &self,
+        candidate: &CandidateInfo,
+        encoded_call: &EncodedCall,
+    ) -> Result<Answered, Failure> {
+        let slot = candidate.record.take(Instant::now(), 0, &self.slot_freed);
+        let is_sent = AtomicBool::new(false);
+        let attempt = self.attempt(candidate, &slot, encoded_call, &is_sent);
+        match tokio::time::timeout_at(encoded_call.deadline, attempt).await {
+            Ok(Ended::Settled(settled)) => settled,
+            Ok(Ended::NotRun(Refusal::Rejected(reason))) => Err(Failure::Rejected(reason)),
+            Ok(Ended::NotRun(Refusal::Unreachable(error))) => Err(Failure::Transport(error)),
+            Ok(Ended::Unknown(error)) => Err(Failure::Unknown(error)),
+            Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
+            Err(_) => Err(Failure::Transport(LinkError::Timeout)),
+        }
     }
 
     const fn is_idempotent(&self) -> bool {

@@ -9,14 +9,18 @@ use {
         stream::Answers,
     },
     crate::{
-        functions::{context::Inherited, status::When, trace::TraceContext},
+        functions::{
+            context::Inherited,
+            status::{CandidatesMap, When},
+            trace::TraceContext,
+        },
         primitives::{Datum, UniqueId},
         util::{FunctionId, PeerId},
     },
     core::{fmt, future::IntoFuture, marker::PhantomData, time::Duration},
     futures::{FutureExt, future::BoxFuture},
     std::{collections::HashMap, sync::Arc},
-    tokio::time::Instant,
+    tokio::{sync::watch, time::Instant},
     tokio_util::task::AbortOnDropHandle,
 };
 
@@ -92,6 +96,18 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         Ok(answers
             .map(|(peer, answered)| (peer, answered.map_err(Into::into).and_then(decode_unary)))
             .collect())
+    }
+
+    /// Calls the handler on `peer`, without waiting for it to appear. A refusal is not retried.
+    pub(crate) async fn call_peer(&self, peer: &PeerId, req: Req) -> Result<Res, CallError<E>> {
+        let encoded_call = self.request(req).encode(false)?;
+        let candidate = self.pool.candidates.borrow().get(peer).cloned();
+        let candidate = candidate.ok_or(CallError::Unavailable)?;
+        decode_unary(self.pool.call_once(&candidate, &encoded_call).await?)
+    }
+
+    pub(crate) fn candidates(&self) -> watch::Receiver<Arc<CandidatesMap>> {
+        self.pool.candidates.subscribe()
     }
 
     /// Prepares a call with custom options. Await it, or use [`Call::stream`].
@@ -192,12 +208,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
                 readings,
                 frames,
                 link,
+                distrusted,
                 slot,
                 pending,
             } => Ok(Answers::new(
                 frames,
                 readings,
                 (link, slot),
+                distrusted,
                 pending,
                 timeout,
             )),

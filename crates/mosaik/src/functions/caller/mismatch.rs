@@ -42,6 +42,7 @@ pub(super) async fn watch(pool: &Pool) {
     let (mut survey, logged) = (Survey::default(), LogOnce::default());
     let report = |survey: &Survey, catalog: &Catalog| {
         let text = survey.mismatch(catalog, &settings.requirements);
+        let text = text.or_else(|| local_mismatch(pool));
         if let Some((handler, text)) = &text
             && logged.should_log(*handler)
         {
@@ -79,6 +80,24 @@ pub(super) async fn watch(pool: &Pool) {
             Ok(()) = candidates.changed() => {}
         }
     }
+}
+
+/// Like [`Survey::mismatch`], for this node's own handlers if the caller includes them.
+fn local_mismatch(pool: &Pool) -> Option<(PeerId, String)> {
+    let settings = &pool.settings;
+    if !settings.config.include_local {
+        return None;
+    }
+    let Variants(variants) = settings.functions.variants(&settings.config.function_id);
+    let mut theirs = variants.iter().map(|(_, theirs)| theirs);
+    let difference = theirs.find_map(|theirs| settings.requirements.difference(theirs))?;
+    Some(explain(settings.functions.0.links.local_id(), &difference))
+}
+
+fn explain(handler: PeerId, difference: &str) -> (PeerId, String) {
+    let node = handler.fmt_short();
+    let text = format!("node {node} serves the function with other ticket requirements");
+    (handler, format!("{text}: {difference}"))
 }
 
 async fn inquire<'p>(
@@ -147,11 +166,7 @@ impl Survey {
             let ids = peer.functions().iter();
             let mut variants = ids.filter_map(|id| self.known.get(id)?.as_ref());
             let difference = variants.find_map(|theirs| ours.difference(theirs))?;
-            let node = peer.id().fmt_short();
-            let text = format!(
-                "node {node} serves the function with other ticket requirements: {difference}"
-            );
-            Some((*peer.id(), text))
+            Some(explain(*peer.id(), &difference))
         })
     }
 }

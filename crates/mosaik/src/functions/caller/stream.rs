@@ -2,6 +2,7 @@
 
 use {
     super::{
+        attempt::ticket_lost,
         error::{AnswerTooLarge, CallError},
         record::{Pending, Slot},
     },
@@ -14,6 +15,7 @@ use {
         transport::{
             close::{self, Cancelled, functions},
             links::LinkUse,
+            tasks::Tasks,
         },
     },
     core::{
@@ -25,12 +27,14 @@ use {
     },
     futures::{Stream, StreamExt, stream::BoxStream},
     sync_wrapper::SyncWrapper,
+    tokio_util::{sync::CancellationToken, task::AbortOnDropHandle},
 };
 
 /// The answers to one call, as a [`Stream`]. Dropping it cancels the handler.
 ///
 /// A slow reader applies backpressure to the handler. An error ends the stream; only `None` without
-/// an earlier error means that the function completed.
+/// an earlier error means that the function completed. If the function requires tickets, the stream
+/// ends with [`CallError::Unknown`] within 5 s after the caller's or the handler's becomes invalid.
 pub struct Answers<Res: Datum, E: Datum = ()> {
     answers: SyncWrapper<BoxStream<'static, Result<Res, CallError<E>>>>,
     types: PhantomData<fn() -> Result<Res, E>>,
@@ -42,18 +46,41 @@ struct Reading {
     timeout: Duration,
     /// Present until the first frame arrives, because a hung handler still accepts the call.
     pending: Option<Pending>,
+    distrusted: Option<Distrust>,
     _held: Held,
+}
+
+/// Tells when the handler of a streaming call has lost its ticket.
+pub(super) struct Distrust {
+    token: CancellationToken,
+    _watcher: AbortOnDropHandle<()>,
+}
+
+impl Distrust {
+    pub(super) fn watch(tasks: &Tasks, lost: impl Future<Output = ()> + Send + 'static) -> Self {
+        let token = CancellationToken::new();
+        let report = token.clone();
+        let watcher = tasks.spawn_owned(async move {
+            lost.await;
+            report.cancel();
+        });
+        Self {
+            token,
+            _watcher: watcher,
+        }
+    }
 }
 
 /// Keeps the connection open, and the call counted against its handler, until the stream
 /// ends.
-type Held = (LinkUse, Slot);
+type Held = (Option<LinkUse>, Slot);
 
 impl<Res: Datum, E: Datum> Answers<Res, E> {
     pub(super) fn new(
         frames: Frames,
         readings: Readings,
         held: Held,
+        distrusted: Option<Distrust>,
         pending: Option<Pending>,
         timeout: Duration,
     ) -> Self {
@@ -62,6 +89,7 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
             readings,
             timeout,
             pending,
+            distrusted,
             _held: held,
         };
         let answers = futures::stream::unfold(Some(reading), |reading| async {
@@ -80,7 +108,17 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
 
 impl Reading {
     async fn next<Res: Datum, E: Datum>(&mut self) -> Option<Result<Res, CallError<E>>> {
-        let frame = tokio::time::timeout(self.timeout, self.frames.next()).await;
+        let frame = tokio::time::timeout(self.timeout, self.frames.next());
+        let frame = match &self.distrusted {
+            None => frame.await,
+            Some(distrusted) => tokio::select! {
+                biased;
+                () = distrusted.token.cancelled() => {
+                    return Some(Err(CallError::Unknown(ticket_lost().into())));
+                }
+                frame = frame => frame,
+            },
+        };
         if let Some(pending) = self.pending.take() {
             match &frame {
                 Ok(Ok(Frame::Failure(_)) | Err(_)) => pending.failed(),

@@ -10,7 +10,7 @@ use {
     std::sync::Arc,
 };
 
-/// Answers the calls of one function that other nodes make.
+/// Answers the calls of one function.
 ///
 /// Dropping the handler cancels its running calls and stops advertising the function. Calls that
 /// have finished still deliver their answers. Use [`Handler::drain`] to let all calls finish first.

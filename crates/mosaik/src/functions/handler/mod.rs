@@ -1,4 +1,4 @@
-//! Handlers: they answer calls that other nodes make.
+//! Handlers: they answer calls.
 
 mod answers;
 mod builder;

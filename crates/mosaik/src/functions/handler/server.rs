@@ -14,14 +14,13 @@ use {
         shutdown::{OpenCall, Shutdown},
     },
     crate::{
-        discovery::Discovery,
         functions::{
-            Functions,
+            Functions, admission,
             context::CallContext,
             wire::{Ask, Frame, Reply},
         },
         peer::PeerInfo,
-        tickets::{self, RECHECK_INTERVAL},
+        tickets,
         transport::{
             close::{
                 Cancelled, HandshakeTimeout, ProtocolViolation, Reason, UnknownPeer,
@@ -68,29 +67,51 @@ struct Call {
     quota_permit: QuotaPermit,
 }
 
-/// Serves consecutive calls on one sub-stream, until it closes or a call is refused.
+/// Serves a sub-stream that another node has opened.
 pub(in crate::functions) async fn answer(functions: Functions, incoming: Incoming) {
+    let mut caller = Caller::new(incoming.peer, incoming.resource);
+    let _at_node = functions.0.shutdown.open_substream();
+    match admit(&functions, &mut caller, &incoming.greeting).await {
+        Ok(first) => serve(&functions, caller, incoming.begin(), first).await,
+        Err(reason) => {
+            functions.0.meter.rejected.count(reason.text);
+            incoming.refuse(reason).await;
+        }
+    }
+}
+
+/// Serves a sub-stream that a caller on this node has opened.
+pub(in crate::functions) async fn answer_local(
+    functions: Functions,
+    function: FunctionId,
+    greeting: Bytes,
+    begun: Begun,
+) {
+    let mut caller = Caller::new(functions.0.links.local_id(), function);
+    let _at_node = functions.0.shutdown.open_substream();
+    match admit(&functions, &mut caller, &greeting).await {
+        Ok(first) => serve(&functions, caller, begun, first).await,
+        Err(reason) => {
+            functions.0.meter.rejected.count(reason.text);
+            begun.refuse(reason).await;
+        }
+    }
+}
+
+/// Serves consecutive calls on one sub-stream, until it closes or a call is refused.
+async fn serve(
+    functions: &Functions,
+    mut caller: Caller,
+    mut begun: Begun,
+    (mut call, mut open): (Call, OpenCall),
+) {
     let meter = &functions.0.meter;
     let max = functions.0.links.limits().greeting_bytes;
-    let mut caller = Caller {
-        peer: incoming.peer,
-        function: incoming.resource,
-        known: None,
-    };
-    let _at_node = functions.0.shutdown.open_substream();
-    let (mut call, mut open) = match admit(&functions, &mut caller, &incoming.greeting).await {
-        Ok(admitted) => admitted,
-        Err(reason) => {
-            meter.rejected.count(reason.text);
-            return incoming.refuse(reason).await;
-        }
-    };
     let shutdown = call.serving.shutdown.clone();
     let _at_handler = shutdown.open_substream();
     let mut shutdown_begun = pin!(shutdown.begun.cancelled());
-    let mut begun = incoming.begin();
     let (refused, reason) = loop {
-        begun = match execute(&functions, begun, call).await {
+        begun = match execute(functions, begun, call).await {
             Ok(Some(answered)) => answered,
             Ok(None) => return,
             Err(refused) => {
@@ -110,7 +131,7 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
         let Some(greeting) = greeting else {
             return;
         };
-        match admit(&functions, &mut caller, &greeting).await {
+        match admit(functions, &mut caller, &greeting).await {
             // A new handler may have taken the id over, and it does not track this sub-stream.
             Ok(_) if shutdown.has_begun() => break (begun, FunctionNotFound::REASON),
             Ok(admitted) => (call, open) = admitted,
@@ -155,13 +176,25 @@ struct Caller {
 }
 
 impl Caller {
-    async fn resolve(&mut self, discovery: &Discovery) -> Result<PeerInfo, Reason> {
+    const fn new(peer: PeerId, function: FunctionId) -> Self {
+        Self {
+            peer,
+            function,
+            known: None,
+        }
+    }
+
+    async fn resolve(&mut self, functions: &Functions) -> Result<PeerInfo, Reason> {
+        if self.peer == functions.0.links.local_id() {
+            // Not cached, so that a call sees a ticket that the program has just added or removed.
+            return functions.entry(&self.peer).ok_or(UnknownPeer::REASON);
+        }
         if let Some((at, known)) = &self.known
             && at.elapsed() < PEER_CACHE_TTL
         {
             return Ok(known.clone());
         }
-        let known = discovery.resolve(self.peer).await;
+        let known = functions.0.discovery.resolve(self.peer).await;
         let known = known.ok_or(UnknownPeer::REASON)?;
         self.known = Some((Instant::now(), known.clone()));
         Ok(known)
@@ -187,7 +220,7 @@ async fn admit(
         return Err(RequestTooLarge::REASON);
     }
     let discovery = &functions.0.discovery;
-    let caller = caller.resolve(discovery).await?;
+    let caller = caller.resolve(functions).await?;
     if !discovery.is_eligible(&caller) {
         return Err(NotAllowed::REASON);
     }
@@ -388,19 +421,9 @@ impl<'f> RunningCall<'f> {
 
     async fn admission_lost(&self) {
         let policy = &self.permit.0.policy;
-        let caller = self.context.caller().id();
-        let mut updates = policy.updates();
-        loop {
-            tokio::select! {
-                () = tokio::time::sleep(RECHECK_INTERVAL) => {}
-                Ok(()) = updates.changed() => {}
-            }
-            // If the caller is no longer in the discovery catalog, let its call continue.
-            let entry = self.functions.0.discovery.entry(caller);
-            if entry.is_some_and(|entry| matches!(policy.known(&entry), Some(Err(_)))) {
-                return;
-            }
-        }
+        let admits = |caller: &PeerInfo| Some(policy.known(caller)?.is_ok());
+        let caller = self.context.caller_info().clone();
+        admission::lost(self.functions, policy, caller, admits).await;
     }
 
     async fn one(
@@ -555,8 +578,7 @@ impl<'f> Responder<'f> {
                 }
             };
             tokio::select! {
-                // Any result means that the caller stopped reading.
-                _ = stopped => {}
+                () = stopped => {}
                 () = late => {}
             }
         }
@@ -577,12 +599,12 @@ impl<'f> Responder<'f> {
 
     async fn begin(&mut self) -> Result<(), WriteError> {
         let front = self.front().freeze();
-        self.begun.send.write_chunk(front).await
+        self.begun.send.write_all(&mut [front]).await
     }
 
     async fn write(&mut self, frame: Frame) -> Result<(), WriteError> {
         let mut chunks = frame.encode(self.front());
-        self.begun.send.write_all_chunks(&mut chunks).await
+        self.begun.send.write_all(&mut chunks).await
     }
 
     /// Sends one outcome. Returns `true` if more may follow.
@@ -645,11 +667,8 @@ impl<'f> Responder<'f> {
 
     /// Waits until the caller acknowledges the response, disconnects or times out.
     async fn confirmed(mut self) {
-        if self.begun.send.finish().is_ok()
-            && tokio::time::timeout(ACK_TIMEOUT, self.begun.send.stopped())
-                .await
-                .is_err()
-        {
+        let delivered = self.begun.send.finish();
+        if tokio::time::timeout(ACK_TIMEOUT, delivered).await.is_err() {
             tracing::debug!("the caller did not acknowledge the response");
         }
     }
@@ -663,9 +682,7 @@ impl<'f> Responder<'f> {
 
     /// Resets the stream so that a partial response cannot look complete.
     fn reset(mut self) {
-        // Fails only if the stream has already ended.
-        let _ = self
-            .begun
+        self.begun
             .send
             .reset(VarInt::from_u32(Cancelled::REASON.code));
     }

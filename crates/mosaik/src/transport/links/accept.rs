@@ -5,6 +5,7 @@ use {
         ask::Ended,
         conn::{Conn, LinkUse},
         header::{Answer, Header, Protocol, ReadBodyError, ReadHeaderError, read_exact},
+        pipe::Writer,
         reader::Reader,
         table::{Links, close},
     },
@@ -68,7 +69,7 @@ impl Incoming {
             Ok(Ok(())) => Some((self.send, self.recv, self.link.with_window())),
             Ok(Err(_)) => None,
             Err(_) => {
-                give_up(&mut self.send);
+                give_up(&mut Writer::Quic(self.send));
                 None
             }
         }
@@ -78,9 +79,9 @@ impl Incoming {
     /// before long-running work, and start the response with the output of [`accepted`].
     pub(crate) fn begin(self) -> Begun {
         Begun {
-            send: self.send,
+            send: Writer::Quic(self.send),
             recv: Reader::new(self.recv),
-            link: self.link,
+            link: Some(self.link),
             max_wait: self.max_wait,
             requests: 1,
         }
@@ -90,7 +91,7 @@ impl Incoming {
     pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
         let Self {
             greeting,
-            mut send,
+            send,
             recv,
             link,
             max_wait,
@@ -99,7 +100,7 @@ impl Incoming {
         } = self;
         // Release the permit and discard incoming data before waiting.
         drop((greeting, permit, recv));
-        refuse(&mut send, reason.into(), max_wait).await;
+        refuse(&mut Writer::Quic(send), reason.into(), max_wait).await;
         drop(link);
     }
 }
@@ -111,18 +112,30 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// An incoming sub-stream whose request is being processed and has not been answered yet.
 #[derive(Debug)]
 pub(crate) struct Begun {
-    pub(crate) send: SendStream,
+    pub(crate) send: Writer,
     pub(crate) recv: Reader,
-    /// Keeps the connection from being closed as idle while the request is being served.
-    link: LinkUse,
+    /// Keeps the connection from being closed as idle while the request is being served. `None` if
+    /// the request comes from this node.
+    link: Option<LinkUse>,
     max_wait: Duration,
     /// Number of requests started on this sub-stream.
     requests: u32,
 }
 
 impl Begun {
+    /// Returns the server's end of a sub-stream from this node to itself.
+    pub(super) const fn local(send: Writer, recv: Reader, max_wait: Duration) -> Self {
+        Self {
+            send,
+            recv,
+            link: None,
+            max_wait,
+            requests: 1,
+        }
+    }
+
     pub(crate) fn is_connected(&self) -> bool {
-        self.link.conn().is_open()
+        self.link.as_ref().is_none_or(|link| link.conn().is_open())
     }
 
     /// Reads the next request's greeting (at most `max` bytes). Returns `None` on close or timeout.
@@ -162,8 +175,7 @@ impl Begun {
     /// the peer can tell whether a request that it has just sent was started.
     fn reset_idle(&mut self) {
         let unused = Ended::new(Success::REASON, self.requests);
-        // Fails only if the stream has already ended.
-        let _ = self.send.reset(unused.to_code());
+        self.send.reset(unused.to_code());
     }
 
     /// Refuses the request like [`Incoming::refuse`]. Call this only before writing a response.
@@ -180,25 +192,23 @@ pub(crate) fn accepted(reply: Bytes) -> Bytes {
 }
 
 /// Sends a refusal and waits up to `max_wait` for the peer to receive it.
-async fn refuse(send: &mut SendStream, reason: Reason, max_wait: Duration) {
+async fn refuse(send: &mut Writer, reason: Reason, max_wait: Duration) {
     let delivered = deliver_refusal(send, reason);
     if timeout(max_wait, delivered).await.is_err() {
         give_up(send);
     }
 }
 
-async fn deliver_refusal(send: &mut SendStream, reason: Reason) {
+async fn deliver_refusal(send: &mut Writer, reason: Reason) {
     let refusal = Answer::Refused(reason).encode();
-    if send.write_chunk(refusal).await.is_ok() && send.finish().is_ok() {
-        // An error only means that the peer has stopped listening.
-        let _ = send.stopped().await;
+    if send.write_all(&mut [refusal]).await.is_ok() {
+        send.finish().await;
     }
 }
 
 /// Resets a sub-stream whose peer does not read the answer.
-fn give_up(send: &mut SendStream) {
-    // Fails only if the stream has already ended.
-    let _ = send.reset(VarInt::from_u32(HandshakeTimeout::REASON.code));
+fn give_up(send: &mut Writer) {
+    send.reset(VarInt::from_u32(HandshakeTimeout::REASON.code));
 }
 
 /// Why a sub-stream was not passed to its protocol's server.
@@ -354,7 +364,7 @@ impl Links {
     }
 
     /// Reads the header of one sub-stream and hands it to its protocol's server.
-    async fn substream(self, link: LinkUse, mut send: SendStream, mut recv: RecvStream) {
+    async fn substream(self, link: LinkUse, send: SendStream, mut recv: RecvStream) {
         let max_wait = self.0.limits.handshake_timeout;
         let header = timeout(max_wait, self.header(&link, &mut recv)).await;
         let late = Err(Unserved::Refused(HandshakeTimeout::REASON));
@@ -383,7 +393,7 @@ impl Links {
             Err(Unserved::Refused(reason)) => {
                 self.0.meter.refused_substream(reason.text);
                 drop(recv);
-                refuse(&mut send, reason, max_wait).await;
+                refuse(&mut Writer::Quic(send), reason, max_wait).await;
             }
             Err(Unserved::Ended) => {}
         }

@@ -19,9 +19,11 @@
 
 use {
     super::{
+        accept::Begun,
         conn::LinkUse,
         error::LinkError,
         header::{Answer, Header, Protocol, ReadBodyError},
+        pipe::{Writer, pipe},
         reader::Reader,
         table::Links,
     },
@@ -35,7 +37,7 @@ use {
     },
     iroh::{
         EndpointAddr,
-        endpoint::{ConnectionError, ReadError, ReadExactError, SendStream, VarInt, WriteError},
+        endpoint::{ConnectionError, ReadError, ReadExactError, VarInt, WriteError},
     },
     mosaik_primitives::Digest,
 };
@@ -114,9 +116,10 @@ impl Ended {
 /// A sub-stream that is reused for consecutive requests.
 #[derive(Debug)]
 pub(crate) struct RequestStream {
-    send: SendStream,
+    send: Writer,
     recv: Reader,
-    link: LinkUse,
+    /// `None` if the sub-stream leads to this node.
+    link: Option<LinkUse>,
     /// Number of requests sent on this sub-stream.
     requests: u32,
 }
@@ -134,8 +137,8 @@ impl Answering {
     }
 
     /// Returns the reader for a long response, and a guard that keeps the link open.
-    pub(crate) fn into_rest(self) -> (Reader, LinkUse) {
-        (self.line.recv, self.line.link.with_window())
+    pub(crate) fn into_rest(self) -> (Reader, Option<LinkUse>) {
+        (self.line.recv, self.line.link.map(LinkUse::with_window))
     }
 
     /// Returns the sub-stream for reuse. The whole response must have been read.
@@ -169,13 +172,47 @@ impl Links {
         self.ask_on(link, request).await
     }
 
-    async fn ask_on(&self, link: LinkUse, request: &Request<'_>) -> Result<Answering, Unanswered> {
+    /// Like [`Links::ask`], for a request to this node. Spawns `server` with the greeting and the
+    /// other end of an in-memory sub-stream.
+    pub(crate) async fn ask_self<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        request: &Request<'_>,
+        server: impl FnOnce(Bytes, Begun) -> F,
+    ) -> Result<Answering, Unanswered> {
+        self.check_greeting(request)?;
+        if self.tasks().is_cancelled() {
+            return Err(Unanswered::NotSent(LinkError::Shutdown));
+        }
         let limits = self.limits();
-        let (len, max) = (request.greeting.len(), limits.greeting_bytes);
+        let one_way = || {
+            let (writer, reader) = pipe(limits.substream_window_bytes as usize);
+            (Writer::Pipe(writer), Reader::of_pipe(reader))
+        };
+        let ((send, requests), (responses, recv)) = (one_way(), one_way());
+        let begun = Begun::local(responses, requests, limits.handshake_timeout);
+        self.tasks().spawn(server(request.greeting.clone(), begun));
+        let line = RequestStream {
+            send,
+            recv,
+            link: None,
+            requests: 0,
+        };
+        line.exchange(Bytes::new(), request, limits.reply_bytes)
+            .await
+    }
+
+    fn check_greeting(&self, request: &Request<'_>) -> Result<(), Unanswered> {
+        let (len, max) = (request.greeting.len(), self.limits().greeting_bytes);
         if len > max {
             let error = LinkError::GreetingTooLarge { len, max };
             return Err(Unanswered::NotSent(error));
         }
+        Ok(())
+    }
+
+    async fn ask_on(&self, link: LinkUse, request: &Request<'_>) -> Result<Answering, Unanswered> {
+        self.check_greeting(request)?;
+        let limits = self.limits();
         let admitted = self.admit(&link, request.protocol).await;
         admitted.map_err(Unanswered::Refused)?;
         let header = Header {
@@ -187,9 +224,9 @@ impl Links {
         let opened = link.connection().open_bi().await;
         let (send, recv) = opened.map_err(|error| Unanswered::NotSent(error.into()))?;
         let line = RequestStream {
-            send,
+            send: Writer::Quic(send),
             recv: Reader::new(recv),
-            link,
+            link: Some(link),
             requests: 0,
         };
         line.exchange(header.encode(), request, limits.reply_bytes)
@@ -212,11 +249,12 @@ impl Links {
     /// Returns whether `line` is on the connection that new sub-streams to its peer would use.
     /// Checks once every `REQUESTS_PER_CHECK` requests, and returns `true` in between.
     pub(crate) fn is_current(&self, line: &RequestStream) -> bool {
-        if !line.requests.is_multiple_of(REQUESTS_PER_CHECK) {
+        let is_due = line.requests.is_multiple_of(REQUESTS_PER_CHECK);
+        let Some(link) = line.link.as_ref().filter(|_| is_due) else {
             return true;
-        }
-        let best = self.best(&line.link.peer());
-        best.is_some_and(|best| std::sync::Arc::ptr_eq(&best, line.link.conn()))
+        };
+        let best = self.best(&link.peer());
+        best.is_some_and(|best| std::sync::Arc::ptr_eq(&best, link.conn()))
     }
 }
 
@@ -230,7 +268,7 @@ impl RequestStream {
     ) -> Result<Answering, Unanswered> {
         self.requests = self.requests.wrapping_add(1);
         let mut chunks = [front, request.body.clone()];
-        let is_whole = match self.send.write_all_chunks(&mut chunks).await {
+        let is_whole = match self.send.write_all(&mut chunks).await {
             Ok(()) => {
                 request.is_sent.store(true, Ordering::Relaxed);
                 true
@@ -242,13 +280,16 @@ impl RequestStream {
                 return Err(Unanswered::NotSent(lost));
             }
         };
+        let conn = self.link.as_ref().map(LinkUse::conn);
         match answer(&mut self.recv, reply_bytes).await {
             Ok(Answer::Accepted(reply)) => Ok(Answering { reply, line: self }),
             Ok(Answer::Refused(reason)) => {
-                self.link.conn().note_refusal(reason);
+                if let Some(conn) = conn {
+                    conn.note_refusal(reason);
+                }
                 Err(Unanswered::Refused(reason))
             }
-            Err(_) if self.link.conn().is_foreign() => {
+            Err(_) if conn.is_some_and(|conn| conn.is_foreign()) => {
                 Err(Unanswered::Refused(DifferentNetwork::REASON))
             }
             Err(error) if is_whole => Err(self.lost(&error)),
@@ -267,7 +308,10 @@ impl RequestStream {
             {
                 return Unanswered::NotSent(LinkError::refused(Success::REASON));
             }
-            _ => self.link.connection().close_reason(),
+            _ => match &self.link {
+                Some(link) => link.connection().close_reason(),
+                None => return Unanswered::Unknown(LinkError::Lost("the handler ended".into())),
+            },
         };
         let Some(closed) = closed else {
             return Unanswered::Unknown(LinkError::Malformed);

@@ -20,6 +20,8 @@
 //!
 //! Gossip uses its own connections, which count towards the same limits: see [`guests`].
 //!
+//! A node has no link to itself. [`Links::ask_self`] carries its own requests through memory.
+//!
 //! Discovery and retries are left to the callers.
 
 mod accept;
@@ -33,6 +35,7 @@ mod guests;
 pub(crate) mod header;
 mod liveness;
 mod meter;
+mod pipe;
 mod reader;
 mod share;
 mod table;

@@ -1,6 +1,7 @@
 //! [`Reader`]: reads values of known length from a sub-stream.
 
 use {
+    super::pipe::PipeReader,
     bytes::{Bytes, BytesMut},
     iroh::endpoint::{ReadError, ReadExactError, RecvStream},
 };
@@ -15,17 +16,31 @@ const MAX_PREALLOCATION: usize = 64 << 10;
 /// Reads one sub-stream, without copying values that lie within a single chunk.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    recv: RecvStream,
+    source: Source,
     /// Unconsumed chunks, in reverse order.
     chunks: Vec<Bytes>,
     /// The received prefix of a value that spans chunks.
     partial: BytesMut,
 }
 
+#[derive(Debug)]
+enum Source {
+    Quic(RecvStream),
+    Pipe(PipeReader),
+}
+
 impl Reader {
     pub(crate) fn new(recv: RecvStream) -> Self {
+        Self::of(Source::Quic(recv))
+    }
+
+    pub(super) fn of_pipe(pipe: PipeReader) -> Self {
+        Self::of(Source::Pipe(pipe))
+    }
+
+    fn of(source: Source) -> Self {
         Self {
-            recv,
+            source,
             chunks: Vec::new(),
             partial: BytesMut::new(),
         }
@@ -74,19 +89,22 @@ impl Reader {
 
     /// Waits for more data. Returns `false` at the end of the stream.
     async fn fetch(&mut self, missing: usize) -> Result<bool, ReadError> {
-        if missing <= CHUNK_BYTES {
-            let chunk = self.recv.read_chunk(CHUNK_BYTES).await?;
-            let more = chunk.is_some();
-            self.chunks.extend(chunk);
-            return Ok(more);
-        }
-        let mut chunks = vec![Bytes::new(); MAX_CHUNKS];
-        let Some(count) = self.recv.read_many_chunks(&mut chunks).await? else {
-            return Ok(false);
+        let chunk = match &mut self.source {
+            Source::Pipe(pipe) => pipe.read().await?,
+            Source::Quic(recv) if missing <= CHUNK_BYTES => recv.read_chunk(CHUNK_BYTES).await?,
+            Source::Quic(recv) => {
+                let mut chunks = vec![Bytes::new(); MAX_CHUNKS];
+                let Some(count) = recv.read_many_chunks(&mut chunks).await? else {
+                    return Ok(false);
+                };
+                chunks.truncate(count);
+                chunks.reverse();
+                self.chunks = chunks;
+                return Ok(true);
+            }
         };
-        chunks.truncate(count);
-        chunks.reverse();
-        self.chunks = chunks;
-        Ok(true)
+        let more = chunk.is_some();
+        self.chunks.extend(chunk);
+        Ok(more)
     }
 }
