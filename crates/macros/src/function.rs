@@ -32,6 +32,7 @@ const GRAMMAR: Grammar = Grammar {
         ("online_when", Rule::Only(CALLER, "online_when")),
         ("prefer", Rule::Only(CALLER, "prefer")),
         ("idempotent", Rule::Only(CALLER, "idempotent")),
+        ("include_local", Rule::Only(CALLER, "include_local")),
         ("max_concurrent", Rule::Only(HANDLER, "with_max_concurrent")),
         (
             "run_to_completion",

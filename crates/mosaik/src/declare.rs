@@ -92,6 +92,7 @@ macro_rules! stream {
 /// | `online_when` | `Fn(HandlerConditions) -> HandlerConditions` | the caller |
 /// | `prefer` | `Preference` | the caller |
 /// | `idempotent` | `bool` | the caller |
+/// | `include_local` | `bool` | the caller |
 /// | `max_concurrent` | `usize` | the handler |
 /// | `run_to_completion` | `bool` | the handler |
 ///
