@@ -168,7 +168,7 @@ impl<T> Error<T> {
             CommandError::Overloaded(_) => Self::Overloaded(item),
             CommandError::NotAllowed(_) => Self::NotAllowed(item),
             CommandError::Halted(_, why) => Self::Halted(item, why),
-            CommandError::Unknown { .. } => Self::Unknown(item),
+            CommandError::Unknown { .. } | CommandError::NoResult(_) => Self::Unknown(item),
         }
     }
 }

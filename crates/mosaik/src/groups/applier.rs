@@ -20,6 +20,7 @@ use {
         machine::StateMachine,
         query::QueryResultAt,
         replica::Replica,
+        results::Awaited,
         setup::{Machine, SaveRequest, Shared, StoredState},
     },
     crate::{transport::tasks::Tasks, util::PeerId},
@@ -61,7 +62,7 @@ impl<M: StateMachine> PendingQuery<M> {
 }
 
 enum Work<M: StateMachine> {
-    Apply(Vec<CommittedEntry>),
+    Apply(Vec<CommittedEntry>, Awaited),
     StartOver,
     Resolve(Reply, Outcome),
     Query(PendingQuery<M>),
@@ -186,8 +187,8 @@ impl<M: StateMachine> Applier<M> {
 }
 
 impl<M: StateMachine> Machine for Applier<M> {
-    fn apply(&self, entries: Vec<CommittedEntry>) {
-        self.push(Work::Apply(entries));
+    fn apply(&self, entries: Vec<CommittedEntry>, awaited: Awaited) {
+        self.push(Work::Apply(entries, awaited));
     }
 
     fn carrier(&self) -> Option<Arc<dyn Carrier>> {

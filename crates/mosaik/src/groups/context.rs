@@ -1,7 +1,12 @@
 //! Applies commands to a state machine and provides its [`ApplyContext`].
 
 use {
-    super::{cursor::Cursor, index::Term, machine::StateMachine},
+    super::{
+        cursor::Cursor,
+        index::Term,
+        machine::{QueryResult, StateMachine},
+        results::{Awaited, Filled, ResultSlot},
+    },
     crate::util::{GroupId, NetworkId},
     core::{cell::Cell, time::Duration},
     mosaik_primitives::time::UnixMillis,
@@ -39,6 +44,23 @@ pub trait ApplyContext {
     fn committed_time(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH
     }
+
+    /// Returns the place for the current command's result, if a call on this member waits for it.
+    #[doc(hidden)]
+    fn result_slot(&self) -> Option<&ResultSlot> {
+        None
+    }
+}
+
+impl dyn ApplyContext + '_ {
+    /// Reports the result of the command being applied, which must be of the machine's
+    /// [`QueryResult`](StateMachine::QueryResult) type. Only a machine that implements
+    /// [`StateMachine::apply_batch`] needs to call this.
+    pub fn set_result(&self, result: impl QueryResult) {
+        if let Some(slot) = self.result_slot() {
+            slot.set(Filled::Applied(Some(Box::new(result))));
+        }
+    }
 }
 
 /// A committed command, ready to be applied.
@@ -60,6 +82,7 @@ pub(crate) struct Applying {
     current_term: Term,
     committed: Cell<Cursor>,
     time: Cell<UnixMillis>,
+    pub(super) awaited: Awaited,
 }
 
 impl Applying {
@@ -71,7 +94,13 @@ impl Applying {
             current_term: committed.term(),
             committed: Cell::new(committed),
             time: Cell::default(),
+            awaited: Awaited::new(),
         }
+    }
+
+    /// Skips the commands up to `last`.
+    pub(super) fn skip_to(&self, last: Cursor) {
+        self.committed.set(last);
     }
 
     pub(crate) const fn set_member(&mut self, log_position: Cursor, current_term: Term) {
@@ -93,6 +122,9 @@ impl Applying {
                 let next = commands.next_if(|next| next.time == time)?;
                 let index = self.committed.get().index().next();
                 self.committed.set(Cursor::new(next.term, index));
+                if let Some(slot) = self.result_slot() {
+                    slot.set(Filled::Applied(None));
+                }
                 Some(next.command)
             });
             machine.apply_batch(&mut batch, self);
@@ -129,6 +161,10 @@ impl ApplyContext for Applying {
         SystemTime::UNIX_EPOCH
             .checked_add(since)
             .unwrap_or(SystemTime::UNIX_EPOCH)
+    }
+
+    fn result_slot(&self) -> Option<&ResultSlot> {
+        self.awaited.get(&self.committed.get().index())
     }
 }
 

@@ -143,6 +143,14 @@ pub enum CommandError<M: StateMachine> {
     /// be executed.
     #[error("This node has no ticket that admits it to the group")]
     NotAllowed(Vec<M::Command>),
+    /// The command **was executed** at this index, but this member received its effect through
+    /// state synchronisation, so it has no result. Only
+    /// [`Group::execute_with_result`](super::Group::execute_with_result) returns this.
+    #[error(
+        "Command {0} was executed, but its result is not known: this member caught up from another \
+         member's state instead of applying it"
+    )]
+    NoResult(Index),
 }
 
 impl<M: StateMachine> CommandError<M> {
@@ -158,13 +166,16 @@ impl<M: StateMachine> CommandError<M> {
             | Self::Overloaded(commands)
             | Self::NotAllowed(commands)
             | Self::Halted(commands, _) => commands,
-            Self::NoCommands | Self::GroupTerminated => Vec::new(),
+            Self::NoCommands | Self::GroupTerminated | Self::NoResult(_) => Vec::new(),
         }
     }
 
     /// Returns `true` if the commands are guaranteed never to be executed.
     pub const fn is_surely_not_done(&self) -> bool {
-        !matches!(self, Self::Unknown { .. } | Self::GroupTerminated)
+        !matches!(
+            self,
+            Self::Unknown { .. } | Self::GroupTerminated | Self::NoResult(_)
+        )
     }
 }
 
@@ -179,6 +190,7 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
             Self::Unknown { .. } => "Unknown",
             Self::TooLarge { .. } => "TooLarge",
             Self::TooMany { .. } => "TooMany",
+            Self::NoResult(_) => "NoResult",
             Self::NotAllowed(_) => "NotAllowed",
             Self::Overloaded(_) => "Overloaded",
             Self::Halted(..) => "Halted",

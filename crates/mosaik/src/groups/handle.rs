@@ -15,6 +15,7 @@ use {
         machine::StateMachine,
         query::{Consistency, QueryResultAt},
         replica::panic_text,
+        results::{Filled, ResultSlot},
         setup::Shared,
         status::GroupStatus,
         when::When,
@@ -175,6 +176,31 @@ impl<M: StateMachine> Group<M> {
         async move { indices.await.map(|indices| *indices.start()) }
     }
 
+    /// Like [`Group::execute`], but resolves with what [`StateMachine::apply_with_result`] returned
+    /// for the command on this node.
+    ///
+    /// The result is `None` if the machine returned none, or if the command panicked and was
+    /// [skipped](super::PanicPolicy::Skip). If this member had fallen behind and received the
+    /// command's effect through state synchronisation, the error is [`CommandError::NoResult`].
+    pub fn execute_with_result(
+        &self,
+        command: M::Command,
+    ) -> impl Future<Output = Result<Option<M::QueryResult>, CommandError<M>>>
+    + Send
+    + Sync
+    + 'static
+    + use<M> {
+        let slot = ResultSlot::default();
+        let indices = self.propose(vec![command], WaitFor::Result(slot.clone()));
+        async move {
+            let index = *indices.await?.start();
+            match slot.take() {
+                Filled::Applied(result) => Ok(result),
+                Filled::Missed => Err(CommandError::NoResult(index)),
+            }
+        }
+    }
+
     /// Executes several commands at consecutive indices, all of them or none. See
     /// [`Group::execute`].
     pub fn execute_many<I: IntoIterator<Item = M::Command>>(
@@ -316,8 +342,14 @@ impl<M: StateMachine> Group<M> {
             Ok(_) if self.is_refused() => Err(NotSent::NotAllowed),
             Ok((encoded, bytes)) => {
                 let (to, settled) = oneshot::channel();
+                let applied = |to, result| Reply::Applied {
+                    to,
+                    accepted: None,
+                    result,
+                };
                 let reply = match wait_for {
-                    WaitFor::Applied => Reply::Applied { to, accepted: None },
+                    WaitFor::Applied => applied(to, None),
+                    WaitFor::Result(slot) => applied(to, Some(slot)),
                     WaitFor::Accepted => Reply::Accepted(to),
                 };
                 let propose = Propose {
@@ -355,9 +387,9 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-#[derive(Clone, Copy)]
 enum WaitFor {
     Applied,
+    Result(ResultSlot),
     Accepted,
 }
 

@@ -96,16 +96,37 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// Applies a committed command.
     fn apply(&mut self, command: Self::Command, ctx: &dyn ApplyContext);
 
+    /// Applies a committed command and returns its result, for
+    /// [`Group::execute_with_result`](super::Group::execute_with_result). The default calls
+    /// [`StateMachine::apply`] and returns `None`.
+    ///
+    /// If you implement this, **every member calls it for every command** in place of `apply`,
+    /// whether or not anybody waits for the result. Members therefore cannot diverge by taking
+    /// different paths. Let `apply` call this method and drop the result.
+    fn apply_with_result(
+        &mut self,
+        command: Self::Command,
+        ctx: &dyn ApplyContext,
+    ) -> Option<Self::QueryResult> {
+        self.apply(command, ctx);
+        None
+    }
+
     /// Applies several committed commands, in order. All of them have the same timestamp. `ctx`
     /// always describes the command that the machine last took from the iterator. Commands that
     /// the machine leaves in the iterator are skipped.
+    ///
+    /// The default calls [`StateMachine::apply_with_result`] for each command. If you replace it,
+    /// pass each result to `ctx.set_result` before you take the next command.
     fn apply_batch(
         &mut self,
         commands: impl IntoIterator<Item = Self::Command>,
         ctx: &dyn ApplyContext,
     ) {
         for command in commands {
-            self.apply(command, ctx);
+            if let Some(result) = self.apply_with_result(command, ctx) {
+                ctx.set_result(result);
+            }
         }
     }
 

@@ -41,6 +41,7 @@ mod metrics;
 mod query;
 mod registry;
 mod replica;
+mod results;
 mod setup;
 mod stall;
 mod status;

@@ -12,6 +12,7 @@ use {
         event::Event,
         index::Index,
         metrics::Metrics,
+        results::Awaited,
         status::{GroupStatus, Role},
         store::Saved,
         when::{Leadership, Progress},
@@ -36,7 +37,7 @@ const EVENTS_BACKLOG: usize = 256;
 ///
 /// Requests run in order, so a proposal's outcome is delivered after earlier entries are applied.
 pub(crate) trait Machine: Send + Sync {
-    fn apply(&self, entries: Vec<CommittedEntry>);
+    fn apply(&self, entries: Vec<CommittedEntry>, awaited: Awaited);
 
     /// Resets the state, because the following entries belong to another lineage.
     fn start_over(&self);

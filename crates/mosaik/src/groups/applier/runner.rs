@@ -12,6 +12,7 @@ use {
             index::Index,
             machine::StateMachine,
             replica::{CaughtUp, Replica},
+            results::Awaited,
             setup::{SaveError, SaveRequest, StoredState},
         },
         Applied, Applier, MAX_QUERIES, PendingQuery, Work,
@@ -140,7 +141,7 @@ impl<M: StateMachine> Runner<M> {
             Work::Resolve(reply, outcome) if !matches!(outcome, Outcome::Committed { .. }) => {
                 return Some(Work::Resolve(reply, outcome));
             }
-            Work::Apply(_) | Work::Resolve(..) | Work::Answer(_) => {
+            Work::Apply(..) | Work::Resolve(..) | Work::Answer(_) => {
                 self.deferred_queries += usize::from(matches!(work, Work::Answer(_)));
                 self.deferred.push_back(work);
             }
@@ -167,7 +168,7 @@ impl<M: StateMachine> Runner<M> {
 
     async fn work(&mut self, work: Work<M>) {
         match work {
-            Work::Apply(entries) => self.apply(&entries),
+            Work::Apply(entries, awaited) => self.apply(&entries, awaited),
             Work::StartOver => self.start_over(),
             Work::Resolve(reply, outcome) => self.resolve(reply, outcome),
             Work::Query(asked) | Work::Answer(asked) => self.query(asked),
@@ -208,7 +209,7 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    fn apply(&mut self, entries: &[CommittedEntry]) {
+    fn apply(&mut self, entries: &[CommittedEntry], awaited: Awaited) {
         if self.halted.is_some() {
             return;
         }
@@ -219,7 +220,7 @@ impl<M: StateMachine> Runner<M> {
         if let Some(end) = self.replica().abandon_before(upto) {
             self.caught_up(end);
         }
-        match self.replica().apply(entries) {
+        match self.replica().apply_for(entries, awaited) {
             Ok(bytes) => self.report(entries, bytes),
             Err(why) => self.halt(why),
         }

@@ -244,7 +244,7 @@ async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
 
 impl Node {
     fn apply(&self, indices: core::ops::RangeInclusive<u32>) {
-        Machine::apply(&*self.applier, entries(indices));
+        Machine::apply(&*self.applier, entries(indices), Awaited::new());
     }
 
     fn deliver(&self, payload: &SyncMessage) {
@@ -282,7 +282,11 @@ impl Node {
 
     fn committed(&self) -> oneshot::Receiver<Settled> {
         let (to, settled) = oneshot::channel();
-        let reply = Reply::Applied { to, accepted: None };
+        let reply = Reply::Applied {
+            to,
+            accepted: None,
+            result: None,
+        };
         let first = consensus::Index(1);
         self.applier.resolve(reply, Outcome::Committed { first });
         settled
@@ -348,7 +352,11 @@ async fn rejections_are_reported_during_a_snapshot_install() {
     let mut committed = node.committed();
     let (to, settled) = oneshot::channel();
     let outcome = Outcome::NotDone(consensus::NotDone::Offline);
-    let reply = Reply::Applied { to, accepted: None };
+    let reply = Reply::Applied {
+        to,
+        accepted: None,
+        result: None,
+    };
     node.applier.resolve(reply, outcome);
     let settled = within("an outcome", settled).await.expect("a reply");
     assert_eq!(settled.outcome, outcome);

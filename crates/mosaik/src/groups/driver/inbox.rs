@@ -9,6 +9,7 @@ use {
             lanes::{Frame, LaneKind, LaneSender},
             link::Link,
             machine::LeadershipPreference,
+            results::ResultSlot,
             setup::{Join, SaveError},
             store::{Opened, Saved},
         },
@@ -58,6 +59,8 @@ pub(crate) enum Reply {
     Applied {
         to: oneshot::Sender<Settled>,
         accepted: Option<(Term, Index)>,
+        /// The place for the first command's result, if the caller wants it.
+        result: Option<ResultSlot>,
     },
     /// Reply once a leader has appended the commands to its log.
     Accepted(oneshot::Sender<Settled>),
@@ -76,9 +79,16 @@ impl Reply {
         }
     }
 
+    pub(super) const fn result(&self) -> Option<&ResultSlot> {
+        match self {
+            Self::Applied { result, .. } => result.as_ref(),
+            Self::Accepted(_) | Self::Discard => None,
+        }
+    }
+
     pub(crate) fn send(self, outcome: Outcome) {
         let (to, accepted) = match self {
-            Self::Applied { to, accepted } => (to, accepted),
+            Self::Applied { to, accepted, .. } => (to, accepted),
             Self::Accepted(to) => (to, None),
             Self::Discard => return,
         };

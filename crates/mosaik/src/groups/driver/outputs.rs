@@ -13,6 +13,7 @@ use {
             error::Halted,
             event::Event,
             lanes::Frame,
+            results::{Awaited, ResultSlot},
             status::peer_id,
             store::{self, Store},
         },
@@ -25,12 +26,31 @@ use {
         self, Authority, Body, CommittedEntry, Input, LogIndex, Message, Outcome, Output, Outputs,
         ProposalId, ReadId, ReadOutcome, Token, Write,
     },
-    std::sync::Arc,
+    std::{collections::VecDeque, sync::Arc},
 };
+
+/// A committed proposal, the index of its command, and the place for that command's result.
+type Awaiting = (ProposalId, consensus::Index, ResultSlot);
+
+/// Returns those of `committed` whose commands are in `entries`.
+fn awaited_in(entries: &[CommittedEntry], committed: &VecDeque<Awaiting>) -> Awaited {
+    let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+        return Awaited::new();
+    };
+    let indices = first.before.plus(1)..=last.before.plus(u64::from(last.count));
+    let mut awaited = Awaited::new();
+    for (_, index, slot) in committed.iter().filter(|(_, at, _)| indices.contains(at)) {
+        // If two proposals have one index, the second belongs to a lineage that is applied later.
+        let place = awaited.entry((*index).into());
+        place.or_insert_with(|| slot.clone());
+    }
+    awaited
+}
 
 impl Member {
     /// Executes the outputs in order, without feeding input to the core.
     pub(super) fn execute_outputs(&mut self, outputs: &mut Outputs, io: &mut Io) {
+        let mut committed = self.awaiting_results(outputs);
         for output in outputs.drain(..) {
             match output {
                 Output::Send(mut message) => {
@@ -41,7 +61,10 @@ impl Member {
                 Output::Persist { token, writes } => {
                     self.persist(token, writes, io);
                 }
-                Output::Apply(entries) => self.apply(entries, io.now),
+                Output::Apply(entries) => {
+                    let awaited = awaited_in(&entries, &committed);
+                    self.apply(entries, awaited, io.now);
+                }
                 Output::Fetch {
                     from,
                     upto,
@@ -53,7 +76,13 @@ impl Member {
                     self.compaction.want(meta.clone());
                     self.machine.synchronise(*meta, source);
                 }
-                Output::Proposal(id, outcome) => self.resolve(id, outcome, io),
+                Output::Proposal(id, outcome) => {
+                    if matches!(outcome, Outcome::Committed { .. }) {
+                        // Later entries with the same index would belong to another lineage.
+                        committed.pop_front_if(|(next, ..)| *next == id);
+                    }
+                    self.resolve(id, outcome, io);
+                }
                 Output::Read(id, outcome) => self.answer(id, outcome),
                 Output::Event(event) => self.on_event(&event, io),
                 Output::CheckProcess { member, process } => {
@@ -65,6 +94,19 @@ impl Member {
                 other => unreachable!("unhandled consensus output: {other:?}"),
             }
         }
+    }
+
+    /// Returns the proposals that `outputs` report as committed and whose results are awaited. The
+    /// core reports a proposal after the entries that contain it, as part of the same outputs.
+    fn awaiting_results(&self, outputs: &Outputs) -> VecDeque<Awaiting> {
+        let awaiting = outputs.iter().filter_map(|output| {
+            let &Output::Proposal(id, Outcome::Committed { first }) = output else {
+                return None;
+            };
+            let slot = self.proposals.get(id as usize)?.reply.result()?;
+            Some((id, first, slot.clone()))
+        });
+        awaiting.collect()
     }
 
     /// Queues a message for a peer. The message is dropped if the send queue is full or the
@@ -138,7 +180,7 @@ impl Member {
         }
     }
 
-    fn apply(&mut self, entries: Vec<CommittedEntry>, now: Instant) {
+    fn apply(&mut self, entries: Vec<CommittedEntry>, awaited: Awaited, now: Instant) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
         };
@@ -156,7 +198,7 @@ impl Member {
         metrics
             .apply_lag
             .record(dispatched.saturating_sub(applied) as f64);
-        self.machine.apply(entries);
+        self.machine.apply(entries, awaited);
     }
 
     fn resolve(&mut self, id: ProposalId, outcome: Outcome, io: &Io) {

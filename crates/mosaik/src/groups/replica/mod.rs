@@ -23,6 +23,7 @@ use {
         log_store::{InMemoryLogStore, Storage},
         machine::{Command, StateMachine},
         query::QueryResultAt,
+        results::Awaited,
         sync::{LogReplaySync, Provider, StateSync, StateSyncProvider},
     },
     crate::{primitives::Datum, util::NetworkId},
@@ -122,6 +123,18 @@ impl<M: StateMachine> Replica<M> {
         self.parts.applying.committed()
     }
 
+    /// Like [`Replica::apply`], and delivers the results of the `awaited` commands.
+    pub(super) fn apply_for(
+        &mut self,
+        entries: &[CommittedEntry],
+        awaited: Awaited,
+    ) -> Result<usize, Halted> {
+        self.parts.applying.awaited = awaited;
+        let applied = self.apply(entries);
+        self.parts.applying.awaited.clear();
+        applied
+    }
+
     /// Applies entries and returns their size. Skips commands that a sync session has applied.
     pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<usize, Halted> {
         loop {
@@ -201,9 +214,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Skips and reports the `count` commands up to `last`, which no member can decode.
     fn skip_unreadable(&mut self, last: Cursor, count: u64) {
-        let applying = &self.parts.applying;
-        let (network, group) = (*applying.network_id(), *applying.group_id());
-        self.parts.applying = Applying::new(network, group, last);
+        self.parts.applying.skip_to(last);
         let message = format!(
             "{count} commands up to this index lack the field names needed to decode them; \
              an older version accepted them, and no member has applied them"
