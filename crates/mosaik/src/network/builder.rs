@@ -23,6 +23,8 @@ pub struct NetworkConfig {
     pub network_id: NetworkId,
     /// Where the node binds and looks for peers.
     pub preset: Preset,
+    /// The preset by which discovery looks for peers. A derived network uses a narrower one.
+    pub(super) discovery_preset: Preset,
     /// Which relays to use. With `None`, the preset decides.
     pub relay_mode: Option<RelayMode>,
     /// The token for custom relays. With `None`, it is derived from the network id.
@@ -217,9 +219,12 @@ impl NetworkBuilder {
 
     pub(super) fn config(self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
+        let network_id = self.network_id.ok_or(Error::MissingNetworkId)?;
+        let preset = self.preset.map_or_else(Preset::from_env, Ok)?;
         Ok(NetworkConfig {
-            network_id: self.network_id.ok_or(Error::MissingNetworkId)?,
-            preset: self.preset.map_or_else(Preset::from_env, Ok)?,
+            network_id,
+            preset,
+            discovery_preset: preset,
             relay_mode: self.relay_mode,
             relay_token: self
                 .relay_token

@@ -65,6 +65,9 @@ pub enum Error {
     /// The relay token or root certificates are invalid.
     #[error("Relay config error: {0}")]
     RelayConfig(String),
+    /// A [derived network](crate::Network::derive) could not start.
+    #[error("Derived network error: {0}")]
+    Derive(#[from] super::DeriveError),
     /// Discovery could not start.
     #[error("Discovery error: {0}")]
     Discovery(#[from] discovery::Error),

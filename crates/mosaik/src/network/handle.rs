@@ -3,6 +3,7 @@
 use {
     super::{
         builder::{NetworkBuilder, NetworkConfig},
+        derived::Inherited,
         error::Error,
         local::LocalNode,
         metrics,
@@ -66,6 +67,7 @@ pub struct Network {
     functions: Functions,
     groups: Groups,
     set_aside: Option<PathBuf>,
+    inherited: Box<Inherited>,
     /// The running subsystems, or `None` once `close` or `drop` has begun to shut them down.
     running: Option<Arc<Running>>,
 }
@@ -156,7 +158,7 @@ impl Network {
             &links,
             discovery_config,
             validators,
-            preset,
+            config.discovery_preset,
             resumes,
             dht,
             outbound,
@@ -208,8 +210,13 @@ impl Network {
             functions,
             groups,
             set_aside,
+            inherited: Box::new(Inherited::of(&config)),
             running: Some(Arc::new(running)),
         })
+    }
+
+    pub(super) fn inherited(&self) -> &Inherited {
+        &self.inherited
     }
 
     /// The network's id.
@@ -250,7 +257,9 @@ impl Network {
         match &self.running {
             Some(running) => {
                 let token = relay::token(token).map_err(RelayTokenError::Invalid)?;
-                Ok(running.relays.show(&running.links, &token).await?)
+                running.relays.show(&running.links, &token).await?;
+                self.inherited.set_relay_token(token);
+                Ok(())
             }
             None => Err(RelayTokenError::NoRelays),
         }

@@ -6,6 +6,7 @@
 mod builder;
 #[doc(hidden)]
 pub mod control;
+mod derived;
 pub mod error;
 mod handle;
 pub(crate) mod identity;
@@ -24,6 +25,7 @@ pub use {
         util::{NetworkId, PeerId},
     },
     builder::{NetworkBuilder, NetworkConfig},
+    derived::{DeriveError, DerivedBuilder, Secret},
     error::{Error, Error as NetworkError},
     handle::Network,
     iroh::RelayMode,

@@ -58,16 +58,19 @@ pub(super) fn mode(config: &NetworkConfig) -> RelayMode {
         (None, Preset::Internet) => return RelayMode::Default,
         (None, _) => return RelayMode::Disabled,
     };
-    let token = match &config.relay_token {
-        Some(token) => token.clone(),
-        None => pass(&config.network_id),
-    };
+    let token = token_of(config);
     let relays = map.relays::<Vec<Arc<RelayConfig>>>().into_iter();
     let with_token = relays.map(|relay| match relay.auth_token {
         Some(_) => RelayConfig::clone(&relay),
         None => RelayConfig::clone(&relay).with_auth_token(&token),
     });
     RelayMode::Custom(with_token.collect())
+}
+
+/// Returns the configured token, or the default one.
+pub(super) fn token_of(config: &NetworkConfig) -> String {
+    let token = config.relay_token.clone();
+    token.unwrap_or_else(|| pass(&config.network_id))
 }
 
 /// Parses a relay token, which may have been read from a file.

@@ -1,0 +1,138 @@
+//! [`Secret`]: what the members of a derived network share, and the proofs and tickets made from it.
+
+use {
+    super::DeriveError,
+    crate::{
+        groups::GroupKey,
+        peer::{PeerEntry, Ticket, TicketClass},
+        tickets::{
+            Changes, Denial, Expiration, Hs256, InvalidTicket, Jwt, JwtTicketBuilder,
+            TicketValidator,
+        },
+        util::{NetworkId, PeerId},
+    },
+    chrono::DateTime,
+    core::fmt,
+    mosaik_primitives::{Digest, UniqueId, text::strip_bom},
+};
+
+/// The number of hashes that it takes to test one guess of a secret against a proof or a ticket.
+const STRETCH_ROUNDS: u32 = 1 << 16;
+/// The class of members' tickets. It differs from that of [`Jwt`], so that a program can replace
+/// its own tickets on a derived network without removing this one.
+const TICKET_CLASS: TicketClass = TicketClass::from_bytes(*b"mosaik.derived.member-ticket.v01");
+
+/// The secret of a [derived network](crate::Network::derive).
+///
+/// Text is used without its byte order mark and surrounding whitespace, so it can come straight
+/// from a file. 64 hexadecimal digits are the same secret as the 32 bytes that they spell.
+#[derive(Clone)]
+pub struct Secret(Digest);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+macro_rules! secret_from {
+    ($($type:ty => $digest:expr;)*) => { $(
+        impl From<$type> for Secret {
+            fn from(secret: $type) -> Self {
+                let digest: fn($type) -> Digest = $digest;
+                Self(digest(secret))
+            }
+        }
+    )* };
+}
+
+secret_from! {
+    &str => of_text;
+    &String => |text| of_text(text);
+    String => |text| of_text(&text);
+    [u8; 32] => Digest::from_bytes;
+    &[u8; 32] => |bytes| Digest::from_bytes(*bytes);
+    Digest => |digest| digest;
+    &Digest => |digest| *digest;
+    GroupKey => |key| *key.secret();
+}
+
+fn of_text(text: &str) -> Digest {
+    Digest::from(strip_bom(text).trim())
+}
+
+/// A secret that has been stretched and bound to one network.
+#[derive(Clone, Copy)]
+pub(super) struct Key([u8; 32]);
+
+/// What a proof is for, so that a request's proof cannot serve as a response's.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    Request = 0,
+    Response = 1,
+    Ticket = 2,
+}
+
+impl Key {
+    /// Takes some milliseconds.
+    pub(super) fn new(secret: &Secret, network: &NetworkId) -> Result<Self, DeriveError> {
+        if secret.0 == of_text("") {
+            return Err(DeriveError::EmptySecret);
+        }
+        let mut key = *secret.0.as_bytes();
+        for _ in 0..STRETCH_ROUNDS {
+            key = *blake3::keyed_hash(&key, network.as_bytes()).as_bytes();
+        }
+        Ok(Self(key))
+    }
+
+    fn hash(&self, purpose: Purpose, data: &[u8]) -> blake3::Hash {
+        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        hasher.update(&[purpose as u8]).update(data).finalize()
+    }
+
+    /// Returns the proof that the node `sender` of the parent has the secret. Links authenticate
+    /// the sender, so the proof is worthless to any other node.
+    pub(super) fn proof(&self, purpose: Purpose, sender: &PeerId) -> Digest {
+        self.hash(purpose, sender.as_bytes()).into()
+    }
+
+    fn signing_key(&self) -> Hs256 {
+        Hs256::new(*self.hash(Purpose::Ticket, &[]).as_bytes())
+    }
+
+    /// Issues the ticket of a member. It is valid whatever the members' clocks show.
+    pub(super) fn ticket(&self, member: &PeerId) -> Ticket {
+        let builder = JwtTicketBuilder::new(self.signing_key()).issued_at(DateTime::UNIX_EPOCH);
+        Ticket::new(TICKET_CLASS, builder.build(member).data().to_vec().into())
+    }
+
+    pub(super) fn validator(&self) -> impl TicketValidator + use<> {
+        Members(Jwt::with_key(self.signing_key()).allow_non_expiring())
+    }
+}
+
+struct Members(Jwt);
+
+impl TicketValidator for Members {
+    fn class(&self) -> TicketClass {
+        TICKET_CLASS
+    }
+
+    fn signature(&self) -> UniqueId {
+        // This goes into no id, and a hash of the key would let others test guesses.
+        TICKET_CLASS
+    }
+
+    fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        self.0.validate(ticket, peer)
+    }
+
+    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
+        self.0.judge(ticket, peer)
+    }
+
+    fn changes(&self) -> Option<Changes> {
+        Some(Changes::never())
+    }
+}
