@@ -13,6 +13,7 @@ use {
             driver::{Action, Command, Propose, Settled},
             metrics::Metrics,
             replica::Outlet,
+            results::{Filled, ResultSlot},
         },
         primitives::{Datum, encoding::try_serialize},
     },
@@ -70,6 +71,13 @@ impl StateMachine for Numbers {
 
     fn apply(&mut self, command: u32, _: &dyn ApplyContext) {
         self.0.push(command);
+    }
+
+    fn apply_batch(&mut self, commands: impl IntoIterator<Item = u32>, ctx: &dyn ApplyContext) {
+        for command in commands {
+            self.apply(command, ctx);
+            ctx.set_result(vec![command]);
+        }
     }
 
     fn query(&self, (): ()) -> Vec<u32> {
@@ -343,6 +351,20 @@ async fn replies_and_strong_queries_wait_for_a_snapshot_install() {
     else {
         panic!("{sent:?}");
     };
+}
+
+#[tokio::test]
+async fn a_command_that_arrives_in_a_snapshot_has_no_result() {
+    let node = node();
+    node.tear().await;
+    let slots = [4, 6].map(|index| (Index::from(index), ResultSlot::default()));
+    Machine::apply(&*node.applier, entries(3..=7), slots.clone().into());
+    let settled = node.committed();
+    node.deliver(&SyncMessage::State(vec![1, 2, 3, 4, 5]));
+    within("an outcome", settled).await.expect("a reply");
+    let [missed, applied] = slots.map(|(_, slot)| slot.take::<Vec<u32>>());
+    assert!(matches!(missed, Filled::Missed));
+    assert!(matches!(applied, Filled::Applied(Some(result)) if result == [6]));
 }
 
 #[tokio::test]
