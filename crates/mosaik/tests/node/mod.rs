@@ -3,6 +3,7 @@
 mod admission;
 mod damage;
 mod declare;
+mod derived;
 mod ending;
 mod hostile;
 mod hostile_limits;
