@@ -9,6 +9,7 @@ use {
         driver::Driver,
         duplicate::check::Caller,
         gate::Gate,
+        held::HeldCounts,
         holders::Holders,
         io::{
             gossip::Gossip,
@@ -66,6 +67,7 @@ struct Inner {
     dht: Arc<watch::Sender<DhtStatus>>,
     /// Set if the whole network requires tickets.
     own_ticket: OnceLock<Arc<OwnTicket>>,
+    held: HeldCounts,
 }
 
 impl Discovery {
@@ -168,6 +170,7 @@ impl Discovery {
             rendezvous,
             dht,
             own_ticket: OnceLock::new(),
+            held: HeldCounts::default(),
         })))
     }
 
@@ -408,6 +411,10 @@ impl Discovery {
     /// other changes made meanwhile.
     pub(crate) fn update_local(&self, change: impl FnOnce(PeerEntry) -> PeerEntry) {
         self.0.state.update_local(change);
+    }
+
+    pub(super) fn held(&self) -> &HeldCounts {
+        &self.0.held
     }
 
     pub(crate) fn add_stream(&self, stream: StreamId) {

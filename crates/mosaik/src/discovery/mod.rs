@@ -26,6 +26,7 @@ mod event_queue;
 pub(crate) mod fuzzing;
 mod gate;
 mod handle;
+mod held;
 mod holders;
 mod io;
 mod local;
@@ -67,4 +68,5 @@ pub(crate) use {
     },
     config::Validators,
     duplicate::incarnations::StartOrder,
+    held::Held,
 };
