@@ -79,7 +79,7 @@ impl Grammar {
         })
     }
 
-    fn call(&self, Entry { side, key, value }: Entry) -> syn::Result<Call> {
+    pub(crate) fn call(&self, Entry { side, key, value }: Entry) -> syn::Result<Call> {
         let error = |message: String| syn::Error::new(key.span(), message);
         let named = side.as_ref().map(|side| self.side(side)).transpose()?;
         let rule = self.keys.iter().find(|(name, _)| key == name);
@@ -154,9 +154,14 @@ impl<What> Declaration<What> {
 
     /// Generates the builder calls for `side`, in source order.
     pub(crate) fn calls(&self, side: Side) -> TokenStream {
-        let calls = self.calls.iter();
-        let calls = calls.filter(|call| call.side.is_none_or(|called| called == side));
-        let calls = calls.map(|Call { method, value, .. }| quote!(.#method(#value)));
-        quote!(#(#calls)*)
+        calls_of(&self.calls, side)
     }
+}
+
+/// Generates those of `calls` that apply to the builder of `side`.
+pub(crate) fn calls_of(calls: &[Call], side: Side) -> TokenStream {
+    let calls = calls.iter();
+    let calls = calls.filter(|call| call.side.is_none_or(|called| called == side));
+    let calls = calls.map(|Call { method, value, .. }| quote!(.#method(#value)));
+    quote!(#(#calls)*)
 }

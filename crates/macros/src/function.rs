@@ -13,10 +13,10 @@ use {
     },
 };
 
-const HANDLER: Side = 0;
-const CALLER: Side = 1;
+pub(crate) const HANDLER: Side = 0;
+pub(crate) const CALLER: Side = 1;
 
-const GRAMMAR: Grammar = Grammar {
+pub(crate) const GRAMMAR: Grammar = Grammar {
     what: "function",
     sides: ["handler", "caller"],
     keys: &[
@@ -42,10 +42,10 @@ const GRAMMAR: Grammar = Grammar {
 };
 
 /// `Request -> Answer`, or `Request -> Result<Answer, Error>`.
-struct Signature {
-    request: Type,
-    answer: Type,
-    error: Type,
+pub(crate) struct Signature {
+    pub(crate) request: Type,
+    pub(crate) answer: Type,
+    pub(crate) error: Type,
 }
 
 impl Parse for Signature {

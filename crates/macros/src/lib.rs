@@ -1,7 +1,7 @@
-//! Procedural macros behind `mosaik::stream!`, `mosaik::function!`, `mosaik::collection!` and
-//! `mosaik::unique_id!`.
+//! Procedural macros behind `mosaik::stream!`, `mosaik::function!`, `mosaik::collection!`,
+//! `mosaik::deployment!`, `mosaik::unique_id!` and `#[derive(Configuration)]`.
 //!
-//! The macros here are hidden and expect `$crate;` before their input. The `mosaik` crate wraps
+//! The function-like macros are hidden and expect `$crate;` before their input. The `mosaik` crate wraps
 //! each of them in a `macro_rules!` macro with the public name, which passes its own `$crate`. The
 //! expansion therefore finds the crate even if a program renames or re-exports it.
 //!
@@ -11,7 +11,9 @@
 use proc_macro2::TokenStream;
 
 mod collection;
+mod configuration;
 mod declaration;
+mod deployment;
 mod function;
 mod generics;
 mod id;
@@ -44,6 +46,22 @@ pub fn __function_impl(input: proc_macro::TokenStream) -> proc_macro::TokenStrea
 #[proc_macro]
 pub fn __collection_impl(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     run(input, collection::expand)
+}
+
+/// Declares a deployment: a type that binds to a service or serves it.
+#[doc(hidden)]
+#[proc_macro]
+pub fn __deployment_impl(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    run(input, deployment::expand)
+}
+
+/// Implements `mosaik::deployments::Configuration`. The trait's documentation lists the attributes.
+#[proc_macro_derive(
+    Configuration,
+    attributes(intent, content, access, nested, flatten, not_consensus, configuration)
+)]
+pub fn derive_configuration(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    run(input, configuration::expand)
 }
 
 fn run(

@@ -11,10 +11,10 @@ use {
     syn::{Ident, Type, parse::Parser},
 };
 
-const PRODUCER: Side = 0;
-const CONSUMER: Side = 1;
+pub(crate) const PRODUCER: Side = 0;
+pub(crate) const CONSUMER: Side = 1;
 
-const GRAMMAR: Grammar = Grammar {
+pub(crate) const GRAMMAR: Grammar = Grammar {
     what: "stream",
     sides: ["producer", "consumer"],
     keys: &[

@@ -1,4 +1,4 @@
-//! Macros that declare identifiers, streams, functions and collections.
+//! Macros that declare identifiers, streams, functions, collections and deployments.
 //!
 //! Each passes `$crate` to a procedural macro, so that the expansion works if the crate is renamed.
 
@@ -131,5 +131,59 @@ macro_rules! collection {
     };
 }
 
+/// Declares the public surface of a service: a type that implements
+/// [`Deployment`](crate::deployments::Deployment), with typed handles for users and for operators.
+///
+/// ```
+/// use mosaik::{
+///     collections::Map,
+///     deployments::{Access, Configuration, Instance},
+/// };
+///
+/// /// Identifies a shop.
+/// #[derive(Clone, Configuration)]
+/// pub struct Config {
+///     #[intent]
+///     instance: Instance,
+///     #[access(1)]
+///     staff: Access,
+/// }
+///
+/// mosaik::declare::deployment! {
+///     /// Sells things.
+///     pub Shop for Config, "shop", schema: 1;
+///     /// Orders a product, and returns the number of the order.
+///     function order = String -> Result<u64, String>,
+///         operators: |config| config.staff.clone(), max_concurrent: 64;
+///     stream to_users offers = String, operators: |config| config.staff.clone();
+///     collection read_only prices = Map<String, u64>, operators: |config| config.staff.clone();
+/// }
+/// ```
+///
+/// Grammar: `[#[attr]]* vis Name for Config, "service", schema: number;`, followed by items of the
+/// form `[/// doc]* kind name = type [, key: expr]*;`. The macro defines `Name`, `NameHandles` and
+/// `NameServer`. The last two have a method for each item:
+///
+/// | kind | `NameHandles` returns | `NameServer` returns | further keys |
+/// |---|---|---|---|
+/// | `function` | a shared `Caller` | a `handler::Builder` | those of [`function!`](crate::function) |
+/// | `stream to_users` | a new `Consumer` | the node's `Producer` | those of [`stream!`](crate::stream) |
+/// | `stream from_users` | the node's `Producer` | a new `Consumer` | those of [`stream!`](crate::stream) |
+/// | `collection read_only` | a reader | a writer | `config: fn(&Config) -> CollectionConfig` |
+/// | `collection read_write` | a writer | a writer | `config`, likewise |
+///
+/// The methods for collections take the `&Network`, as every constructor of a collection does.
+///
+/// The keys `users` and `operators` are functions `fn(&Config) -> Access` that say who may use the
+/// item and who may serve it. Both are open by default, and both are part of the deployment's id.
+/// They replace `require_ticket`. Every member of a collection must satisfy `users`, including the
+/// servers. `operators` restricts its writers, so a `read_write` collection does not have that key.
+#[macro_export]
+macro_rules! deployment {
+    ($($input:tt)*) => {
+        $crate::__deployment_impl! { $crate; $($input)* }
+    };
+}
+
 #[doc(inline)]
-pub use crate::{collection, function, stream};
+pub use crate::{collection, deployment, function, stream};

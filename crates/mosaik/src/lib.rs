@@ -4,6 +4,7 @@
 //! the other nodes, [`streams`] carry typed data between them, [`functions`] are calls that other nodes
 //! answer, [`collections`] are maps, vectors and the like that all nodes share, and [`groups`] replicate
 //! state machines of your own by agreeing on one order of commands. [`tickets`] control who may take part.
+//! [`deployments`] combine these parts into a service that other programs use by its name.
 //!
 //! ```no_run
 //! use futures::{SinkExt, StreamExt};
@@ -39,6 +40,7 @@
 
 pub mod collections;
 pub mod declare;
+pub mod deployments;
 pub mod discovery;
 mod ext;
 pub mod functions;
@@ -75,7 +77,9 @@ pub use {
     },
     iroh,
     iroh::{SecretKey, Signature},
-    mosaik_macros::{__collection_impl, __function_impl, __stream_impl, __unique_id_impl},
+    mosaik_macros::{
+        __collection_impl, __deployment_impl, __function_impl, __stream_impl, __unique_id_impl,
+    },
     network::{Network, NetworkId, PeerId, shutdown_signal},
     primitives::{Datum, Digest, Tag, UniqueId},
     streams::{ConsumerOf, Criteria, ProducerOf, StreamConsumer, StreamId, StreamProducer},

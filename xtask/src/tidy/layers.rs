@@ -20,6 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["network"],
     &["collections"],
     &["ext"],
+    &["deployments"],
     &["tee", "declare", "fuzzing"],
     &["lib"],
 ];

@@ -1,0 +1,170 @@
+//! Opens the functions, streams and collections of a deployment, with their ids and tickets.
+//!
+//! The items here are public only for the code that `deployment!` generates.
+
+use {
+    super::{canonical::hash, configuration::Access, fingerprint::DeploymentId},
+    crate::{
+        collections::{CollectionConfig, CollectionFromDef},
+        discovery::Discovery,
+        functions::{Functions, caller, handler},
+        network::Network,
+        primitives::{Datum, UniqueId},
+        streams::{Streams, consumer, producer},
+        tickets::TicketValidator,
+    },
+    std::sync::Arc,
+};
+
+/// The numbers are part of the deployment's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum ItemKind {
+    Function = 0,
+    StreamToUsers = 1,
+    StreamFromUsers = 2,
+    ReadOnlyCollection = 3,
+    ReadWriteCollection = 4,
+}
+
+/// One function, stream or collection, for one configuration.
+#[derive(Debug)]
+#[must_use]
+#[doc(hidden)]
+pub struct Item {
+    pub(super) name: &'static str,
+    pub(super) kind: ItemKind,
+    pub(super) users: Access,
+    pub(super) operators: Access,
+    collection: CollectionConfig,
+}
+
+#[doc(hidden)]
+impl Item {
+    pub fn new(name: &'static str, kind: ItemKind) -> Self {
+        Self {
+            name,
+            kind,
+            users: Access::OPEN,
+            operators: Access::OPEN,
+            collection: CollectionConfig::default(),
+        }
+    }
+
+    pub fn users<C>(mut self, config: &C, rule: fn(&C) -> Access) -> Self {
+        self.users = rule(config);
+        self
+    }
+
+    pub fn operators<C>(mut self, config: &C, rule: fn(&C) -> Access) -> Self {
+        self.operators = rule(config);
+        self
+    }
+
+    pub fn config<C>(mut self, config: &C, settings: fn(&C) -> CollectionConfig) -> Self {
+        self.collection = settings(config);
+        self
+    }
+
+    /// Returns the rules for the producers and for the consumers of a stream.
+    fn stream_rules(&self) -> (&Access, &Access) {
+        if self.kind == ItemKind::StreamToUsers {
+            (&self.operators, &self.users)
+        } else {
+            (&self.users, &self.operators)
+        }
+    }
+}
+
+/// The subsystems of a node. Unlike a [`Network`], they keep neither it nor its socket alive.
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    pub(super) discovery: Discovery,
+    functions: Functions,
+    streams: Streams,
+}
+
+impl Node {
+    pub(super) fn of(network: &Network) -> Self {
+        Self {
+            discovery: network.discovery().clone(),
+            functions: network.functions().clone(),
+            streams: network.streams().clone(),
+        }
+    }
+}
+
+/// The items of one deployment on one node. The methods take an item's position.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct Surface {
+    pub(super) node: Node,
+    pub(super) deployment: DeploymentId,
+    pub(super) items: Vec<Item>,
+}
+
+#[doc(hidden)]
+impl Surface {
+    fn item(&self, index: usize) -> (&Item, UniqueId) {
+        let item = &self.items[index];
+        (item, hash("item", &(self.deployment, item.name)))
+    }
+
+    pub fn caller<Req: Datum, Res: Datum, E: Datum>(
+        &self,
+        index: usize,
+    ) -> caller::Builder<'_, Req, Res, E> {
+        let (item, id) = self.item(index);
+        let builder = self.node.functions.caller().with_function_id(id);
+        let builder = each(&item.users).fold(builder, caller::Builder::require_caller_ticket);
+        each(&item.operators)
+            .fold(builder, caller::Builder::require_handler_ticket)
+            .include_local(true)
+    }
+
+    pub fn handler<Req: Datum, Res: Datum, E: Datum>(
+        &self,
+        index: usize,
+    ) -> handler::Builder<'_, Req, Res, E> {
+        let (item, id) = self.item(index);
+        let builder = self.node.functions.handler().with_function_id(id);
+        let builder = each(&item.users).fold(builder, handler::Builder::require_caller_ticket);
+        each(&item.operators).fold(builder, handler::Builder::require_handler_ticket)
+    }
+
+    pub fn producer<D: Datum>(&self, index: usize) -> producer::Builder<'_, D> {
+        let (item, id) = self.item(index);
+        let (_, consumers) = item.stream_rules();
+        let builder = self.node.streams.producer().with_stream_id(id);
+        each(consumers).fold(builder, producer::Builder::require_ticket)
+    }
+
+    pub fn consumer<D: Datum>(&self, index: usize) -> consumer::Builder<'_, D> {
+        let (item, id) = self.item(index);
+        let (producers, _) = item.stream_rules();
+        let builder = self.node.streams.consumer().with_stream_id(id);
+        each(producers).fold(builder, consumer::Builder::require_ticket)
+    }
+
+    pub fn reader<C: CollectionFromDef>(&self, index: usize, network: &Network) -> C::Reader {
+        let (id, config) = self.collection(index);
+        C::reader_with_config(network, id, config)
+    }
+
+    pub fn writer<C: CollectionFromDef>(&self, index: usize, network: &Network) -> C::Writer {
+        let (id, config) = self.collection(index);
+        C::writer_with_config(network, id, config)
+    }
+
+    fn collection(&self, index: usize) -> (UniqueId, CollectionConfig) {
+        let (item, id) = self.item(index);
+        let config = item.collection.clone();
+        let config = each(&item.users).fold(config, CollectionConfig::require_ticket);
+        let config = each(&item.operators).fold(config, CollectionConfig::require_writer_ticket);
+        (id, config)
+    }
+}
+
+fn each(rule: &Access) -> impl Iterator<Item = Arc<dyn TicketValidator>> {
+    rule.validators().iter().cloned()
+}
