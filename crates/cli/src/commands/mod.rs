@@ -5,6 +5,7 @@ pub(crate) mod attest;
 pub(crate) mod beacon;
 pub(crate) mod call;
 pub(crate) mod completions;
+pub(crate) mod deployments;
 pub(crate) mod dht;
 pub(crate) mod doctor;
 pub(crate) mod group;
@@ -55,6 +56,9 @@ pub(crate) enum Command {
     Sub(subscribe::SubArgs),
     /// List the nodes in a network and what they offer.
     Peers(peers::PeersArgs),
+    /// List the deployments that the nodes in a network serve.
+    #[command(after_help = deployments::HELP)]
+    Deployments(deployments::DeploymentsArgs),
     /// Find out why nodes do not find each other.
     #[command(after_help = doctor::HELP)]
     Doctor(doctor::DoctorArgs),
@@ -105,6 +109,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Pub(args) => Box::pin(publish::run(args)).await,
         Command::Sub(args) => Box::pin(subscribe::run(args)).await,
         Command::Peers(args) => Box::pin(peers::run(args)).await,
+        Command::Deployments(args) => Box::pin(deployments::run(args)).await,
         Command::Doctor(args) => Box::pin(doctor::run(args)).await,
         Command::Dht(args) => Box::pin(dht::run(args)).await,
         Command::Beacon(args) => Box::pin(beacon::run(args)).await,

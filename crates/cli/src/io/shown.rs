@@ -230,18 +230,24 @@ fn write_octets(out: &mut Vec<u8>, bytes: &[u8]) {
 fn write_text(out: &mut Vec<u8>, text: &str) {
     let start = out.len();
     write_json(out, text);
-    // `serde_json` does not escape DEL or the C1 control characters.
     if text.contains(|letter: char| letter.is_control() && letter >= '\u{7f}') {
         let written = out.split_off(start);
-        for letter in String::from_utf8_lossy(&written).chars() {
-            // Writing to memory does not fail.
-            let _ = if letter.is_control() {
-                write!(out, "\\u{:04x}", u32::from(letter))
-            } else {
-                write!(out, "{letter}")
-            };
+        out.extend(escape_controls(&String::from_utf8_lossy(&written)).bytes());
+    }
+}
+
+/// Escapes DEL and the C1 control characters in compact JSON, which `serde_json` leaves as they are.
+pub(crate) fn escape_controls(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for letter in json.chars() {
+        if letter.is_control() {
+            let code = format!("\\u{:04x}", u32::from(letter));
+            escaped.push_str(&code);
+        } else {
+            escaped.push(letter);
         }
     }
+    escaped
 }
 
 /// Writes `value` as JSON. Use only for numbers, strings and their lists, which always serialize.

@@ -4,6 +4,7 @@
 #[cfg(feature = "relay")]
 mod company;
 mod demo;
+mod deployments;
 mod failures;
 mod finding;
 mod functions;
