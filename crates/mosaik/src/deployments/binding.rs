@@ -168,23 +168,52 @@ impl<D: Deployment> Binding<D> {
         let (inner, successor) = (Arc::clone(&self.inner), successor.clone());
         let plan = Plan::new::<N>(config);
         async move {
-            let (observer, ours) = (&inner.observer, &inner.observer.fingerprint);
-            successor.verify(ours)?;
-            successor.leads_to(&plan.fingerprint)?;
-            observer.refresh();
-            let history = &observer.history;
-            history.send_modify(|history| history.add(successor, Some(ours.id())));
-            let check = || match history.borrow().after(ours).and_then(Step::conflict) {
-                Some(successors) => Err(BindError::ConflictingSuccessors { successors }),
-                None => Ok(()),
-            };
-            check()?;
+            inner.accept(successor, &plan)?;
+            let history = &inner.observer.history;
             let options = BindOptions::default().allow_superseded(true);
             let node = inner.surface.node.clone();
             let bound = plan.bind::<N>(node, history.clone(), options).await;
             // A second record may have arrived during the search.
-            check()?;
+            inner.check_conflict()?;
             bound
+        }
+    }
+
+    /// Like [`Binding::follow`], but does not wait for a server of the new deployment. Use it in a
+    /// task that waits out missing servers anyway.
+    pub fn follow_now(
+        &self,
+        successor: &Successor,
+        config: &D::Config,
+    ) -> Result<D::Handles, BindError> {
+        let plan = Plan::new::<D>(config);
+        self.inner.accept(successor.clone(), &plan)?;
+        let (node, history) = (self.inner.surface.node.clone(), &self.observer().history);
+        let observer = Observer::new(&node.discovery, plan.fingerprint, history.clone());
+        Ok(D::handles(Binding::start(node, observer, plan.items)))
+    }
+}
+
+impl Inner {
+    /// Checks that `successor` leads to `plan`, and adds it to the history.
+    fn accept(&self, successor: Successor, plan: &Plan) -> Result<(), BindError> {
+        let ours = &self.observer.fingerprint;
+        successor.verify(ours)?;
+        successor.leads_to(&plan.fingerprint)?;
+        self.observer.refresh();
+        let history = &self.observer.history;
+        history.send_modify(|history| history.add(successor, Some(ours.id())));
+        self.check_conflict()
+    }
+
+    fn check_conflict(&self) -> Result<(), BindError> {
+        let history = self.observer.history.borrow();
+        match history
+            .after(&self.observer.fingerprint)
+            .and_then(Step::conflict)
+        {
+            Some(successors) => Err(BindError::ConflictingSuccessors { successors }),
+            None => Ok(()),
         }
     }
 }
