@@ -124,6 +124,7 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                 _ if RUNTIME.contains(&to) => !may_run,
                 _ if to == "testkit" => !["mosaik-bench", "xtask"].contains(&name),
                 _ if to.starts_with("near-intents") => name != "near-intents",
+                _ if to.starts_with("zipnet") => name != "zipnet",
                 Some((_, may)) => internal && !may.contains(&to),
                 None if name == "mosaik-cli" => {
                     internal && !["mosaik", "mosaik-relay"].contains(&to)

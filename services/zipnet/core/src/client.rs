@@ -144,8 +144,9 @@ impl Client {
             && session.is_none_or(|session| status.registered != Some(session.id))
     }
 
-    /// Starts a registration with new keys.
+    /// Starts a registration with new keys. It erases the current ones, as the servers will.
     pub fn register(&mut self) -> Registering {
+        self.session = None;
         let receipts = pad::public_key(&self.receipt_key);
         Registering::new(&self.params, &self.peer, receipts, &mut self.entropy)
     }

@@ -2,8 +2,8 @@
 
 use {
     crate::{
-        Aggregate, ClientId, ClientKeys, Hash, Params, Partial, Peer, PublicKey, ServerId,
-        Signature, SigningKey,
+        Aggregate, ClientId, ClientKeys, Hash, Params, Partial, Peer, ServerId, Signature,
+        SigningKey,
     },
     bytes::Bytes,
     serde::{Deserialize, Serialize},

@@ -241,7 +241,10 @@ impl Server {
             return Some(Action::Close(round));
         }
         // Servers get their share of the round's time even if the two settings are equal.
-        let unblinding = self.params.round_period - self.params.fold_deadline;
+        let unblinding = self
+            .params
+            .round_period
+            .saturating_sub(self.params.fold_deadline);
         let earliest = self.params.round_period + unblinding;
         let is_late = age >= self.params.round_deadline.max(earliest);
         (is_late && live.awaited().next().is_some()).then_some(Action::Abort(round))

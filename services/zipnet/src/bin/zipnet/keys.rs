@@ -1,0 +1,87 @@
+//! Files with secret keys, and tickets.
+
+use {
+    crate::{
+        Failure,
+        file::{Hex, Key},
+        text,
+    },
+    mosaik::{
+        SecretKey,
+        tickets::{ChronoDuration, Expiration},
+    },
+    std::{
+        fs::OpenOptions,
+        io::Write,
+        path::{Path, PathBuf},
+    },
+    zipnet::Role,
+};
+
+pub(crate) fn read(path: &Path) -> Result<SecretKey, Failure> {
+    let secret = text::read_file(path)?.parse::<Hex>();
+    let secret = secret.map_err(|why| format!("{} is not a key file: {why}", path.display()))?;
+    Ok(SecretKey::from_bytes(&secret.0))
+}
+
+/// Writes a file that must not exist yet. On Unix, only the owner can read a secret one.
+pub(crate) fn create(path: &Path, content: &str, is_secret: bool) -> Result<(), Failure> {
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_secret { 0o600 } else { 0o666 });
+    #[cfg(not(unix))]
+    let _ = is_secret;
+    let written = options.open(path).and_then(|mut file| {
+        file.write_all(content.as_bytes())?;
+        file.sync_all()
+    });
+    written.map_err(|why| format!("cannot create {}: {why}", path.display()).into())
+}
+
+pub(crate) fn write(path: &Path, key: &SecretKey) -> Result<(), Failure> {
+    create(path, &format!("{}\n", hex::encode(key.to_bytes())), true)
+}
+
+pub(crate) fn keygen(path: &Path) -> Result<(), Failure> {
+    let key = SecretKey::generate();
+    write(path, &key)?;
+    Ok(writeln!(std::io::stdout(), "{}", key.public())?)
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Holder {
+    Client,
+    Reader,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Issue {
+    /// What the ticket admits its holder as
+    #[arg(ignore_case = true)]
+    role: Holder,
+    /// The holder's public key, as `zipnet keygen` printed it
+    holder: Key,
+    /// The file with the issuer's secret key
+    #[arg(long, value_name = "FILE", default_value = "issuer.key")]
+    key: PathBuf,
+    /// How long the ticket is valid
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u16).range(1..))]
+    days: u16,
+}
+
+impl Issue {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        let role = match self.role {
+            Holder::Client => Role::Client,
+            Holder::Reader => Role::Reader,
+        };
+        let until = Expiration::after(ChronoDuration::days(self.days.into()));
+        let ticket = role.ticket(&read(&self.key)?, &self.holder.0, until);
+        Ok(writeln!(
+            std::io::stdout(),
+            "{}",
+            str::from_utf8(ticket.data())?
+        )?)
+    }
+}

@@ -1,0 +1,203 @@
+//! The options for joining the network, and the reasons for which a process stops.
+
+use {
+    crate::{
+        Failure,
+        file::{File, Peer},
+        init::CONFIG_FILE,
+        keys, text,
+    },
+    core::time::Duration,
+    mosaik::{
+        Network, SecretKey,
+        deployments::BindError,
+        discovery,
+        iroh::EndpointAddr,
+        network::{Preset, RelayMode},
+        tickets::{Jwt, Ticket},
+    },
+    std::{net::SocketAddr, path::PathBuf},
+    zipnet::{Error, Role, Untyped},
+};
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// The options of every role.
+#[derive(clap::Args)]
+pub(crate) struct Node {
+    /// The deployment's configuration file
+    #[arg(short, long, value_name = "FILE", default_value = CONFIG_FILE)]
+    pub(crate) config: PathBuf,
+    /// How far the network reaches: isolated, local, lan or internet. Overrides the file
+    #[arg(long)]
+    preset: Option<Preset>,
+    /// A node through which to join, besides those in the file. Repeatable
+    #[arg(long = "peer", value_name = "ID@HOST:PORT")]
+    peers: Vec<Peer>,
+    /// The UDP address to listen on. Repeatable [default: a free port]
+    #[arg(long, value_name = "IP:PORT")]
+    bind: Vec<SocketAddr>,
+    /// Serve Prometheus metrics at this address
+    #[arg(long, value_name = "IP:PORT")]
+    metrics: Option<SocketAddr>,
+}
+
+impl Node {
+    pub(crate) async fn join(
+        &self,
+        file: &File,
+        key: Option<SecretKey>,
+    ) -> Result<Network, Failure> {
+        let section = &file.network;
+        let preset = match self
+            .preset
+            .or(section.preset.as_ref().map(|preset| preset.0))
+        {
+            Some(preset) => preset,
+            None if std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty()) => {
+                Preset::Local
+            }
+            None => Preset::from_env()?,
+        };
+        let mut peers = Vec::new();
+        for Peer(id, address) in section.peers.iter().map(|peer| &peer.0).chain(&self.peers) {
+            let mut peer = EndpointAddr::new(*id);
+            if let Some(address) = address {
+                match tokio::net::lookup_host(address).await {
+                    Ok(found) => peer = found.fold(peer, EndpointAddr::with_ip_addr),
+                    // The other peers may be enough.
+                    Err(why) => {
+                        eprintln!("zipnet: cannot resolve {}: {why}", text::printable(address));
+                    }
+                }
+            }
+            // All servers can share one file, which lists each of them.
+            if key.as_ref().is_none_or(|key| key.public() != *id) {
+                peers.push(peer);
+            }
+        }
+        let name = section.name.as_ref();
+        let mut builder =
+            Network::builder(name.map_or(zipnet::UNIVERSE, |name| name.0.0.as_str().into()))
+                .with_preset(preset)
+                .with_addresses(
+                    self.bind
+                        .iter()
+                        .copied()
+                        .collect::<std::collections::BTreeSet<_>>(),
+                )
+                .with_discovery(discovery::Config::builder().with_bootstrap(peers))
+                .with_prometheus_addr(self.metrics);
+        if let Some(key) = key {
+            builder = builder.with_secret_key(key);
+        }
+        if !section.relays.is_empty() {
+            let relays = section.relays.iter().map(|url| url.0.clone());
+            builder = builder.with_relay_mode(RelayMode::custom(relays));
+        }
+        Ok(builder.build().await?)
+    }
+}
+
+/// The options of clients and readers.
+#[derive(clap::Args)]
+pub(crate) struct User {
+    #[command(flatten)]
+    node: Node,
+    /// The file with this node's secret key, from `zipnet keygen` [default: a new key]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// The file with this node's ticket, if the deployment requires one
+    #[arg(long, value_name = "FILE", requires = "key")]
+    ticket: Option<PathBuf>,
+}
+
+impl User {
+    pub(crate) fn file(&self) -> Result<File, Failure> {
+        File::read(&self.node.config)
+    }
+
+    pub(crate) async fn join(&self, file: &File, role: Role) -> Result<Network, Failure> {
+        let key = self.key.as_deref().map(keys::read).transpose()?;
+        let ticket = self.ticket(&file.deployment, role, key.as_ref())?;
+        let network = self.node.join(file, key).await?;
+        if let Some(ticket) = ticket {
+            network.discovery().add_ticket(ticket);
+        }
+        Ok(network)
+    }
+
+    /// Reads the ticket and checks it as the servers will, since they do not say why they refuse.
+    fn ticket(
+        &self,
+        of: &Untyped,
+        role: Role,
+        key: Option<&SecretKey>,
+    ) -> Result<Option<Ticket>, Failure> {
+        let validator = role.validator(of.config().keys(role));
+        let Some((path, key)) = self.ticket.as_ref().zip(key) else {
+            return match validator {
+                Some(_) => Err(format!(
+                    "every {} needs a ticket: pass --key and --ticket",
+                    role.name()
+                )
+                .into()),
+                None => Ok(None),
+            };
+        };
+        let token = text::read_file(path)?.trim().to_owned();
+        if let Some(validator) = &validator {
+            let now = std::time::SystemTime::now().into();
+            let checked = validator.check(token.as_bytes(), key.public().as_bytes(), now);
+            checked.map_err(|why| {
+                format!(
+                    "{} does not admit this key as a {}: {why}",
+                    path.display(),
+                    role.name()
+                )
+            })?;
+        }
+        Ok(Some(Ticket::new(Jwt::CLASS, token.into())))
+    }
+}
+
+/// Repeats `open` while the deployment may still be starting.
+pub(crate) async fn when_served<T>(open: impl AsyncFn() -> Result<T, Error>) -> Result<T, Failure> {
+    let mut said = String::new();
+    loop {
+        match open().await {
+            Err(
+                error @ (Error::Unavailable(_)
+                | Error::Bind(
+                    BindError::NotServed
+                    | BindError::Unreachable
+                    | BindError::ServersRefused { .. },
+                )),
+            ) => {
+                if said != error.to_string() {
+                    said = error.to_string();
+                    eprintln!("zipnet: waiting: {}", text::printable(&said));
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            other => return Ok(other?),
+        }
+    }
+}
+
+/// Resolves on SIGTERM, SIGINT or SIGHUP. With `attended`, also when standard input closes.
+pub(crate) async fn stopped(attended: bool) {
+    let (closed, is_closed) = tokio::sync::oneshot::channel::<()>();
+    if attended {
+        // A task that blocks on standard input would keep the runtime from shutting down.
+        std::thread::spawn(move || {
+            // A failed read also means that the parent is gone.
+            drop(std::io::copy(&mut std::io::stdin(), &mut std::io::sink()));
+            drop(closed);
+        });
+    }
+    tokio::select! {
+        () = mosaik::shutdown_signal() => {}
+        _ = is_closed, if attended => {}
+    }
+}

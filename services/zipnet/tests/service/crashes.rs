@@ -1,0 +1,118 @@
+//! Real processes that are killed at random moments.
+
+use {
+    crate::tool::Tool,
+    core::time::Duration,
+    std::collections::BTreeSet,
+    testkit::{Process, seconds},
+};
+
+#[test]
+fn the_demo_delivers_every_message() {
+    let output = Tool::new().run("demo");
+    assert!(
+        output
+            .last()
+            .unwrap()
+            .starts_with("All 48 messages arrived once")
+    );
+}
+
+/// A client's process, and the messages that were written to it.
+struct Client(Process, Vec<String>);
+
+impl Client {
+    fn landed(&self) -> Vec<String> {
+        let lines = self.0.lines();
+        let numbers = lines
+            .iter()
+            .filter(|line| line.contains(" landed in round "));
+        let numbers = numbers.map(|line| line.split(' ').nth(1).unwrap().parse::<usize>().unwrap());
+        numbers.map(|number| self.1[number - 1].clone()).collect()
+    }
+}
+
+// Guarantees: Z3
+#[test]
+fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
+    let cycles = std::env::var("ZIPNET_CRASH_CYCLES").map_or(1, |count| count.parse().unwrap());
+    let tool = Tool::init("");
+    let commands = [
+        "server --key server-1.key",
+        "server --key server-2.key",
+        "server --key server-3.key",
+        "aggregator --key aggregator.key",
+    ];
+    let mut roles = commands.map(|command| tool.start(command));
+    let start_client = || Client(tool.start("submit"), Vec::new());
+    let mut clients = [(); 4].map(|()| start_client());
+    let reader = tool.start("read --from 0");
+    let (mut sent, mut acknowledged) = (0, Vec::new());
+
+    // Each server, so also the leader; the only aggregator; a client; and all of them at once.
+    let faults: [&[usize]; 6] = [&[0], &[1], &[2], &[3], &[4], &[0, 1, 2, 3]];
+    for victims in faults.iter().cycle().take(cycles * faults.len()) {
+        let before = reader.lines().len();
+        for client in &mut clients {
+            for _ in 0..3 {
+                sent += 1;
+                client.1.push(format!("number {sent}"));
+                assert!(client.0.write(&format!("number {sent}\n")));
+            }
+        }
+        let progress = reader.wait_written(|lines| (lines.len() > before).then_some(()));
+        assert!(
+            progress.is_some(),
+            "{:#?}",
+            roles.each_ref().map(Process::said)
+        );
+        // This picks the stage of the round at which the victims die.
+        let phase = Duration::from_millis(mosaik::Digest::random().as_bytes()[0].into());
+        println!("killing {victims:?} after {phase:?}");
+        std::thread::sleep(phase);
+        for &victim in *victims {
+            if let Some(role) = roles.get_mut(victim) {
+                role.kill();
+            } else {
+                clients[0].0.kill();
+                clients[0].0.wait(seconds(10));
+                acknowledged.extend(clients[0].landed());
+                clients[0] = start_client();
+            }
+        }
+        for &victim in victims.iter().filter(|victim| **victim < commands.len()) {
+            roles[victim] = tool.start(commands[victim]);
+        }
+        for Client(process, messages) in &clients {
+            let settled = process.written_within(seconds(120), |lines| {
+                (lines.len() == messages.len()).then_some(())
+            });
+            assert!(
+                settled.is_some(),
+                "{:#?} {:#?}",
+                process.said(),
+                roles.each_ref().map(Process::said)
+            );
+        }
+    }
+    for client in &clients {
+        assert_eq!(client.landed(), client.1, "{:#?}", client.0.lines());
+        acknowledged.extend(client.landed());
+    }
+
+    assert!(clients[1].0.write("the end\n"));
+    let read = [reader, tool.start("read --from 0")].map(|reader| {
+        let all = |lines: &[String]| (lines.last()? == "the end").then(|| lines.to_vec());
+        reader
+            .wait_written(all)
+            .unwrap_or_else(|| panic!("{:#?}", reader.said()))
+    });
+    assert_eq!(read[0], read[1]);
+    let distinct: BTreeSet<_> = read[0].iter().collect();
+    assert_eq!(distinct.len(), read[0].len());
+    assert!(
+        acknowledged
+            .iter()
+            .all(|message| distinct.contains(message))
+    );
+}
