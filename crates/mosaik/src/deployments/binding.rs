@@ -216,6 +216,23 @@ impl Inner {
             None => Ok(()),
         }
     }
+
+    /// Like [`Deployment::bind_with`] on this binding's node, for tasks that have no `&Network`.
+    /// Unlike [`Binding::follow`], it checks no record. Use it to pass over a version that has no
+    /// server left, after [`Successor::leads_to`] has accepted the configuration.
+    pub fn rebind(
+        &self,
+        config: &D::Config,
+        options: BindOptions,
+    ) -> impl Future<Output = Result<D::Handles, BindError>> + Send + 'static + use<D> {
+        let plan = Plan::new::<D>(config);
+        let history = if plan.fingerprint.instance_id() == self.fingerprint().instance_id() {
+            self.observer().history.clone()
+        } else {
+            watch::Sender::default()
+        };
+        plan.bind::<D>(self.surface().node.clone(), history, options)
+    }
 }
 
 impl<D> Clone for Binding<D> {

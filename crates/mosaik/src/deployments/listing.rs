@@ -8,7 +8,7 @@ use {
         successor::Successor,
     },
     crate::{discovery::Catalog, util::PeerId},
-    std::collections::{BTreeMap, BTreeSet},
+    std::collections::{BTreeMap, BTreeSet, HashMap},
 };
 
 /// A deployment that peers advertise.
@@ -65,12 +65,23 @@ pub fn advertised(catalog: &Catalog) -> Vec<Advertised> {
     type Versions = BTreeMap<(u32, DeploymentId), (BTreeSet<PeerId>, Vec<Successor>)>;
     let mut instances: BTreeMap<Intent, (Versions, History)> = BTreeMap::new();
     for peer in catalog.iter_signed() {
-        let mut is_honest = true;
         for advert in Advert::all_of(peer) {
-            let (versions, history) = instances.entry(advert.intent.clone()).or_default();
+            let (versions, _) = instances.entry(advert.intent).or_default();
             let (servers, _) = versions.entry((advert.epoch, advert.id)).or_default();
             servers.insert(*peer.id());
-            is_honest = is_honest && history.read(peer, &advert.intent, None).is_ok();
+        }
+    }
+    // As for a binding, records count from every peer that has the instance's tag.
+    let mut by_tag: HashMap<_, _> = (instances.iter_mut())
+        .map(|(intent, (_, history))| (intent.id(), (intent, history)))
+        .collect();
+    for peer in catalog.iter_signed() {
+        for tag in peer.tags() {
+            if let Some((intent, history)) = by_tag.get_mut(tag)
+                && history.read(peer, intent, None).is_err()
+            {
+                break;
+            }
         }
     }
     let mut list = Vec::new();
