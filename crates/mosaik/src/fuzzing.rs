@@ -4,6 +4,7 @@
 
 use {
     crate::{
+        deployments::fuzzing as deployments,
         discovery::fuzzing as discovery,
         functions::fuzzing as functions,
         groups::fuzzing as groups,
@@ -93,4 +94,9 @@ pub fn lane(bytes: &[u8]) -> bool {
 /// Decodes the messages that replay a log to a lagging member, and the commands in them.
 pub fn replay(bytes: &[u8]) -> bool {
     groups::replay(bytes)
+}
+
+/// Decodes a deployment's advert or a successor record.
+pub fn advert(bytes: &[u8]) -> bool {
+    deployments::advert(bytes)
 }

@@ -69,10 +69,14 @@ impl Advert {
         Ok(Ticket::new(CLASS, data))
     }
 
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        Self::from_versioned(bytes, MAX_ADVERT_BYTES).ok()
+    }
+
     /// Returns a peer's adverts, except those that are malformed or of a later format.
     pub(super) fn all_of(peer: &PeerEntry) -> impl Iterator<Item = Self> {
         let tickets = peer.tickets_of(CLASS).take(MAX_ADVERTS);
-        tickets.filter_map(|ticket| Self::from_versioned(ticket.data(), MAX_ADVERT_BYTES).ok())
+        tickets.filter_map(|ticket| Self::decode(ticket.data()))
     }
 
     pub(super) fn compare(&self, ours: &Fingerprint) -> Mismatch {

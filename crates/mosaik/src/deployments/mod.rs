@@ -57,6 +57,8 @@ mod configuration;
 mod deployment;
 mod error;
 mod fingerprint;
+#[cfg(fuzzing)]
+pub(crate) mod fuzzing;
 mod history;
 mod listing;
 mod observer;
