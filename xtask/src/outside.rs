@@ -53,6 +53,9 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     for (number, program) in programs.iter().enumerate() {
         write(&source.join(format!("readme-{number}.rs")), program)?;
     }
+    // The program of the guide "Build your own service".
+    let guide = root.join("examples/invoices.rs");
+    fs::copy(&guide, source.join("invoices.rs")).map_err(|error| failed(&guide, &error))?;
     write(&outside.join("Cargo.toml"), &manifest)?;
     for features in [&[][..], &["--no-default-features"]] {
         let mut command = cargo::fresh();
