@@ -7,6 +7,7 @@ mod attestation;
 mod collections;
 mod compaction;
 mod contract;
+mod deployments;
 #[cfg(unix)]
 mod deploys;
 mod dht;

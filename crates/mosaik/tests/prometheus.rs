@@ -10,6 +10,7 @@ use {
     mosaik::{
         Digest, Group, Network, StreamId, Tag,
         collections::{CollectionConfig, Map},
+        deployments::{Configuration, Deployment, Instance},
         network::NetworkError,
         primitives::ShortFmtExt,
         streams::{Consumer, Producer, consumer::ConsumerEvent},
@@ -434,4 +435,36 @@ async fn collections_report_their_size() {
         ("mosaik_collections_syncs_started", 0.0),
     ];
     shows(&scrape(address).await, id, &expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deployments_count_each_mismatch_once() {
+    #[derive(Configuration)]
+    struct Config {
+        #[intent]
+        instance: Instance,
+    }
+    mosaik::deployment!(Shop for Config, "shop", schema: 1;);
+
+    if !is_alone("deployments_count_each_mismatch_once") {
+        return;
+    }
+    let (id, address) = (network_id(), free_address());
+    let node = start_node(isolated(id).with_prometheus_addr(address)).await;
+    let (name, labels) = (
+        "mosaik_deployments_mismatch",
+        [r#"instance="shop/a""#.to_owned()],
+    );
+    let mut servers = Vec::new();
+    // Each new epoch is a mismatch for every earlier one.
+    for (epoch, expected) in [(0, 0.0), (1, 1.0), (2, 3.0)] {
+        let instance = Instance::new("a").with_epoch(epoch);
+        servers.push(Shop::serve(&node, &Config { instance }).unwrap());
+        within("the count", async {
+            while value(&scrape(address).await, name, &labels) != Some(expected) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        })
+        .await;
+    }
 }
