@@ -179,8 +179,8 @@ impl<D: Deployment> Binding<D> {
         }
     }
 
-    /// Like [`Binding::follow`], but does not wait for a server of the new deployment. Use it in a
-    /// task that waits out missing servers anyway.
+    /// Like [`Binding::follow`], but does not wait for a server of the new deployment. Use it to
+    /// pass over a version that has no server left, or in a task that waits for servers anyway.
     pub fn follow_now(
         &self,
         successor: &Successor,
@@ -215,23 +215,6 @@ impl Inner {
             Some(successors) => Err(BindError::ConflictingSuccessors { successors }),
             None => Ok(()),
         }
-    }
-
-    /// Like [`Deployment::bind_with`] on this binding's node, for tasks that have no `&Network`.
-    /// Unlike [`Binding::follow`], it checks no record. Use it to pass over a version that has no
-    /// server left, after [`Successor::leads_to`] has accepted the configuration.
-    pub fn rebind(
-        &self,
-        config: &D::Config,
-        options: BindOptions,
-    ) -> impl Future<Output = Result<D::Handles, BindError>> + Send + 'static + use<D> {
-        let plan = Plan::new::<D>(config);
-        let history = if plan.fingerprint.instance_id() == self.fingerprint().instance_id() {
-            self.observer().history.clone()
-        } else {
-            watch::Sender::default()
-        };
-        plan.bind::<D>(self.surface().node.clone(), history, options)
     }
 }
 

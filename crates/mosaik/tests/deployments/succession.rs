@@ -137,7 +137,11 @@ async fn a_user_follows_successors_through_the_whole_history() {
     let retired = within("following", binding.follow(&after(1), &at(2))).await;
     let error = retired.unwrap_err();
     assert!(matches!(error, BindError::Superseded { successor, .. } if successor == after(2)));
-    let latest = succeeds("passing over it", binding.rebind(&at(3), options)).await;
+    let forged = binding.follow_now(&after(1), &at(3));
+    assert_eq!(forged.unwrap_err(), SuccessorError::OtherTarget.into());
+    let retired = binding.follow_now(&after(1), &at(2)).unwrap();
+    let latest = retired.binding().follow(&after(2), &at(3));
+    let latest = succeeds("passing over it", latest).await;
     assert_eq!(latest.binding().fingerprint().epoch(), 3);
 }
 
