@@ -52,6 +52,7 @@ async fn a_failed_bind_names_its_cause() {
     assert_eq!(differing(error), ["window.slots", "clients"]);
 }
 
+// Guarantees: P1
 #[tokio::test]
 async fn timed_a_bind_fails_within_five_seconds_by_default() {
     let client = node(network_id()).await;
@@ -117,6 +118,7 @@ async fn fields_and_items_of_another_schema_are_named_in_both_directions() {
     assert_eq!(differing(gated), ["f().users"]);
 }
 
+// Guarantees: P1
 #[tokio::test]
 async fn two_deployments_of_one_name_share_a_network_without_cross_talk() {
     let (client, operator) = two_nodes().await;

@@ -9,6 +9,7 @@ use {
 };
 
 /// The values were computed by another program, from the description in the documentation.
+// Guarantees: P1
 #[tokio::test]
 async fn ids_have_golden_values() {
     let mut config = Config {

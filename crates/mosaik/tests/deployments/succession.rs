@@ -175,6 +175,7 @@ async fn forged_records_are_ignored_and_do_not_hide_the_real_one() {
     assert_eq!(handles.binding().conflict(), None);
 }
 
+// Guarantees: P1
 #[tokio::test]
 async fn two_successors_of_one_deployment_stop_its_users() {
     let (client, stranger) = two_nodes().await;

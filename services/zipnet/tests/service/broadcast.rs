@@ -83,7 +83,7 @@ fn every_shared_setting_changes_the_id() {
     assert_eq!(Notes::deployment_id(&local), Notes::deployment_id(&ACME));
 }
 
-// Guarantees: Z2
+// Guarantees: Z1
 #[tokio::test(flavor = "multi_thread")]
 async fn a_constant_configuration_works_on_the_universe_and_silent_clients_cover_the_sender() {
     let cluster = Cluster::new(4).await;
@@ -167,7 +167,7 @@ async fn a_constant_configuration_works_on_the_universe_and_silent_clients_cover
     );
 }
 
-// Guarantees: Z3
+// Guarantees: Z1
 #[tokio::test(flavor = "multi_thread")]
 async fn in_200_rounds_with_16_clients_two_readers_get_every_message_once_in_one_order() {
     let cluster = Cluster::new(16).await;

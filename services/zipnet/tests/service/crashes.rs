@@ -32,7 +32,7 @@ impl Client {
     }
 }
 
-// Guarantees: Z3
+// Guarantees: Z1
 #[test]
 fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
     let cycles = std::env::var("ZIPNET_CRASH_CYCLES").map_or(1, |count| count.parse().unwrap());
@@ -49,7 +49,8 @@ fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
     let reader = tool.start("read --from 0");
     let (mut sent, mut acknowledged) = (0, Vec::new());
 
-    // Each server, so also the leader; the only aggregator; a client; and all of them at once.
+    // Each server, so also the leader; the only aggregator; a client; and all of them at once. The
+    // second server also loses its disk.
     let faults: [&[usize]; 6] = [&[0], &[1], &[2], &[3], &[4], &[0, 1, 2, 3]];
     for victims in faults.iter().cycle().take(cycles * faults.len()) {
         let before = reader.lines().len();
@@ -79,6 +80,9 @@ fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
                 acknowledged.extend(clients[0].landed());
                 clients[0] = start_client();
             }
+        }
+        if *victims == [1] {
+            std::fs::remove_dir_all(tool.path("server-2.data")).unwrap();
         }
         for &victim in victims.iter().filter(|victim| **victim < commands.len()) {
             roles[victim] = tool.start(commands[victim]);

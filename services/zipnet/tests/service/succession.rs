@@ -10,7 +10,7 @@ use {
 
 const OPERATOR: u8 = 9;
 
-// Guarantees: Z4
+// Guarantees: Z1
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_get_one_history_and_writers_lose_nothing_across_two_successions() {
     let cluster = Cluster::new(4).await;

@@ -283,7 +283,7 @@ impl World {
     }
 }
 
-// Guarantees: Z3
+// Guarantees: Z1
 #[test]
 fn every_acknowledged_message_is_read_once_whichever_role_dies_when() {
     let seeds = std::env::var("ZIPNET_SEEDS").map_or(3, |count| count.parse().unwrap());

@@ -294,7 +294,7 @@ fn the_committee_refuses_forged_commands_and_second_partials() {
     assert_eq!(stage.committee.records()[0].body.garbled, 0);
 }
 
-// Guarantees: Z3
+// Guarantees: Z1
 #[test]
 fn readers_refuse_forged_replayed_and_forked_records() {
     let histories = [1, 2].map(|number| {

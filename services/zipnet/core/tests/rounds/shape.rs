@@ -9,7 +9,7 @@ fn size(value: &impl serde::Serialize) -> usize {
     postcard::to_stdvec(value).unwrap().len()
 }
 
-// Guarantees: Z2
+// Guarantees: Z1
 #[test]
 fn talking_and_silent_clients_send_and_receive_the_same_sizes() {
     let mut stage = Stage::new(params(), 4);
