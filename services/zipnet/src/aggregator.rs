@@ -78,6 +78,11 @@ impl Untyped {
 
 impl Shared {
     async fn accept(self: Arc<Self>, envelope: Envelope) -> Result<(), Refusal> {
+        // Checked first, so that an oversized envelope is not held while it waits.
+        if envelope.vector.len() != self.params.vector_bytes() {
+            self.meter.refused(&Refusal::Malformed);
+            return Err(Refusal::Malformed);
+        }
         // The client may have heard of the round from a faster server.
         let mut fold = self.fold.subscribe();
         let is_known =
