@@ -2,9 +2,9 @@
 
 use {
     crate::{Hash, Params, Refusal, params::TAG_BYTES},
-    aes::Aes128,
+    aes::Aes128Enc,
     ctr::{
-        Ctr128BE,
+        Ctr64BE,
         cipher::{KeyIvInit, StreamCipher},
     },
     hkdf::Hkdf,
@@ -56,7 +56,7 @@ pub fn apply(params: &Params, round: u64, header: &Hash, key: &Secret, vector: &
     for (label, part) in [(SCHEDULE_LABEL, schedule), (MESSAGES_LABEL, messages)] {
         let mut key = Zeroizing::new([0; 16]);
         keys.expand(label, &mut *key).expect("the key is short");
-        Ctr128BE::<Aes128>::new((&*key).into(), &iv.into()).apply_keystream(part);
+        Ctr64BE::<Aes128Enc>::new((&*key).into(), &iv.into()).apply_keystream(part);
     }
 }
 
