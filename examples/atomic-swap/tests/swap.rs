@@ -210,19 +210,6 @@ fn kill_at_each_step(victim: &str) {
     let own = STEPS.iter().filter(|(role, _)| *role == victim);
     let aborts = own.map(|step| (*step, [2, 5_000], NO_DOLLARS));
     let cases: Vec<_> = commits.chain(aborts).collect();
-    // A restarted server answers only after about 2 s, so several worlds wait side by side.
-    let worlds = if victim == "user" { 1 } else { 3 };
-    thread::scope(|scope| {
-        for cases in cases.chunks(cases.len().div_ceil(worlds)) {
-            scope.spawn(move || kill_in_each_case(victim, cases));
-        }
-    });
-}
-
-/// The step at which to kill, the amounts of the swap, and its right outcome.
-type Case = ((&'static str, &'static str), [u64; 2], &'static str);
-
-fn kill_in_each_case(victim: &str, cases: &[Case]) {
     let mut world = World::start();
     for (number, &(step, amounts, expected)) in cases.iter().enumerate() {
         let id = format!("swap-{number}");
