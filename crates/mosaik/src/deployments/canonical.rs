@@ -23,6 +23,11 @@ use {
 ///
 /// Floating-point numbers are left out, because equal numbers can have different bits. To encode
 /// an enum, write a number for the variant and then the variant's fields.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be part of a deployment's id",
+    note = "mark an `Access` with `#[access(n)]`, and another `Configuration` with `#[nested(n)]`",
+    note = "use an integer instead of a floating-point number, or implement `Canonical`"
+)]
 pub trait Canonical {
     /// Appends the encoding to `out`.
     ///

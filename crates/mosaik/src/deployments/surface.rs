@@ -11,10 +11,14 @@ use {
         network::Network,
         primitives::{Datum, UniqueId},
         streams::{Streams, consumer, producer},
-        tickets::TicketValidator,
+        tickets::{Policy, TicketValidator},
     },
+    core::time::Duration,
     std::sync::Arc,
 };
+
+/// How long a program has to add its tickets after it opens a collection.
+const TICKET_DELAY: Duration = Duration::from_secs(2);
 
 /// The numbers are part of the deployment's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,7 +157,28 @@ impl Surface {
 
     pub fn writer<C: CollectionFromDef>(&self, index: usize, network: &Network) -> C::Writer {
         let (id, config) = self.collection(index);
+        self.check_membership(&self.items[index]);
         C::writer_with_config(network, id, config)
+    }
+
+    /// Warns if this node fails a collection's `users` rule. A server with only its own ticket would
+    /// otherwise write to a collection that no user accepts it in, and notice nothing.
+    fn check_membership(&self, item: &Item) {
+        if item.users.is_open() {
+            return;
+        }
+        let (discovery, name) = (self.node.discovery.clone(), item.name);
+        let network = *discovery.me().network_id();
+        let policy = Policy::of_writers(&network, "its own collection", item.users.validators());
+        self.node.discovery.tasks().spawn(async move {
+            tokio::time::sleep(TICKET_DELAY).await;
+            if let Err(why) = policy.admit(&discovery.my_info()).await {
+                tracing::warn!(
+                    "no other node will see this node's writes to the collection `{name}`: every \
+                     member, servers included, must satisfy its `users` rule, but {why}"
+                );
+            }
+        });
     }
 
     fn collection(&self, index: usize) -> (UniqueId, CollectionConfig) {

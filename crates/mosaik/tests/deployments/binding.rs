@@ -150,23 +150,13 @@ async fn two_deployments_of_one_name_share_a_network_without_cross_talk() {
 
 #[tokio::test]
 async fn a_mismatch_after_binding_is_logged_once() {
-    let directory = testkit::TempDir::new("log");
-    let path = directory.file("log");
-    let logger = tracing_subscriber::fmt().with_writer(std::fs::File::create(&path).unwrap());
-    // While only one subscriber exists, `tracing` disables an event for all threads if a thread
-    // without that subscriber reaches the event first.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-    // The runtime has one thread, so this subscriber sees the events of all its tasks.
-    let _logging = tracing::subscriber::set_default(logger.finish());
+    let log = super::capture_log();
     let (client, operator) = two_nodes().await;
     let at = |epoch| Config {
         instance: Instance::new("front").with_epoch(epoch),
         ..FRONT
     };
-    let warnings = || {
-        let log = std::fs::read_to_string(&path).unwrap();
-        log.matches("advertises another deployment").count()
-    };
+    let warnings = || log().matches("advertises another deployment").count();
     let handles = Desk::serve(&client, &FRONT).unwrap().handles();
     let is_listed = || !handles.binding().mismatches().is_empty();
     let server = Desk::serve(&operator, &at(1)).unwrap();

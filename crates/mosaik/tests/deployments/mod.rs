@@ -101,6 +101,23 @@ fn make_clerk(node: &Network) {
     node.discovery().add_ticket(Clerks::ticket(b"clerk"));
 }
 
+/// Returns a function that reads what this thread has logged since.
+fn capture_log() -> impl Fn() -> String {
+    let directory = testkit::TempDir::new("log");
+    let path = directory.file("log");
+    let logger = tracing_subscriber::fmt().with_writer(std::fs::File::create(&path).unwrap());
+    // While only one subscriber exists, `tracing` disables an event for all threads if a thread
+    // without that subscriber reaches the event first.
+    let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    // A test's runtime has one thread, so this subscriber sees the events of all its tasks.
+    let logging = tracing::subscriber::set_default(logger.finish());
+    let guards = (logging, second, directory);
+    move || {
+        let _ = &guards;
+        std::fs::read_to_string(&path).unwrap()
+    }
+}
+
 /// Waits until `node` knows the current entry of `peer`.
 async fn sees(node: &Network, peer: &Network) {
     until("the entry arrives", || {

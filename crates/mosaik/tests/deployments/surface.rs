@@ -95,3 +95,16 @@ async fn a_node_without_a_ticket_cannot_call_or_write() {
         "{write:?}"
     );
 }
+
+#[tokio::test]
+async fn a_writer_that_fails_the_users_rule_of_its_collection_is_told() {
+    let log = super::capture_log();
+    let network = node(network_id()).await;
+    let config = Config {
+        clients: clerks(),
+        ..FRONT
+    };
+    let _notes = Desk::serve(&network, &config).unwrap().notes(&network);
+    let is_told = || log().contains("writes to the collection `notes`");
+    until("the warning", is_told).await;
+}
