@@ -88,7 +88,7 @@ impl Shared {
         let is_known =
             |fold: &Option<Fold>| fold.as_ref().is_some_and(|f| f.round() >= envelope.round);
         // After a timeout, the envelope is refused below.
-        drop(timeout(self.params.round_period, fold.wait_for(is_known)).await);
+        drop(timeout(self.params.round_deadline, fold.wait_for(is_known)).await);
         let mut answer = Err(Refusal::Unavailable);
         self.fold.send_if_modified(|fold| {
             let Some(fold) = fold else { return false };

@@ -29,7 +29,8 @@ pub struct ShuffleWindow {
     /// How long aggregators collect envelopes. Must be shorter than the period.
     #[content(4)]
     pub fold_deadline: Duration,
-    /// The time after which an unfinished round is aborted. At least the period.
+    /// How long a round waits for missing envelopes, and then again for the servers. At least the
+    /// period. Clients whose envelopes take longer are left out.
     #[content(5)]
     pub round_deadline: Duration,
 }

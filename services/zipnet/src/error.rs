@@ -31,8 +31,8 @@ pub enum Error {
         /// The size of this message.
         actual: usize,
     },
-    /// The network has closed, or the deployment has ended without a successor that this process
-    /// can follow.
+    /// The network has closed, the servers have lost their history, or the deployment has a
+    /// successor that this process cannot follow. The last two are logged.
     #[error("the client has stopped")]
     Closed,
     /// The configuration pins keys for this role, and the node has none of them.
@@ -50,6 +50,12 @@ pub enum Error {
     /// The server's copy of the committee's state has stopped.
     #[error("the committee's group has ended on this server: {0}")]
     Halted(String),
+    /// The servers no longer have records that this process has verified.
+    #[error(
+        "the servers' history lacks records that were already published, so they have lost their \
+         data; restart this process to use their new history"
+    )]
+    HistoryLost,
     /// A successor is invalid.
     #[error(transparent)]
     Successor(#[from] SuccessorError),

@@ -59,11 +59,10 @@ impl Follower {
         }
     }
 
-    /// Leaves a server that has sent an invalid record.
-    pub(crate) async fn distrust(&mut self, refusal: &Refusal) {
-        tracing::warn!(%refusal, "refused a record from a server; trying another server");
+    /// Leaves a server whose records are invalid or missing.
+    pub(crate) async fn leave(&mut self) {
         self.answers = None;
-        sleep(10 * RETRY_DELAY).await;
+        sleep(5 * RETRY_DELAY).await;
     }
 
     async fn receive(&mut self, from: Option<u64>) -> Result<Event, String> {

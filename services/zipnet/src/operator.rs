@@ -10,7 +10,7 @@ use {
     core::time::Duration,
     mosaik::{
         Digest, Network, SecretKey,
-        deployments::{BindOptions, Deployment, Successor},
+        deployments::{BindError, BindOptions, Deployment, Successor},
         functions::CallError,
     },
     tokio::time::{Instant, sleep},
@@ -45,7 +45,14 @@ impl Untyped {
         // record is never published.
         sign(u64::MAX, Digest::zero())?;
         let options = BindOptions::default().allow_superseded(true);
-        let next = Service::bind_with(network, new, options).await?;
+        let next = match Service::bind_with(network, new, options).await {
+            Err(BindError::FingerprintMismatch { .. } | BindError::NotServed) => {
+                return Err(Error::Succession(
+                    "none of its servers is running; start them first",
+                ));
+            }
+            bound => bound?,
+        };
         order(&next, &new_params, Order::Inspect).await?;
         let old = Service::bind_with(network, self, options).await?;
 

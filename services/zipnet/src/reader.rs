@@ -24,8 +24,8 @@ use {
 ///
 /// It fetches records only as fast as it is polled. A reader that falls behind by more than the
 /// retention misses messages and logs a warning; [`Reader::with_meta`] reports such gaps as items.
-/// Messages that do not decode are skipped. The stream ends when the network closes, or when the
-/// deployment has a successor that this process cannot follow.
+/// Messages that do not decode are skipped. The stream ends when the network closes. It also ends,
+/// and logs why, if the servers have lost their history or a successor cannot be followed.
 pub struct Reader<D>(Entries<D>);
 
 /// A [`Reader`] that also yields where each message was published, and what is missing.
@@ -146,8 +146,8 @@ impl Reading {
                     }));
             }
             Err(refusal) => {
-                Meter::new(&self.version.params, Role::Reader).refused(&refusal);
-                self.follower.distrust(&refusal).await;
+                let follower = &mut self.follower;
+                self.version.refused(follower, Role::Reader, &refusal).await;
             }
         }
     }

@@ -4,7 +4,8 @@ use {
     crate::{
         Error, Role, Untyped,
         config::Settings,
-        follower::Follower,
+        follower::{Follower, Problem},
+        meter::Meter,
         service::{Service, ServiceHandles},
     },
     bytes::Bytes,
@@ -16,11 +17,16 @@ use {
     serde::{Deserialize, Serialize},
     std::sync::Arc,
     tokio::time::Instant,
-    zipnet_core::{Chain, Event, Params},
+    zipnet_core::{Chain, Event, Params, Refusal},
 };
 
 /// How long to wait for the last records of a superseded deployment whose servers do not answer.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A server may briefly be behind. After this many signs of that in a row, others are tried.
+const DOUBTS_TO_LEAVE: u32 = 4;
+/// After this many, no server has the records.
+const DOUBTS_TO_STOP: u32 = 20;
 
 /// The payload of a successor record.
 #[derive(Serialize, Deserialize)]
@@ -55,6 +61,9 @@ pub(crate) struct Version {
     pub(crate) handles: ServiceHandles,
     /// The time spent waiting in vain since the last record, after the successor became known.
     stalled: Duration,
+    /// How often in a row a server's history did not contain the records read so far.
+    doubts: u32,
+    problem: Problem,
 }
 
 impl Version {
@@ -96,6 +105,8 @@ impl Version {
             params,
             handles,
             stalled: Duration::ZERO,
+            doubts: 0,
+            problem: Problem::default(),
         }
     }
 
@@ -125,12 +136,39 @@ impl Version {
         } else if matches!(event, Some(Event::Record(_))) {
             self.stalled = Duration::ZERO;
         }
+        if let Some(Event::Status(status)) = &event {
+            let (latest, wanted) = (status.head.round, chain.next_round().unwrap_or(0));
+            if chain.is_missing_from(status.head) {
+                self.doubts += 1;
+                if self.doubts >= DOUBTS_TO_LEAVE {
+                    follower.leave().await;
+                }
+            } else if wanted > latest.saturating_add(1) {
+                self.problem.note(format_args!(
+                    "waiting for round {wanted}; the latest is {latest}"
+                ));
+            } else {
+                self.doubts = 0;
+                self.problem.clear();
+            }
+        }
         event
+    }
+
+    /// Counts a record that `role` refused, and moves to another server.
+    pub(crate) async fn refused(&mut self, follower: &mut Follower, role: Role, why: &Refusal) {
+        Meter::new(&self.params, role).refused(why);
+        tracing::warn!(%why, "refused a record; trying another server");
+        self.doubts += u32::from(*why == Refusal::Fork);
+        follower.leave().await;
     }
 
     /// Moves to the successor, if there is one and `chain` has reached the end of this version or
     /// cannot get there. After an error, the caller must stop.
     pub(crate) fn advance(&mut self, chain: &Chain) -> Result<Option<Ending>, Error> {
+        if self.doubts >= DOUBTS_TO_STOP {
+            return Err(Error::HistoryLost);
+        }
         let binding = self.handles.binding();
         let Some(successor) = binding.successor() else {
             return Ok(None);

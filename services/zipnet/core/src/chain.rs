@@ -11,6 +11,8 @@ pub struct Chain {
     /// The first round that has not been read, or `None` until a server has named the present.
     next_round: Option<u64>,
     head: Option<Head>,
+    /// The latest round that is known to have a record.
+    published: u64,
 }
 
 impl Chain {
@@ -19,6 +21,7 @@ impl Chain {
         Self {
             next_round: Some(round.max(1)),
             head: None,
+            published: 0,
         }
     }
 
@@ -34,7 +37,15 @@ impl Chain {
 
     /// Sets the position of a chain that starts at the present.
     pub fn start(&mut self, round: u64) {
-        self.next_round.get_or_insert(round.max(1));
+        if self.next_round.is_none() {
+            (self.next_round, self.published) = (Some(round.max(1)), round.saturating_sub(1));
+        }
+    }
+
+    /// Returns whether a history that ends with `end` lacks a record that this chain knows of.
+    pub fn is_missing_from(&self, end: Head) -> bool {
+        let is_replaced = |ours: Head| ours.round == end.round && ours != end;
+        end.round < self.published || self.head.is_some_and(is_replaced)
     }
 
     /// Returns the rounds up to `round` that have not been read.
@@ -56,7 +67,7 @@ impl Chain {
         let gap = self.unread(previous.round);
         Refusal::Fork.unless(gap.is_some() || self.head.is_none_or(|ours| ours == previous))?;
         self.next_round = Some(head.round.saturating_add(1));
-        self.head = Some(head);
+        (self.head, self.published) = (Some(head), head.round);
         Ok(gap)
     }
 }

@@ -1,7 +1,9 @@
 //! [`Feed`]: what a server tells one reader, client or aggregator.
 
 use {
-    crate::{ClientId, Committee, Entropy, Header, Peer, Record, ServerId, receipt::SealedReceipt},
+    crate::{
+        ClientId, Committee, Entropy, Head, Header, Peer, Record, ServerId, receipt::SealedReceipt,
+    },
     serde::{Deserialize, Serialize},
     std::sync::Arc,
 };
@@ -35,6 +37,8 @@ pub enum Event {
 /// The conditions on which the next round depends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
+    /// The latest record.
+    pub head: Head,
     /// The running servers.
     pub roster: Vec<ServerId>,
     /// The number of clients that are registered with all of them.
@@ -126,6 +130,7 @@ impl Feed {
             Audience::Reader | Audience::Aggregator => None,
         };
         Status {
+            head: committee.head(),
             roster: committee.roster(),
             clients: members.len() as u32,
             registered,

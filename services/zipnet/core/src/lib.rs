@@ -46,6 +46,6 @@ pub use {
     refusal::Refusal,
     registration::{ClientId, ClientKeys, Grant, Peer, Registering, ServerId},
     round::{Aggregate, Envelope, Header, Member, Partial},
-    server::Server,
+    server::{Leader, Server},
     vector::Reservation,
 };

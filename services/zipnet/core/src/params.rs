@@ -37,7 +37,7 @@ pub struct Params {
     pub round_period: Duration,
     /// How long aggregators collect envelopes before they forward them.
     pub fold_deadline: Duration,
-    /// The time after which a round that lacks envelopes or partials is aborted.
+    /// How long a round waits for missing envelopes, and then again for missing partials.
     pub round_deadline: Duration,
     /// The servers' keys. If there are none, any key is accepted.
     pub servers: Vec<PublicKey>,

@@ -36,7 +36,23 @@ pub struct Server {
     released: Option<(u64, Partial)>,
     /// The latest round that this server saw open, and when.
     opened: Option<(u64, Duration)>,
+    /// When it saw that round stop accepting envelopes.
+    closed: Option<Duration>,
     next_opening: Duration,
+}
+
+/// What the committee's leader knows beyond the replicated state.
+pub struct Leader<'a> {
+    /// The other members of the group that it is connected to.
+    pub connected: &'a [Peer],
+    /// Returns whether a client's node is still on the network.
+    pub is_present: &'a dyn Fn(&Peer) -> bool,
+}
+
+impl fmt::Debug for Leader<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Leader").finish_non_exhaustive()
+    }
 }
 
 struct Session {
@@ -60,6 +76,7 @@ impl Server {
             sessions: BTreeMap::new(),
             released: None,
             opened: None,
+            closed: None,
             next_opening: Duration::ZERO,
         }
     }
@@ -152,20 +169,20 @@ impl Server {
     /// Returns the next command that this server should execute. Call it whenever the state has
     /// changed, at [`Server::next_deadline`], and a few times per second.
     ///
-    /// The leader passes the other members that it is connected to. An error means that the server
-    /// refused to unblind the round; it then drops its sessions, and all clients register again.
+    /// An error means that the server refused to unblind the round. It then drops its sessions, and
+    /// all clients register again.
     pub fn poll(
         &mut self,
         committee: &Committee,
         now: Duration,
-        connected_to_leader: Option<&[Peer]>,
+        leader: Option<&Leader<'_>>,
     ) -> Result<Option<Command>, Refusal> {
         self.observe(committee, now);
         let action = self.duty(committee, now).inspect_err(|_| {
             self.sessions.clear();
             self.id.incarnation = self.entropy.bytes();
         })?;
-        let action = action.or_else(|| self.leaders_duty(committee, now, connected_to_leader?));
+        let action = action.or_else(|| self.leaders_duty(committee, now, leader?));
         Ok(action.map(|action| self.command(action)))
     }
 
@@ -178,11 +195,14 @@ impl Server {
     fn observe(&mut self, committee: &Committee, now: Duration) {
         let latest = committee.round();
         if latest > 0 && self.opened.is_none_or(|(round, _)| round != latest) {
-            self.opened = Some((latest, now));
+            (self.opened, self.closed) = (Some((latest, now)), None);
             // Keep the rhythm if the round was about on time, so that delays do not add up.
             let period = self.params.round_period;
             let is_on_time = now.abs_diff(self.next_opening) < period / 4;
             self.next_opening = period + if is_on_time { self.next_opening } else { now };
+        }
+        if committee.state.live.as_ref().is_some_and(Live::is_closed) {
+            self.closed.get_or_insert(now);
         }
         let first_needed = latest + u64::from(committee.state.live.is_none());
         let max_age = SESSION_LIFETIME + 2 * self.params.round_deadline + ADMISSION_TIMEOUT;
@@ -217,37 +237,42 @@ impl Server {
         Ok(expired.map(|id| Action::Evict(*id)))
     }
 
-    fn leaders_duty(&self, of: &Committee, now: Duration, connected: &[Peer]) -> Option<Action> {
+    fn leaders_duty(&self, of: &Committee, now: Duration, leader: &Leader<'_>) -> Option<Action> {
         let mut servers = of.state.registry.present();
-        let lost = servers.find(|(id, node)| *id != self.id && !connected.contains(node));
+        let lost = servers.find(|(id, node)| *id != self.id && !leader.connected.contains(node));
         if let Some((server, _)) = lost {
             return Some(Action::MarkAbsent(server));
         }
         match &of.state.live {
-            Some(live) => self.timeout(live, now.saturating_sub(self.opened?.1)),
+            Some(live) => self.timeout(of, live, now, leader),
             None => (now >= self.next_opening && of.can_open().is_ok())
                 .then_some(Action::Open(of.state.next_round)),
         }
     }
 
-    /// A round closes by itself once every client is in. Otherwise stragglers get a whole period,
-    /// because an envelope on a long link can take much longer than the fold deadline.
-    fn timeout(&self, live: &Live, age: Duration) -> Option<Action> {
-        let round = live.header.round;
-        if !live.is_closed()
-            && age >= self.params.round_period
-            && live.participants().len() >= self.params.min_participants as usize
-        {
-            return Some(Action::Close(round));
+    /// A round closes by itself once every client is in. Otherwise it waits until the deadline for
+    /// clients that may still send, because closing earlier would starve those on long links.
+    fn timeout(
+        &self,
+        of: &Committee,
+        live: &Live,
+        now: Duration,
+        leader: &Leader<'_>,
+    ) -> Option<Action> {
+        let (round, deadline) = (live.header.round, self.params.round_deadline);
+        if let Some(closed) = self.closed {
+            let is_late = now >= closed + deadline && live.awaited().next().is_some();
+            return is_late.then_some(Action::Abort(round));
         }
-        // Servers get their share of the round's time even if the two settings are equal.
-        let unblinding = self
-            .params
-            .round_period
-            .saturating_sub(self.params.fold_deadline);
-        let earliest = self.params.round_period + unblinding;
-        let is_late = age >= self.params.round_deadline.max(earliest);
-        (is_late && live.awaited().next().is_some()).then_some(Action::Abort(round))
+        let age = now.saturating_sub(self.opened?.1);
+        let may_send = |(id, peer)| of.state.registry.contains(id) && (leader.is_present)(peer);
+        if age < self.params.round_period || age < deadline && live.missing().any(may_send) {
+            None
+        } else if live.participants().len() >= self.params.min_participants as usize {
+            Some(Action::Close(round))
+        } else {
+            Some(Action::Abort(round))
+        }
     }
 }
 

@@ -106,6 +106,7 @@ pub(super) async fn join(network: &Network, deployment: &Untyped) -> Result<Arc<
         next_registration: Instant::now(),
         sending: None,
         problem: Problem::default(),
+        exclusion: Problem::default(),
         send_problem: Arc::default(),
     };
     tokio::spawn(engine.run());
@@ -124,6 +125,7 @@ struct Engine {
     next_registration: Instant,
     sending: Option<AbortOnDropHandle<()>>,
     problem: Problem,
+    exclusion: Problem,
     send_problem: Arc<Mutex<Problem>>,
 }
 
@@ -167,15 +169,21 @@ impl Engine {
                 .await
             {
                 Some(Event::Start(round)) => self.client.start(round),
-                Some(Event::Receipt(receipt)) => {
-                    let is_missed = self.client.receipt(&receipt) == Some(false);
-                    let missed = self.meter.counter("zipnet.envelopes_missed");
-                    missed.increment(is_missed.into());
-                }
+                Some(Event::Receipt(receipt)) => match self.client.receipt(&receipt) {
+                    Some(false) => {
+                        self.meter.counter("zipnet.envelopes_missed").increment(1);
+                        self.exclusion.note(
+                            "rounds keep ending without this client's envelope: they are being \
+                             aborted, or its link is too slow for the round deadline",
+                        );
+                    }
+                    Some(true) => self.exclusion.clear(),
+                    None => {}
+                },
                 Some(Event::Record(record)) => {
                     if let Err(refusal) = self.client.record(&record) {
-                        self.meter.refused(&refusal);
-                        self.follower.distrust(&refusal).await;
+                        let follower = &mut self.follower;
+                        self.version.refused(follower, Role::Client, &refusal).await;
                     }
                 }
                 Some(Event::Open(header)) => self.seal(&header),

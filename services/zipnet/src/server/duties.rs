@@ -5,10 +5,10 @@ use {
     crate::follower::{Problem, why_paused},
     bytes::Bytes,
     core::time::Duration,
-    mosaik::deployments::Successor,
+    mosaik::{PeerId, deployments::Successor},
     std::{sync::Arc, time::Instant},
     tokio::time::{sleep, timeout},
-    zipnet_core::{Action, Command, Peer, Refusal},
+    zipnet_core::{Action, Command, Leader, Peer, Refusal},
 };
 
 /// The longest time between two checks of the deadlines.
@@ -84,9 +84,17 @@ impl Shared {
                 .map(|bond| *bond.peer().id().as_bytes())
                 .collect::<Vec<Peer>>()
         });
+        let is_present = |peer: &Peer| {
+            let (peer, catalog) = (PeerId::from_bytes(peer), self.discovery.catalog());
+            peer.is_ok_and(|peer| peer == catalog.local_id() || catalog.get(&peer).is_some())
+        };
+        let leader = connected.as_deref().map(|connected| Leader {
+            connected,
+            is_present: &is_present,
+        });
         let mut secrets = self.secrets.lock();
         let (started, now) = (Instant::now(), self.started.elapsed());
-        let polled = secrets.poll(&self.replica.state.read(), now, connected.as_deref());
+        let polled = secrets.poll(&self.replica.state.read(), now, leader.as_ref());
         let command = polled.unwrap_or_else(|refusal| {
             tracing::warn!(%refusal, "refused to unblind a round; all clients must register again");
             self.meter.refused(&refusal);
@@ -124,7 +132,8 @@ impl Shared {
         if !is_ready {
             if self.group.leader().is_none() {
                 reported.outage.note(format_args!(
-                    "waiting for {} of the {} servers, all with the same committee secret",
+                    "the committee has no leader: {} of its {} servers must run, with the same \
+                     committee secret and with the data that they had",
                     committee.params().majority(),
                     committee.params().committee_size,
                 ));

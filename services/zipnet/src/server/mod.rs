@@ -14,7 +14,7 @@ pub use start::{Server, ServerSettings};
 use {
     crate::{meter::Meter, service::ServiceServer},
     machine::{Machine, Replica},
-    mosaik::Group,
+    mosaik::{Group, discovery::Discovery},
     parking_lot::Mutex,
     std::{sync::Arc, time::Instant},
     zipnet_core::{Action, Command, Refusal, ServerId},
@@ -29,6 +29,8 @@ struct Shared {
     replica: Arc<Replica>,
     group: Group<Machine>,
     advert: ServiceServer,
+    /// The public network's.
+    discovery: Discovery,
     meter: Meter,
     started: Instant,
 }

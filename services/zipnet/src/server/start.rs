@@ -101,6 +101,7 @@ impl Untyped {
             replica,
             group: group.with_state_machine(machine).join(),
             advert,
+            discovery: network.discovery().clone(),
             meter: Meter::new(&params, Role::Server),
             started: Instant::now(),
         });

@@ -120,3 +120,25 @@ fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
             .all(|message| distinct.contains(message))
     );
 }
+
+#[test]
+fn clients_and_readers_stop_with_an_error_when_the_whole_history_is_lost() {
+    let tool = Tool::init("--servers 1");
+    let mut server = tool.start("server --key server-1.key");
+    let _aggregator = tool.start("aggregator --key aggregator.key");
+    let mut users = ["read --from 0", "cover", "cover", "submit --stay one two"]
+        .map(|command| tool.start(command));
+    assert!(
+        users[0]
+            .wait_written(|lines| (lines.len() == 2).then_some(()))
+            .is_some()
+    );
+    server.kill();
+    std::fs::remove_dir_all(tool.path("server-1.data")).unwrap();
+    let _server = tool.start("server --key server-1.key");
+    for user in &mut users {
+        assert_eq!(user.wait(seconds(120)).code(), Some(1));
+        let said = user.said().concat();
+        assert!(said.contains("they have lost their data"), "{said}");
+    }
+}

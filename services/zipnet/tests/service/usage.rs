@@ -20,7 +20,7 @@ fn a_configuration_error_names_its_line() {
     for (good, bad, cause) in [
         ("epoch = 0", "epoch = -1", "expected u32"),
         ("epoch = 0", "epoch 0", "expected `=`"),
-        ("epoch = 0", "min_servers = 1", "between 2 and 3"),
+        ("# min_servers = 2", "min_servers = 1", "between 2 and 3"),
         ("name = \"test\"", "name = \" \"", "printable text"),
         ("client_issuers", "client_issuer", "unknown field"),
         ("message_size = 240", "message_size = 0", "between 1 and"),
@@ -178,6 +178,7 @@ fn an_operator_runs_a_gated_deployment_and_replaces_it() {
     let mismatch = tool.fail("read --config next.toml");
     assert!(mismatch.contains("retention"), "{mismatch}");
     tool.write("next.toml", next.replace("epoch = 0", "epoch = 1"));
+    assert!(tool.fail("succeed next.toml").contains("start them first"));
     let next = tool.start("server -c next.toml --key server-1.key");
     let _next = tool.start("aggregator -c next.toml --key aggregator.key");
     next.wait_said("the next server", |line| (line == "ready").then_some(()));

@@ -75,6 +75,13 @@ impl Live {
         included.map(|(position, _)| position).collect()
     }
 
+    /// Returns the clients whose envelopes are not included.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = (&ClientId, &Peer)> {
+        let clients = self.header.clients.iter().zip(&self.recipients);
+        let missing = clients.filter(|(_, client)| client.envelope.is_none());
+        missing.map(|(member, client)| (&member.id, &client.peer))
+    }
+
     pub(super) fn attendance(&self) -> impl Iterator<Item = (&ClientId, bool)> {
         let clients = self.header.clients.iter().zip(&self.recipients);
         clients.map(|(member, client)| (&member.id, client.envelope.is_some()))

@@ -8,7 +8,7 @@ use {
 };
 
 /// A client is evicted after missing this many rounds in a row.
-const MAX_MISSED_ROUNDS: u8 = 3;
+const MAX_MISSED_ROUNDS: u8 = 2;
 /// How long a registration that some server lacks keeps its place when the registry is full.
 const INCOMPLETE_TIMEOUT_MS: u64 = 10_000;
 

@@ -10,7 +10,7 @@ use {
     std::{collections::BTreeSet, sync::Arc},
     zipnet_core::{
         Action, Audience, Chain, Client, Command, Committee, Entropy, Envelope, Event, Feed, Fold,
-        Outcome, Params, Refusal, Server,
+        Leader, Outcome, Params, Refusal, Server,
     },
 };
 
@@ -147,7 +147,11 @@ impl World {
             drop(replica.committee.apply(*now_ms, command.clone()));
         }
         replica.applied = self.log.len();
-        let leads = (running[0] == at).then_some(&connected[..]);
+        let leader = Leader {
+            connected: &connected,
+            is_present: &|_| true,
+        };
+        let leads = (running[0] == at).then_some(&leader);
         if let Some(command) = server.poll(&replica.committee, self.now, leads).unwrap() {
             drop(self.execute(command));
         }

@@ -2,7 +2,8 @@
 
 use {
     crate::stage::{Stage, datum, params},
-    zipnet_core::{Action, Chain, Event, Outcome, Params},
+    core::time::Duration,
+    zipnet_core::{Action, Chain, Event, Leader, Outcome, Params},
 };
 
 fn size(value: &impl serde::Serialize) -> usize {
@@ -26,7 +27,10 @@ fn talking_and_silent_clients_send_and_receive_the_same_sizes() {
             assert!(zeros.sum::<usize>() < envelope.vector.len() / 16);
         }
         let [talking, silent] = [0, 1].map(|at| stage.follow(at));
-        assert!(matches!(talking[..], [Event::Receipt(_), Event::Record(_)]));
+        assert!(matches!(
+            talking[..],
+            [Event::Receipt(_), Event::Record(_), Event::Status(_)]
+        ));
         assert_ne!(talking[0], silent[0]);
         assert!(talking.iter().map(size).eq(silent.iter().map(size)));
     }
@@ -139,4 +143,35 @@ fn a_message_whose_record_has_expired_is_not_sent_again() {
         Outcome::Unknown
     );
     assert_eq!(stage.clients[3].queued(), 0);
+}
+
+#[test]
+fn a_round_waits_for_slow_clients_but_not_for_those_that_have_left() {
+    // The period is 100 ms, and the deadline 300 ms.
+    for (sent, is_present, closes, expected_ms) in [
+        (3, true, true, 300),
+        (3, false, true, 100),
+        (2, true, false, 300),
+        (2, false, false, 100),
+    ] {
+        let mut stage = Stage::new(params(), 4);
+        let header = stage.open();
+        let envelopes = stage.seal(&header);
+        let aggregate = stage.fold(&header, &envelopes[..sent]).aggregate();
+        stage.execute(Action::Fold(aggregate.unwrap())).unwrap();
+        let leader = Leader {
+            connected: &[[1; 32], [2; 32]],
+            is_present: &|_| is_present,
+        };
+        let mut poll = |ms| {
+            let polled =
+                stage.servers[0].poll(&stage.committee, Duration::from_millis(ms), Some(&leader));
+            Some((ms, polled.unwrap()?.action))
+        };
+        let (ms, action) = (0..1000).step_by(10).find_map(&mut poll).unwrap();
+        assert_eq!(
+            (ms, matches!(action, Action::Close(_))),
+            (expected_ms, closes)
+        );
+    }
 }

@@ -53,7 +53,7 @@ impl Init {
         self.write()?;
         let directory = self.dir.display();
         eprintln!(
-            "Wrote {CONFIG_FILE} and the secret keys to {directory}. In that directory, start:"
+            "Wrote {CONFIG_FILE} and the secret keys to `{directory}`. In that directory, start:"
         );
         for number in 1..=self.servers {
             eprintln!("  zipnet server --key server-{number}.key");
@@ -121,6 +121,7 @@ servers = [
 {servers}]
 # Rounds need all servers. With min_servers = k of n, they need only k, but anonymity then needs
 # n - k + 1 honest servers instead of one.
+# min_servers = {majority}
 aggregators = [{aggregator}]
 # The keys that issue tickets. An empty list admits everybody.
 client_issuers = [{issuer}]
@@ -142,6 +143,7 @@ name = {network}
 peers = []
 relays = []
 ",
+            majority = self.servers / 2 + 1,
             name = quoted(&self.name),
             init = hex::encode(Digest::random().as_bytes()),
             text = text::MESSAGE_TYPE,

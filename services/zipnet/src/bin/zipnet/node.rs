@@ -16,7 +16,7 @@ use {
         network::{Preset, RelayMode},
         tickets::{Jwt, Ticket},
     },
-    std::{net::SocketAddr, path::PathBuf},
+    std::{collections::BTreeSet, net::SocketAddr, path::PathBuf},
     zipnet::{Error, Role, Untyped},
 };
 
@@ -76,16 +76,24 @@ impl Node {
                 peers.push(peer);
             }
         }
+        let mut addresses: BTreeSet<_> = self.bind.iter().copied().collect();
+        if addresses.is_empty() && preset == Preset::Isolated {
+            // This preset binds loopback, from which peers on other machines cannot be reached.
+            let remote = peers.iter().flat_map(EndpointAddr::ip_addrs);
+            addresses.extend(
+                remote
+                    .filter(|to| !to.ip().is_loopback())
+                    .map(|to| match to {
+                        SocketAddr::V4(_) => SocketAddr::from(([0; 4], 0)),
+                        SocketAddr::V6(_) => SocketAddr::from(([0u16; 8], 0)),
+                    }),
+            );
+        }
         let name = section.name.as_ref();
         let mut builder =
             Network::builder(name.map_or(zipnet::UNIVERSE, |name| name.0.0.as_str().into()))
                 .with_preset(preset)
-                .with_addresses(
-                    self.bind
-                        .iter()
-                        .copied()
-                        .collect::<std::collections::BTreeSet<_>>(),
-                )
+                .with_addresses(addresses)
                 .with_discovery(discovery::Config::builder().with_bootstrap(peers))
                 .with_prometheus_addr(self.metrics);
         if let Some(key) = key {

@@ -47,7 +47,7 @@ impl Submit {
                 0 if self.stay => Ok(()),
                 0 => Err("interrupted".into()),
                 count => Err(format!(
-                    "interrupted with {count} messages pending; the first may still be published"
+                    "interrupted before {count} of the messages landed; the first may still do so"
                 ).into()),
             },
             ended = self.send(&file.deployment, &network, lines, attended, &mut tally) => ended,
