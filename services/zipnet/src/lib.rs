@@ -58,6 +58,8 @@ mod operator;
 mod reader;
 mod server;
 mod service;
+#[cfg(test)]
+mod tests;
 mod typed;
 mod version;
 

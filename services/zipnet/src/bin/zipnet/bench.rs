@@ -3,7 +3,7 @@
 use {
     crate::Failure,
     core::time::Duration,
-    futures::{StreamExt, future::try_join_all},
+    futures::StreamExt,
     mosaik::{Digest, Network, SecretKey, network::Preset},
     std::{path::Path, sync::Arc, time::Instant},
     zipnet::{Config, DatumType, Entry, Role, ServerSettings, ShuffleWindow, Untyped},
@@ -134,7 +134,7 @@ impl Cluster {
             networks: Vec::new(),
             directory: tempfile::tempdir()?,
         };
-        for _ in 0..5 + clients {
+        for _ in 0..5 {
             cluster.networks.push(cluster.join().await?);
         }
         let (deployment, secret) = (&cluster.deployment, entropy().bytes());
@@ -151,10 +151,10 @@ impl Cluster {
                 .push(deployment.aggregate(network, None)?);
         }
         futures::future::join_all(cluster.servers.iter().map(zipnet::Server::ready)).await;
-        let submitters = cluster.networks[5..]
-            .iter()
-            .map(|network| deployment.submit(network));
-        for mut submitter in try_join_all(submitters).await? {
+        for _ in 0..clients {
+            let network = cluster.join().await?;
+            let mut submitter = deployment.submit(&network).await?;
+            cluster.networks.push(network);
             let message = bytes::Bytes::from(vec![1; MESSAGE_BYTES as usize]);
             let talk = async move { while submitter.send(message.clone()).await.is_ok() {} };
             cluster.talkers.spawn(talk);
