@@ -241,7 +241,7 @@ mod tests {
         }
     }
 
-    /// `sign` refuses these steps, but whoever holds the key can still make such records.
+    /// `sign` refuses these steps, but the holder of the key can still make such records.
     #[test]
     fn signed_steps_that_do_not_advance_by_one_epoch_are_refused() {
         use SuccessorError::{Cyclic, EpochSkipped};
