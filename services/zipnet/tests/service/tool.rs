@@ -5,8 +5,10 @@ use {
         fs,
         process::{Command, Stdio},
     },
-    testkit::{Process, TempDir, piped, seconds},
+    testkit::{Namespace, Process, TempDir, piped, seconds},
 };
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_zipnet");
 
 pub(crate) struct Tool(TempDir);
 
@@ -41,7 +43,16 @@ impl Tool {
     }
 
     pub(crate) fn start(&self, arguments: &str) -> Process {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_zipnet"));
+        self.spawn(Command::new(PROGRAM), arguments)
+    }
+
+    pub(crate) fn start_in(&self, machine: &Namespace, arguments: &str) -> Process {
+        let mut command = machine.enter();
+        command.arg(PROGRAM);
+        self.spawn(command, arguments)
+    }
+
+    fn spawn(&self, mut command: Command, arguments: &str) -> Process {
         piped(&mut command)
             .stdin(Stdio::piped())
             .args(arguments.split_whitespace())

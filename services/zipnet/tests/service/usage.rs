@@ -6,7 +6,7 @@ use {
         io::{Read, Write},
         net::{TcpListener, TcpStream},
     },
-    testkit::seconds,
+    testkit::{Namespace, or_skip, seconds},
 };
 
 #[test]
@@ -196,4 +196,51 @@ fn an_operator_runs_a_gated_deployment_and_replaces_it() {
             .concat()
             .contains("of epoch 0 are no longer available")
     );
+}
+
+/// Returns two machines at 10.7.0.1 and 10.7.0.2, joined by a cable.
+fn two_machines() -> Result<[Namespace; 2], String> {
+    let first = Namespace::hub()?;
+    let second = first.inner()?;
+    let cable = format!(
+        "link add wire type veth peer name wire netns {}\n",
+        second.id()
+    );
+    first.run(&["ip", "-batch", "-"], &cable)?;
+    for (number, machine) in (1..).zip([&first, &second]) {
+        let setup =
+            format!("addr add 10.7.0.{number}/24 dev wire\nlink set wire up\nlink set lo up\n");
+        machine.run(&["ip", "-batch", "-"], &setup)?;
+    }
+    Ok([first, second])
+}
+
+#[test]
+fn roles_on_two_machines_need_only_the_address_of_one_server() {
+    let Some([here, there]) = or_skip("network namespaces", two_machines()) else {
+        return;
+    };
+    let tool = Tool::init("--servers 2");
+    let config = tool
+        .read("zipnet.toml")
+        .replace("# preset = \"lan\"", "preset = \"isolated\"");
+    tool.write("zipnet.toml", &config);
+    let first = tool.start_in(&here, "server --key server-1.key --bind 10.7.0.1:7001");
+    let peer = first.wait_said("the address", |line| {
+        line.strip_prefix("listening as ").map(str::to_owned)
+    });
+    tool.write(
+        "zipnet.toml",
+        config.replace("peers = []", &format!("peers = [\"{peer}\"]")),
+    );
+
+    let _others = [
+        tool.start_in(&there, "server --key server-2.key"),
+        tool.start_in(&there, "aggregator --key aggregator.key"),
+        tool.start_in(&there, "cover"),
+        tool.start_in(&here, "cover"),
+    ];
+    let reader = tool.start_in(&here, "read --from 0");
+    tool.start_in(&there, "submit hello").succeed(seconds(120));
+    assert_eq!(reader.wait_lines(1), ["hello"]);
 }
