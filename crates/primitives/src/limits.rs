@@ -35,6 +35,13 @@ pub struct Limits {
     /// iroh closes the whole connection if a stream's unread data is split into more than 1,024
     /// pieces, which a larger window would make possible.
     pub substream_window_bytes: u32,
+    /// How many more unread bytes the busy sub-streams of one connection can have together if the
+    /// round trip takes 2 ms or longer. One sub-stream gets at most half of them. The lower value
+    /// of the two nodes applies, and 0 turns this off. Default and maximum: 32 MiB.
+    pub bulk_window_bytes: u32,
+    /// TCP connections that carry busy sub-streams to one nearby peer, and as many from it. All nodes
+    /// in a process use at most 64 together. 0 keeps all traffic on QUIC. At most 64. Default: 8.
+    pub sockets_per_peer: usize,
     /// Size of a frame on any sub-stream, and therefore of one encoded datum, in bytes.
     /// Default: 64 MiB.
     pub frame_bytes: usize,
@@ -78,6 +85,8 @@ impl Limits {
         greeting_bytes: 64 << 10,
         reply_bytes: 2 << 20,
         substream_window_bytes: 640 << 10,
+        bulk_window_bytes: 32 << 20,
+        sockets_per_peer: 8,
         frame_bytes: 64 << 20,
         entry_bytes: 1 << 20,
         catalog_entries: 65_536,
@@ -120,6 +129,13 @@ impl Limits {
                 1,
                 MAX_WINDOW_BYTES,
             ),
+            (
+                "bulk_window_bytes",
+                self.bulk_window_bytes as usize,
+                0,
+                MAX_BULK_WINDOW_BYTES,
+            ),
+            ("sockets_per_peer", self.sockets_per_peer, 0, MAX_SOCKETS),
             ("frame_bytes", self.frame_bytes, 1, MAX_UNIT_BYTES),
             ("catalog_entries", self.catalog_entries, 1, MAX_COUNT),
             ("crowd_above", self.crowd_above, 1, MAX_COUNT),
@@ -162,6 +178,11 @@ const MAX_UNIT_BYTES: usize = 1 << 30;
 const MAX_ENTRY_BYTES: usize = 16 << 20;
 /// The highest allowed value of [`Limits::substream_window_bytes`].
 const MAX_WINDOW_BYTES: usize = 640 << 10;
+/// The highest allowed value of [`Limits::bulk_window_bytes`]. A connection has too few QUIC streams
+/// for more.
+const MAX_BULK_WINDOW_BYTES: usize = 32 << 20;
+/// The highest allowed value of [`Limits::sockets_per_peer`].
+const MAX_SOCKETS: usize = 64;
 /// The lowest allowed value of [`Limits::gossip_bytes`].
 const MIN_GOSSIP_BYTES: usize = 512;
 
@@ -248,5 +269,7 @@ mod tests {
         // A larger window could make iroh close the whole connection.
         let name = refused(|l| l.substream_window_bytes += 1);
         assert_eq!(name, "substream_window_bytes");
+        assert_eq!(refused(|l| l.bulk_window_bytes += 1), "bulk_window_bytes");
+        assert_eq!(refused(|l| l.sockets_per_peer = max), "sockets_per_peer");
     }
 }

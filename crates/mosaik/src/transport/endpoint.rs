@@ -2,8 +2,9 @@
 
 use {
     super::{
-        ALPN,
+        LINK_ALPNS,
         address_book::AddressBook,
+        congestion,
         links::Others,
         preset::Preset,
         relay::{Everywhere, Gate, Relays},
@@ -21,10 +22,11 @@ use {
         },
     },
     mosaik_primitives::Limits,
-    std::collections::BTreeSet,
+    std::{collections::BTreeSet, sync::Arc},
 };
 
-/// Maximum unacknowledged bytes per connection, across all its sub-streams.
+/// Maximum unacknowledged bytes per connection, across all its sub-streams. Segments get
+/// [`Limits::bulk_window_bytes`] on top, so that they cannot use it up.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
 /// A connection's initial receive window, which limits how much data a peer can make us
 /// buffer before it is admitted. It grows as this side opens or accepts sub-streams.
@@ -32,8 +34,8 @@ pub(super) const UNREAD_BYTES: u64 = 4 << 20;
 /// Size of a connection's datagram receive buffer. It can be small: probes are nine bytes and are
 /// read immediately, and gossip connections never read datagrams.
 const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
-/// Maximum number of unidirectional streams per connection. Only gossip uses them. Any
-/// other connection is closed if the peer opens one.
+/// Maximum number of unidirectional streams per connection. They carry gossip, and the segments of
+/// sub-streams.
 const UNI_STREAMS: u32 = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -95,7 +97,7 @@ where
         .outbound()
         .endpoint()
         .secret_key(settings.secret_key.clone())
-        .alpns(vec![ALPN.to_vec()])
+        .alpns(LINK_ALPNS.map(Vec::from).into())
         .relay_mode(relays)
         .portmapper_config(portmapper(settings.preset))
         .transport_config(quic(settings.limits, settings.preset))
@@ -143,7 +145,7 @@ fn mtu_discovery() -> MtuDiscoveryConfig {
 ///
 /// Asking peers to send fewer ACKs would reduce latency, but noq 1.6.0 (iroh's QUIC library) panics
 /// if the frame with that request does not fit into its packet.
-fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
+pub(super) fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
     let window = VarInt::from_u32(limits.substream_window_bytes);
     // Set QUIC's stream limit above our per-peer quota, so that an excess stream gets a refusal
     // from us instead of being blocked by QUIC. The margin is needed because QUIC lets the peer
@@ -156,7 +158,8 @@ fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
         // each opened or accepted sub-stream, so that a stalled reader does not block the others.
         .receive_window(VarInt::from_u64(UNREAD_BYTES).unwrap_or(VarInt::MAX))
         .datagram_receive_buffer_size(Some(UNREAD_DATAGRAM_BYTES))
-        .send_window(SEND_WINDOW_BYTES)
+        .send_window(SEND_WINDOW_BYTES + u64::from(limits.bulk_window_bytes))
+        .congestion_controller_factory(Arc::new(congestion::Factory))
         .max_concurrent_bidi_streams(VarInt::from_u32(substreams))
         .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS))
         .initial_rtt(initial_rtt(preset))

@@ -6,6 +6,7 @@
 pub(crate) mod address_book;
 pub(crate) mod close;
 pub(crate) mod closer;
+mod congestion;
 pub(crate) mod endpoint;
 mod handshake;
 pub(crate) mod links;
@@ -25,4 +26,8 @@ pub use {
 };
 
 /// The ALPN protocol identifier of links.
-pub(crate) const ALPN: &[u8] = b"/mosaik/1";
+pub(crate) const ALPN: &[u8] = b"/mosaik/2";
+/// The identifier of links with older versions, whose sub-streams are plain QUIC streams.
+pub(crate) const PLAIN_ALPN: &[u8] = b"/mosaik/1";
+/// Both identifiers, the preferred one first.
+const LINK_ALPNS: [&[u8]; 2] = [ALPN, PLAIN_ALPN];

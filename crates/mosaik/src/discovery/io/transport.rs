@@ -19,15 +19,12 @@ use {
         peer::{PeerInfo, SignedPeerEntry},
         transport::{
             close::{GracefulShutdown, NotAllowed, ProtocolViolation, TooManyConnections},
-            links::{DatagramKind, Incoming, LinkError, LinkUse, Links, Protocol},
+            links::{DatagramKind, Incoming, LinkError, LinkUse, Links, Protocol, RecvStream},
         },
         util::PeerId,
     },
     bytes::{Bytes, BytesMut},
-    iroh::{
-        EndpointAddr,
-        endpoint::{RecvStream, VarInt},
-    },
+    iroh::{EndpointAddr, endpoint::VarInt},
     mosaik_primitives::{Digest, codec},
     mosaik_protocol::catalog::Input,
     parking_lot::Mutex,
@@ -359,7 +356,8 @@ impl Transport {
             opened.send.write_chunk(message).await.ok()?;
             opened.send.finish().ok()?;
             // Wait for the peer to finish its side, which acknowledges the whole message.
-            opened.recv.read_to_end(0).await.ok()
+            let answer = opened.recv.read_chunk(1).await.ok()?;
+            answer.is_none().then_some(())
         };
         match tokio::time::timeout(EXCHANGE_TIMEOUT, body).await {
             Ok(Some(_)) => Ok(()),

@@ -246,7 +246,7 @@ async fn timed_silent_peer_does_not_block_other_peers() {
         .await
         .unwrap();
     let mosaik = silent
-        .connect(victim.local().addr(), crate::transport::ALPN)
+        .connect(victim.local().addr(), crate::transport::PLAIN_ALPN)
         .await
         .unwrap();
     let gossip = silent

@@ -1,13 +1,14 @@
-//! The reading side of a lane: parses QUIC stream chunks into frames.
+//! The reading side of a lane: parses a sub-stream's chunks into frames.
 
 use {
     super::frame::{CONTROL_BYTES, Frame, FrameError, PREFIX},
+    crate::transport::links::RecvStream,
     bytes::{Buf, Bytes, BytesMut},
-    iroh::endpoint::{ReadError, RecvStream, VarInt},
+    iroh::endpoint::{ReadError, VarInt},
     mosaik_protocol::consensus::limits,
 };
 
-/// Maximum chunks per read. Each is at most one packet's payload.
+/// Maximum chunks per read. Over QUIC, each is one packet's payload.
 const CHUNKS: usize = 64;
 /// Frames up to this size are copied, so that a long-lived frame does not pin the receive buffer.
 /// Larger frames share that buffer.

@@ -7,10 +7,10 @@ use {
     },
     crate::{
         groups::link::Link,
-        transport::links::{Incoming, LinkError, Links, Protocol},
+        transport::links::{Incoming, LinkError, Links, Protocol, SendStream},
     },
     bytes::Bytes,
-    iroh::{EndpointAddr, endpoint::SendStream},
+    iroh::EndpointAddr,
     mosaik_primitives::{Digest, codec::Versioned},
     serde::{Deserialize, Serialize},
 };

@@ -2,14 +2,14 @@
 
 use {
     super::frame::{Frame, PREFIX},
-    crate::groups::link::Link,
+    crate::{groups::link::Link, transport::links::SendStream},
     bytes::{Bytes, BytesMut},
     core::{
         future::{Future, poll_fn},
         pin::pin,
         task::{Context, Poll, Waker},
     },
-    iroh::endpoint::{SendStream, VarInt},
+    iroh::endpoint::VarInt,
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::sync::Notify,

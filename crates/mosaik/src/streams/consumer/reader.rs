@@ -1,17 +1,18 @@
-//! Decodes items from the chunks of a QUIC stream.
+//! Decodes items from the chunks of a sub-stream.
 
 use {
     super::queue::Batch,
     crate::{
         primitives::Datum,
         streams::frame::{self, Control, Frame, FrameError, Parsed},
+        transport::links::RecvStream,
     },
     bytes::Bytes,
-    iroh::endpoint::{ReadError, RecvStream},
+    iroh::endpoint::ReadError,
     mosaik_primitives::shape::Reading,
 };
 
-/// Maximum number of chunks per read. A chunk is at most one packet's payload.
+/// Maximum number of chunks per read. Over QUIC, a chunk is one packet's payload.
 const MAX_CHUNKS: usize = 64;
 /// Maximum capacity that the buffer for partly received items keeps from one item to the next.
 const KEPT_BYTES: usize = 64 << 10;

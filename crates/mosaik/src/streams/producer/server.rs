@@ -22,11 +22,10 @@ use {
                 DifferentType, NoCapacity, NotAllowed, ProtocolViolation, Reason, StreamNotFound,
                 TooManyConnections, UnknownPeer,
             },
-            links::{Incoming, LinkUse},
+            links::{Incoming, LinkUse, RecvStream, SendStream},
         },
     },
     core::{convert::Infallible, future::pending},
-    iroh::endpoint::{RecvStream, SendStream},
     mosaik_primitives::{Digest, ShortFmtExt, codec::Versioned, shape::Mismatch},
     mosaik_protocol::subscription::Criteria,
     std::sync::Arc,
@@ -258,7 +257,7 @@ async fn run_subscription(
     }
 }
 
-/// A subscription's QUIC stream, and the guard that keeps its link open.
+/// A subscription's sub-stream, and the guard that keeps its link open.
 pub(super) struct Substream {
     pub(super) send: SendStream,
     pub(super) recv: RecvStream,

@@ -1,4 +1,4 @@
-//! Writes one subscription's items from the queue to its QUIC stream, in batches.
+//! Writes one subscription's items from the queue to its sub-stream, in batches.
 
 use {
     super::{
@@ -15,12 +15,12 @@ use {
         },
         transport::{
             close::{GracefulShutdown, NotAllowed, Reason, Success, TooSlow, UnexpectedClose},
-            links::LinkUse,
+            links::{LinkUse, SendStream},
         },
     },
     bytes::{Bytes, BytesMut},
     core::{future::poll_fn, sync::atomic::Ordering, time::Duration},
-    iroh::endpoint::{ApplicationClose, ConnectionError, SendStream, VarInt},
+    iroh::endpoint::{ApplicationClose, ConnectionError, VarInt},
     std::time::Instant,
 };
 

@@ -7,11 +7,12 @@ use {
         header::{Answer, Header, Protocol, ReadBodyError, ReadHeaderError, read_exact},
         pipe::Writer,
         reader::Reader,
+        substream::{RecvStream, Routes, SendStream},
         table::{Links, close},
     },
     crate::{
         transport::{
-            ALPN,
+            LINK_ALPNS,
             close::{
                 DifferentNetwork, HandshakeTimeout, InvalidAlpn, ProtocolViolation, Reason,
                 Success, TooManyConnections,
@@ -22,7 +23,7 @@ use {
     bytes::{Buf, Bytes},
     core::time::Duration,
     futures::{FutureExt, future::BoxFuture},
-    iroh::endpoint::{Connection, RecvStream, SendStream, VarInt},
+    iroh::endpoint::{Connection, VarInt},
     mosaik_primitives::Digest,
     std::sync::Arc,
     tokio::{
@@ -69,7 +70,7 @@ impl Incoming {
             Ok(Ok(())) => Some((self.send, self.recv, self.link.with_window())),
             Ok(Err(_)) => None,
             Err(_) => {
-                give_up(&mut Writer::Quic(self.send));
+                give_up(&mut Writer::Remote(self.send));
                 None
             }
         }
@@ -79,7 +80,7 @@ impl Incoming {
     /// before long-running work, and start the response with the output of [`accepted`].
     pub(crate) fn begin(self) -> Begun {
         Begun {
-            send: Writer::Quic(self.send),
+            send: Writer::Remote(self.send),
             recv: Reader::new(self.recv),
             link: Some(self.link),
             max_wait: self.max_wait,
@@ -100,7 +101,7 @@ impl Incoming {
         } = self;
         // Release the permit and discard incoming data before waiting.
         drop((greeting, permit, recv));
-        refuse(&mut Writer::Quic(send), reason.into(), max_wait).await;
+        refuse(&mut Writer::Remote(send), reason.into(), max_wait).await;
         drop(link);
     }
 }
@@ -280,7 +281,7 @@ impl Links {
             }
         };
         drop(permit);
-        if connection.alpn() == ALPN {
+        if LINK_ALPNS.contains(&connection.alpn()) {
             self.adopt(connection, false);
             return;
         }
@@ -306,18 +307,20 @@ impl Links {
         let connection = conn.connection.clone();
         let silence = tokio::time::sleep(self.0.limits.handshake_timeout);
         tokio::pin!(silence);
+        let segments = conn.routes.as_deref().map(Routes::intake);
         let error = loop {
             tokio::select! {
                 biased;
-                stream = connection.accept_uni() => match stream {
-                    Ok(_) => {
+                stream = connection.accept_uni() => match (stream, &segments) {
+                    (Ok(stream), Some(segments)) => segments.add(stream),
+                    (Ok(_), None) => {
                         self.0.meter.refused_substream(ProtocolViolation::REASON.text);
                         close(&connection, ProtocolViolation::REASON);
                     }
-                    Err(error) => break error,
+                    (Err(error), _) => break error,
                 },
                 stream = connection.accept_bi() => match stream {
-                    Ok((send, recv)) => self.accept_stream(&conn, send, recv),
+                    Ok(stream) => self.accept_stream(&conn, conn.substream(stream)),
                     Err(error) => break error,
                 },
                 datagram = connection.read_datagram() => match datagram {
@@ -341,7 +344,7 @@ impl Links {
         self.remove(&conn, &error);
     }
 
-    fn accept_stream(&self, conn: &Arc<Conn>, mut send: SendStream, recv: RecvStream) {
+    fn accept_stream(&self, conn: &Arc<Conn>, (mut send, recv): (SendStream, RecvStream)) {
         let Some(permit) = self.0.substreams.try_acquire(conn.peer(), [1]) else {
             let reason = TooManyConnections::REASON;
             self.0.meter.refused_substream(reason.text);
@@ -378,6 +381,10 @@ impl Links {
         };
         match admitted.await {
             Ok((server, header, permit)) => {
+                // Anybody may use discovery.
+                if header.protocol != Protocol::Discovery {
+                    recv.trust();
+                }
                 server(Incoming {
                     peer: link.peer(),
                     resource: header.resource,
@@ -393,7 +400,7 @@ impl Links {
             Err(Unserved::Refused(reason)) => {
                 self.0.meter.refused_substream(reason.text);
                 drop(recv);
-                refuse(&mut Writer::Quic(send), reason, max_wait).await;
+                refuse(&mut Writer::Remote(send), reason, max_wait).await;
             }
             Err(Unserved::Ended) => {}
         }

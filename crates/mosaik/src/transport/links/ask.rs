@@ -221,10 +221,10 @@ impl Links {
             resource: request.resource,
             greeting: request.greeting.clone(),
         };
-        let opened = link.connection().open_bi().await;
+        let opened = link.conn().open_substream().await;
         let (send, recv) = opened.map_err(|error| Unanswered::NotSent(error.into()))?;
         let line = RequestStream {
-            send: Writer::Quic(send),
+            send: Writer::Remote(send),
             recv: Reader::new(recv),
             link: Some(link),
             requests: 0,

@@ -1,17 +1,21 @@
 //! A connection and its usage count.
 
 use {
-    super::{share::Share, table::close},
+    super::{
+        share::Share,
+        substream::{RecvStream, Routes, SendStream},
+        table::close,
+        window::{ReceiveWindow, Reservation},
+    },
     crate::{
         transport::{
             PeerPath,
             close::{DifferentNetwork, Reason},
-            endpoint::UNREAD_BYTES,
         },
         util::PeerId,
     },
     core::time::Duration,
-    iroh::endpoint::{Connection, VarInt},
+    iroh::endpoint::{self as quic, Connection, ConnectionError},
     parking_lot::Mutex,
     std::sync::{
         Arc,
@@ -30,7 +34,9 @@ pub(crate) struct Conn {
     dialled: bool,
     /// The peer's quotas, shared with its other connections.
     share: Arc<Share>,
-    windows: Mutex<Windows>,
+    window: Arc<ReceiveWindow>,
+    /// `None` if the peer runs an older version.
+    pub(super) routes: Option<Arc<Routes>>,
     /// Number of [`LinkUse`] guards, combined with the [`RETIRED`] flag.
     users: AtomicUsize,
     idle_since: Mutex<Instant>,
@@ -50,23 +56,20 @@ pub(crate) struct Conn {
 }
 
 impl Conn {
-    /// Wraps a connection. `window_bytes` is the receive window of each sub-stream.
     pub(super) fn new(
         connection: Connection,
         dialled: bool,
         share: Arc<Share>,
-        window_bytes: u32,
+        window: Arc<ReceiveWindow>,
+        routes: Option<Arc<Routes>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: connection.remote_id(),
             connection,
             dialled,
             share,
-            windows: Mutex::new(Windows {
-                each: window_bytes,
-                used: 0,
-                peak: 0,
-            }),
+            window,
+            routes,
             users: AtomicUsize::new(0),
             idle_since: Mutex::new(Instant::now()),
             lost: AtomicBool::new(false),
@@ -80,6 +83,21 @@ impl Conn {
 
     pub(super) const fn peer(&self) -> PeerId {
         self.peer
+    }
+
+    pub(super) async fn open_substream(&self) -> Result<(SendStream, RecvStream), ConnectionError> {
+        let (send, mut recv) = self.substream(self.connection.open_bi().await?);
+        recv.trust();
+        Ok((send, recv))
+    }
+
+    /// Makes a sub-stream of one of this connection's QUIC streams.
+    pub(super) fn substream(
+        &self,
+        (send, recv): (quic::SendStream, quic::RecvStream),
+    ) -> (SendStream, RecvStream) {
+        let routes = self.routes.as_ref();
+        (SendStream::new(send, routes), RecvStream::new(recv, routes))
     }
 
     pub(super) fn share(&self) -> &Share {
@@ -120,7 +138,8 @@ impl Conn {
     /// Returns the bytes sent and received since the last call.
     pub(super) fn take_bytes(&self) -> (u64, u64) {
         let stats = self.connection.stats();
-        let now = (stats.udp_tx.bytes, stats.udp_rx.bytes);
+        let (sent, received) = self.routes.as_deref().map_or((0, 0), Routes::socket_bytes);
+        let now = (stats.udp_tx.bytes + sent, stats.udp_rx.bytes + received);
         let before = std::mem::replace(&mut *self.counted.lock(), now);
         (
             now.0.saturating_sub(before.0),
@@ -176,50 +195,12 @@ impl Conn {
     }
 }
 
-/// Counts opened and accepted sub-streams to size the connection's receive window.
-///
-/// The window never shrinks, because QUIC cannot revoke flow control credit. After a shrink
-/// the peer would keep its credit, and growing the window again would grant it more.
-#[derive(Debug)]
-struct Windows {
-    /// Window size per sub-stream, in bytes.
-    each: u32,
-    used: u32,
-    /// Peak number of concurrent sub-streams.
-    peak: u32,
-}
-
-/// A sub-stream's reservation in its connection's receive window.
-#[derive(Debug)]
-struct Window(Arc<Conn>);
-
-impl Window {
-    fn open(conn: Arc<Conn>) -> Self {
-        let mut windows = conn.windows.lock();
-        windows.used += 1;
-        if windows.used > windows.peak {
-            windows.peak = windows.used;
-            let bytes = UNREAD_BYTES + u64::from(windows.peak) * u64::from(windows.each);
-            let window = VarInt::from_u64(bytes).unwrap_or(VarInt::MAX);
-            conn.connection.set_receive_window(window);
-        }
-        drop(windows);
-        Self(conn)
-    }
-}
-
-impl Drop for Window {
-    fn drop(&mut self) {
-        self.0.windows.lock().used -= 1;
-    }
-}
-
 /// A guard that keeps a connection open and enables its liveness checks.
 #[derive(Debug)]
 pub(crate) struct LinkUse {
     conn: Arc<Conn>,
     /// The receive window reservation, if this guard belongs to a sub-stream.
-    window: Option<Arc<Window>>,
+    window: Option<Arc<Reservation>>,
 }
 
 impl LinkUse {
@@ -230,7 +211,7 @@ impl LinkUse {
 
     /// Reserves receive window for a sub-stream, so that its unread data cannot block others.
     pub(crate) fn with_window(mut self) -> Self {
-        self.window = Some(Arc::new(Window::open(Arc::clone(&self.conn))));
+        self.window = Some(Arc::new(self.conn.window.reserve()));
         self
     }
 

@@ -7,14 +7,14 @@ use {
         table::Links,
     },
     crate::{
-        transport::{ALPN, relay},
+        transport::{ALPN, PLAIN_ALPN, relay},
         util::PeerId,
     },
     core::time::Duration,
     futures::{FutureExt, StreamExt, future::Shared, stream::FuturesUnordered},
     iroh::{
         Endpoint, EndpointAddr,
-        endpoint::{ConnectError, Connection},
+        endpoint::{ConnectError, ConnectOptions, Connection},
     },
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
@@ -132,7 +132,9 @@ async fn connect(
 ) -> Result<Connection, ConnectError> {
     let begin = || async {
         let begun = Instant::now();
-        let connection = endpoint.connect(addr.clone(), ALPN).await?;
+        let options = ConnectOptions::new().with_additional_alpns(vec![PLAIN_ALPN.to_vec()]);
+        let connecting = endpoint.connect_with_opts(addr.clone(), ALPN, options);
+        let connection = connecting.await?.await?;
         dials.took(begun.elapsed());
         Ok(connection)
     };

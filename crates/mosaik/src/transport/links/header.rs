@@ -9,9 +9,10 @@
 //! A length counts the bytes after it, and is checked against a limit before allocating.
 
 use {
+    super::substream::RecvStream,
     crate::transport::close::{self, Reason},
     bytes::{BufMut, Bytes, BytesMut},
-    iroh::endpoint::{ReadError, ReadExactError, RecvStream},
+    iroh::endpoint::{ReadError, ReadExactError},
     mosaik_primitives::Digest,
 };
 

@@ -62,6 +62,9 @@ pub(super) async fn watch(links: Links) {
         let mut next = HashMap::with_capacity(watched.len());
         for conn in &conns {
             links.0.meter.bytes(conn);
+            if let Some(routes) = &conn.routes {
+                routes.drop_abandoned_segments();
+            }
             if conn.in_use() {
                 let id = conn.connection.stable_id();
                 if let Some(state) = check(conn, watched.remove(&id), ran, max_wait) {

@@ -11,6 +11,7 @@ use {
 pub(super) struct Meter {
     pub(super) opened: metrics::Counter,
     pub(super) lost: metrics::Counter,
+    pub(super) sockets: metrics::Counter,
     egress: metrics::Counter,
     ingress: metrics::Counter,
     refused: ByReason,
@@ -28,6 +29,7 @@ impl Meter {
         Self {
             opened: counter("mosaik.network.connections.opened"),
             lost: counter("mosaik.network.connections.lost"),
+            sockets: counter("mosaik.network.sockets.opened"),
             egress: counter("mosaik.network.egress.bytes"),
             ingress: counter("mosaik.network.ingress.bytes"),
             refused: ByReason::new("mosaik.network.connections.refused", network.clone()),
@@ -66,6 +68,11 @@ pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[
         "mosaik.network.connections.lost",
         Unit::Count,
         "Connections ended because the peer was silent",
+    ),
+    (
+        "mosaik.network.sockets.opened",
+        Unit::Count,
+        "TCP connections over which this node sent a busy sub-stream to a nearby peer",
     ),
     (
         "mosaik.network.substreams.refused",

@@ -13,8 +13,10 @@
 //! Unread data is limited to 4 MiB per connection, plus [`Limits::substream_window_bytes`] times
 //! the peak number of sub-streams that this side has accepted or opened. A peer may open
 //! [`Limits::substreams_per_peer`] across all its connections. Unaccepted sub-streams share the 4
-//! MiB and are subject to the handshake timeout.
+//! MiB and are subject to the handshake timeout. On a long path, the accepted ones also share
+//! [`Limits::bulk_window_bytes`]: see [`substream`].
 //!
+//! [`Limits::bulk_window_bytes`]: mosaik_primitives::Limits::bulk_window_bytes
 //! [`Limits::substream_window_bytes`]: mosaik_primitives::Limits::substream_window_bytes
 //! [`Limits::substreams_per_peer`]: mosaik_primitives::Limits::substreams_per_peer
 //!
@@ -38,9 +40,11 @@ mod meter;
 mod pipe;
 mod reader;
 mod share;
+mod substream;
 mod table;
 #[cfg(test)]
 mod tests;
+mod window;
 
 #[cfg(feature = "tdx")]
 pub(crate) use each::{Hold, Watcher};
@@ -53,5 +57,6 @@ pub(crate) use {
     header::Protocol,
     meter::COUNTERS,
     reader::Reader,
+    substream::{RecvStream, SendStream},
     table::{DatagramKind, LinkEvent, Links, Opened},
 };

@@ -5,8 +5,9 @@
 //! dropping the reader stops it, and a reset discards unread data.
 
 use {
+    super::substream::SendStream,
     bytes::Bytes,
-    iroh::endpoint::{ReadError, SendStream, VarInt, WriteError},
+    iroh::endpoint::{ReadError, VarInt, WriteError},
     std::collections::VecDeque,
     tokio::sync::watch,
 };
@@ -122,14 +123,14 @@ impl Drop for PipeReader {
 /// The sending half of a sub-stream that carries requests or responses.
 #[derive(Debug)]
 pub(crate) enum Writer {
-    Quic(SendStream),
+    Remote(SendStream),
     Pipe(PipeWriter),
 }
 
 impl Writer {
     pub(crate) async fn write_all(&mut self, chunks: &mut [Bytes]) -> Result<(), WriteError> {
         match self {
-            Self::Quic(send) => send.write_all_chunks(chunks).await,
+            Self::Remote(send) => send.write_all_chunks(chunks).await,
             Self::Pipe(pipe) => {
                 for chunk in chunks.iter_mut().filter(|chunk| !chunk.is_empty()) {
                     pipe.write(core::mem::take(chunk)).await?;
@@ -142,7 +143,7 @@ impl Writer {
     /// Ends the stream, and resolves when the other side has all of it or has stopped reading.
     pub(crate) async fn finish(&mut self) {
         match self {
-            Self::Quic(send) => {
+            Self::Remote(send) => {
                 if send.finish().is_ok() {
                     // An error only means that the peer has stopped listening.
                     let _ = send.stopped().await;
@@ -156,7 +157,7 @@ impl Writer {
     pub(crate) fn reset(&mut self, code: VarInt) {
         match self {
             // Fails only if the stream has already ended.
-            Self::Quic(send) => drop(send.reset(code)),
+            Self::Remote(send) => drop(send.reset(code)),
             Self::Pipe(pipe) => pipe.end(End::Reset(code)),
         }
     }
@@ -164,7 +165,7 @@ impl Writer {
     /// Resolves when the other side stops reading.
     pub(crate) fn stopped(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let watched = match self {
-            Self::Quic(send) => Ok(send.stopped()),
+            Self::Remote(send) => Ok(send.stopped()),
             Self::Pipe(pipe) => Err(pipe.state.clone()),
         };
         async move {

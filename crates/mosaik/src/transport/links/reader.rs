@@ -1,14 +1,14 @@
 //! [`Reader`]: reads values of known length from a sub-stream.
 
 use {
-    super::pipe::PipeReader,
+    super::{pipe::PipeReader, substream::RecvStream},
     bytes::{Bytes, BytesMut},
-    iroh::endpoint::{ReadError, ReadExactError, RecvStream},
+    iroh::endpoint::{ReadError, ReadExactError},
 };
 
-/// Maximum size of one read. iroh returns at most one packet's payload.
+/// Maximum size of one read.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Maximum number of chunks taken from the QUIC stream at once when reading a large value.
+/// Maximum number of chunks taken from the sub-stream at once when reading a large value.
 const MAX_CHUNKS: usize = 64;
 /// Maximum bytes reserved up front for a value, however long the peer claims that it is.
 const MAX_PREALLOCATION: usize = 64 << 10;
@@ -25,13 +25,13 @@ pub(crate) struct Reader {
 
 #[derive(Debug)]
 enum Source {
-    Quic(RecvStream),
+    Remote(RecvStream),
     Pipe(PipeReader),
 }
 
 impl Reader {
     pub(crate) fn new(recv: RecvStream) -> Self {
-        Self::of(Source::Quic(recv))
+        Self::of(Source::Remote(recv))
     }
 
     pub(super) fn of_pipe(pipe: PipeReader) -> Self {
@@ -91,8 +91,8 @@ impl Reader {
     async fn fetch(&mut self, missing: usize) -> Result<bool, ReadError> {
         let chunk = match &mut self.source {
             Source::Pipe(pipe) => pipe.read().await?,
-            Source::Quic(recv) if missing <= CHUNK_BYTES => recv.read_chunk(CHUNK_BYTES).await?,
-            Source::Quic(recv) => {
+            Source::Remote(recv) if missing <= CHUNK_BYTES => recv.read_chunk(CHUNK_BYTES).await?,
+            Source::Remote(recv) => {
                 let mut chunks = vec![Bytes::new(); MAX_CHUNKS];
                 let Some(count) = recv.read_many_chunks(&mut chunks).await? else {
                     return Ok(false);

@@ -13,16 +13,18 @@ use {
         liveness,
         meter::Meter,
         share::Shares,
+        substream::{RecvStream, Routes, SendStream},
+        window::ReceiveWindow,
     },
     crate::{
-        transport::{PeerPath, close, tasks::Tasks},
+        transport::{ALPN, LINK_ALPNS, PeerPath, close, tasks::Tasks},
         util::{NetworkId, PeerId, Quota},
     },
     bytes::{BufMut, Bytes, BytesMut},
-    core::{future::Future, time::Duration},
+    core::{future::Future, net::IpAddr, time::Duration},
     iroh::{
         Endpoint, EndpointAddr, RelayMap,
-        endpoint::{ConnectionError, RecvStream, SendStream, VarInt, WriteError},
+        endpoint::{ConnectionError, VarInt, WriteError},
     },
     mosaik_primitives::{Digest, Limits},
     parking_lot::{Mutex, MutexGuard, RwLock},
@@ -90,6 +92,8 @@ pub(super) struct Inner {
     /// Set to `None` on close. Otherwise a producer or consumer that outlives the network would
     /// keep the endpoint, and with it the socket, open.
     endpoint: RwLock<Option<Endpoint>>,
+    /// The addresses to which the endpoint is bound.
+    bound: Arc<[IpAddr]>,
     pub(super) network_id: NetworkId,
     pub(super) limits: Limits,
     pub(super) tasks: Tasks,
@@ -133,6 +137,11 @@ impl Links {
     ) -> Self {
         let links = Self(Arc::new(Inner {
             local_id: endpoint.id(),
+            bound: endpoint
+                .bound_sockets()
+                .iter()
+                .map(|bound| bound.ip())
+                .collect(),
             endpoint: RwLock::new(Some(endpoint)),
             network_id,
             substreams: Quota::new([limits.substreams_per_peer as usize], [usize::MAX]),
@@ -232,7 +241,7 @@ impl Links {
         let mut alpns = self.0.alpns.write();
         alpns.insert(alpn.to_vec(), server);
         let mut all: Vec<_> = alpns.keys().cloned().collect();
-        all.push(crate::transport::ALPN.to_vec());
+        all.extend(LINK_ALPNS.map(Vec::from));
         if let Some(endpoint) = self.endpoint() {
             endpoint.set_alpns(all);
         }
@@ -355,7 +364,7 @@ impl Links {
         let link = link.with_window();
         let limits = &self.0.limits;
         let exchange = async {
-            let (mut send, mut recv) = link.connection().open_bi().await?;
+            let (mut send, mut recv) = link.conn().open_substream().await?;
             match send.write_chunk(header.encode()).await {
                 // `Stopped` means that the peer refused. Go on to read the reason from its answer.
                 Ok(()) | Err(WriteError::Stopped(_)) => {}
@@ -419,7 +428,20 @@ impl Links {
             return None;
         }
         let share = table.shares.of(peer);
-        let conn = Conn::new(connection, dialled, share, limits.substream_window_bytes);
+        let window = ReceiveWindow::new(connection.clone(), limits.substream_window_bytes);
+        let routes = (connection.alpn() == ALPN).then(|| {
+            let (window, bound) = (Arc::clone(&window), Arc::clone(&self.0.bound));
+            let opened = self.0.meter.sockets.clone();
+            Routes::new(
+                connection.clone(),
+                window,
+                bound,
+                opened,
+                limits,
+                &self.0.tasks,
+            )
+        });
+        let conn = Conn::new(connection, dialled, share, window, routes);
         let is_back = table.links.is_empty() && std::mem::replace(&mut table.was_connected, true);
         // If the peer is already connected, the additional connection starts out paused: it serves
         // only attestation requests until the `Hold` is dropped.

@@ -1,0 +1,60 @@
+//! [`Load`]: decides whether a sub-stream is busy enough for another route.
+
+use {core::time::Duration, std::time::Instant};
+
+const PERIOD: Duration = Duration::from_millis(500);
+/// A sub-stream carries bulk data from this many bytes per period on. This is well below a
+/// sub-stream's window, so that the route changes before the window is full.
+const BULK_BYTES: usize = 384 << 10;
+/// A sub-stream is chatty from this many writes per period on.
+const CHATTY_WRITES: usize = 256;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Demand {
+    Bulk,
+    /// Many small writes, such as calls one after another.
+    Chatty,
+}
+
+/// What a sub-stream has written lately.
+#[derive(Debug)]
+pub(super) struct Load {
+    since: Instant,
+    bytes: usize,
+    writes: usize,
+    was_blocked: bool,
+}
+
+impl Load {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            bytes: 0,
+            writes: 0,
+            was_blocked: false,
+        }
+    }
+
+    pub(super) const fn wrote(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.writes = self.writes.wrapping_add(1);
+    }
+
+    /// Notes that the writer had to wait. The period then goes on, because a writer that is held back
+    /// is not idle.
+    pub(super) const fn blocked(&mut self) {
+        self.was_blocked = true;
+    }
+
+    /// Returns the demand. A chatty sub-stream reports it only now and then, because the caller
+    /// looks up the connection's path each time.
+    pub(super) fn demand(&mut self, now: Instant) -> Option<Demand> {
+        if !core::mem::take(&mut self.was_blocked) && now - self.since > PERIOD {
+            *self = Self::new(now);
+        }
+        if self.bytes >= BULK_BYTES {
+            return Some(Demand::Bulk);
+        }
+        (self.writes % CHATTY_WRITES == CHATTY_WRITES - 1).then_some(Demand::Chatty)
+    }
+}
