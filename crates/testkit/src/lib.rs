@@ -7,12 +7,16 @@ mod child;
 mod directory;
 mod environment;
 pub mod guest;
+#[cfg(target_os = "linux")]
+mod long_link;
 mod namespace;
 mod process;
 pub mod router;
 pub mod small_disk;
 pub mod vectors;
 
+#[cfg(target_os = "linux")]
+pub use long_link::{Bandwidth, LinkSettings, LongLink};
 pub use {
     child::{ChildGuard, for_each_line, piped, test_command, without_proxies},
     directory::TempDir,
