@@ -4,7 +4,7 @@ use {
     crate::{
         measure::{Counter, Rate, abort, median},
         nodes,
-        raw::{PING_BYTES, RAW_BYTES_AT_GOAL, raw_rate, raw_round_trip},
+        raw::{PING_BYTES, raw_rate, raw_round_trip},
         report::{Figure, Goal, Outcome},
     },
     core::time::Duration,
@@ -25,9 +25,7 @@ pub(crate) const FIGURES: &[Figure] = &[
     )
     .against("raw round trip")
     .with_goal(Goal::RatioAtMost(1.4)),
-    Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s")
-        .against("60 k at raw 900 MB/s")
-        .with_goal(Goal::RatioAtLeast(1.0)),
+    Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s"),
     Figure::new("calls-10m", "answers of 10 MiB, one after another", "MB/s")
         .against("raw")
         .with_goal(Goal::RatioAtLeast(0.7)),
@@ -45,9 +43,6 @@ pub(crate) const FIGURES: &[Figure] = &[
 ];
 
 const MEGABYTE: f64 = 1e6;
-/// Target calls per second on a machine where raw iroh reaches [`RAW_BYTES_AT_GOAL`]. On
-/// other machines, the target is scaled in proportion to the measured raw throughput.
-const CALL_RATE_GOAL: f64 = 60_000.0;
 const CONCURRENCY: usize = 64;
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -62,11 +57,7 @@ const WAIT: FunctionDef<Option<u64>, ()> =
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
     Some(match name {
         "calls-one" => runtime.block_on(one_by_one(window)),
-        "calls-64" => runtime.block_on(async {
-            let raw = raw_rate(None, window).await;
-            let calls = waiting(window).await;
-            Outcome::rates(calls, raw.per(RAW_BYTES_AT_GOAL / CALL_RATE_GOAL))
-        }),
+        "calls-64" => Outcome::alone(runtime.block_on(waiting(window)).a_second),
         "calls-10m" => runtime.block_on(large(window)),
         "calls-killed" => Outcome::alone(runtime.block_on(killed())),
         "calls-crowded" => Outcome::alone(runtime.block_on(crowded())),

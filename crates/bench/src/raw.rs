@@ -15,9 +15,6 @@ use {
 };
 
 const ALPN: &[u8] = b"mosaik-bench/raw";
-/// The raw iroh throughput, in bytes per second, for which the benchmarks' target rates were set.
-/// On a slower or faster machine, the targets are scaled in proportion to its raw throughput.
-pub(crate) const RAW_BYTES_AT_GOAL: f64 = 900e6;
 /// Size of each write in the throughput benchmark.
 const WRITE_BYTES: usize = 64 << 10;
 /// Size of each message in the latency benchmarks.

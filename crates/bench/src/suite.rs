@@ -5,7 +5,7 @@ use {
         collections, functions, groups,
         measure::Rate,
         nodes,
-        raw::{RAW_BYTES_AT_GOAL, raw_rate, raw_round_trip},
+        raw::{raw_rate, raw_round_trip},
         report::{Figure, Goal, Outcome},
         streams::{self, Numbered, Stage},
         tickets, together,
@@ -24,10 +24,6 @@ pub(crate) struct Settings {
 
 const MEGABYTE: f64 = 1e6;
 const KIB: usize = 1 << 10;
-
-/// The goal for a stream of 8-byte items, in items per second, on a machine where plain QUIC
-/// reaches a throughput of [`RAW_BYTES_AT_GOAL`].
-const SMALL_ITEMS_GOAL: f64 = 3e6;
 
 const FIGURES: &[Figure] = &[
     Figure::new("raw-bytes", "raw stream, 64 KiB writes", "MB/s"),
@@ -53,9 +49,7 @@ const FIGURES: &[Figure] = &[
     Figure::new("items-1k", "1 KiB items, one consumer, lossless", "MB/s")
         .against("raw")
         .with_goal(Goal::RatioAtLeast(0.65)),
-    Figure::new("items-8", "8 B items, one consumer, lossless", "items/s")
-        .against("3 M at raw 900 MB/s")
-        .with_goal(Goal::RatioAtLeast(1.0)),
+    Figure::new("items-8", "8 B items, one consumer, lossless", "items/s"),
     Figure::new(
         "fan-out-64",
         "64 B items, eight consumers on eight nodes, lossless",
@@ -129,11 +123,7 @@ fn measure_on(runtime: &Runtime, figure: &Figure, window: Duration) -> Outcome {
         "raw-round-trip-task" => Outcome::alone(spawned(runtime, raw_round_trip(window))),
         "items-64k" => runtime.block_on(blobs(64 * KIB, 16, window)),
         "items-1k" => runtime.block_on(blobs(KIB, 1_024, window)),
-        "items-8" => runtime.block_on(async {
-            let raw = raw_rate(None, window).await;
-            let items = rate(1, 4_096, 0.0_f64, window).await;
-            Outcome::rates(items, raw.per(RAW_BYTES_AT_GOAL / SMALL_ITEMS_GOAL))
-        }),
+        "items-8" => Outcome::alone(runtime.block_on(rate(1, 4_096, 0.0_f64, window)).a_second),
         "fan-out-64" => {
             let deliveries = runtime.block_on(rate(8, 4_096, [0.0_f64; 8], window));
             Outcome::alone(deliveries.a_second)

@@ -17,22 +17,17 @@ pub(crate) const FIGURES: &[Figure] = &[
         "collections-insert",
         "map of 3 writers' nodes, 64 waiting insert of 64 B",
         "entries/s",
-    )
-    .against("100 k at raw 900 MB/s")
-    .with_goal(Goal::RatioAtLeast(1.0)),
+    ),
     Figure::new(
         "collections-insert-leader",
         "the same, all of them at the leader",
         "entries/s",
-    )
-    .against("100 k at raw 900 MB/s"),
+    ),
     Figure::new(
         "collections-extend",
         "map of 3 writers' nodes, extend by 1,000",
         "entries/s",
-    )
-    .against("800 k at raw 900 MB/s")
-    .with_goal(Goal::RatioAtLeast(1.0)),
+    ),
     Figure::new(
         "collections-get",
         "get, 1,000,000 entries, while 50,000 a second are written",

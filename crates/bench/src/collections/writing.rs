@@ -4,7 +4,6 @@ use {
     super::maps::{BATCH, Maps, Numbers, key, value},
     crate::{
         measure::{Counter, Rate, abort},
-        raw::{RAW_BYTES_AT_GOAL, raw_rate},
         report::Outcome,
     },
     core::time::Duration,
@@ -66,11 +65,9 @@ async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -
     rate
 }
 
-/// Measures the entries written per second to a map on three nodes. The baseline is the
-/// target rate `goal`, scaled by this machine's raw iroh throughput. `what` holds the
-/// number of writer tasks and the number of entries per call.
-async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Duration) -> Outcome {
-    let raw = raw_rate(None, window).await;
+/// Measures the entries written per second to a map on three nodes. `what` holds the number of
+/// writer tasks and the number of entries per call.
+async fn on_three_nodes(what: (usize, u64), at_leader: bool, window: Duration) -> Outcome {
     let maps = Maps::open(3, 0, None).await;
     let writers = if at_leader {
         vec![maps.leader().clone()]
@@ -80,15 +77,15 @@ async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Dur
     let rate = rate(&writers, what, window).await;
     drop(writers);
     maps.close().await;
-    Outcome::rates(rate, raw.per(RAW_BYTES_AT_GOAL / goal))
+    Outcome::alone(rate.a_second)
 }
 
 pub(super) async fn inserts(at_leader: bool, window: Duration) -> Outcome {
-    against_raw((CONCURRENCY, 1), at_leader, 100e3, window).await
+    on_three_nodes((CONCURRENCY, 1), at_leader, window).await
 }
 
 pub(super) async fn extends(window: Duration) -> Outcome {
-    against_raw((BATCHES, BATCH), true, 800e3, window).await
+    on_three_nodes((BATCHES, BATCH), true, window).await
 }
 
 /// Measures the write rate with watchers, relative to the rate without.

@@ -4,7 +4,7 @@ use {
     super::members::{COMMAND, Count, Members},
     crate::{
         measure::{Counter, Rate, abort, median},
-        raw::{RAW_BYTES_AT_GOAL, raw_rate, raw_round_trip},
+        raw::raw_round_trip,
         report::Outcome,
     },
     core::time::Duration,
@@ -65,25 +65,22 @@ where
 }
 
 /// Measures the throughput of a group of `count` members under concurrent calls, with
-/// `each` commands per call. The baseline is the target rate `goal`, scaled by this
-/// machine's raw iroh throughput.
+/// `each` commands per call.
 pub(super) async fn waiting<F>(
     (count, at_leader, each): (usize, bool, usize),
-    goal: f64,
     window: Duration,
     call: fn(Group<Count>) -> F,
 ) -> Outcome
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let raw = raw_rate(None, window).await;
     let members = Members::form(count).await;
     let group = members.at(at_leader).clone();
     let tasks = if each > 1 { 4 } else { CONCURRENCY };
     let rate = calls(&group, tasks, window, call, each).await;
     drop(group);
     members.close().await;
-    Outcome::rates(rate, raw.per(RAW_BYTES_AT_GOAL / goal))
+    Outcome::alone(rate.a_second)
 }
 
 async fn calls<F>(

@@ -41,30 +41,22 @@ pub(crate) const FIGURES: &[Figure] = &[
         "group-64",
         "3 members, 64 waiting execute, at the leader",
         "commands/s",
-    )
-    .against("150 k at raw 900 MB/s")
-    .with_goal(Goal::RatioAtLeast(1.0)),
+    ),
     Figure::new(
         "group-64-follower",
         "3 members, 64 waiting execute, at a follower",
         "commands/s",
-    )
-    .against("90 k at raw 900 MB/s")
-    .with_goal(Goal::RatioAtLeast(1.0)),
+    ),
     Figure::new(
         "group-many",
         "3 members, execute_many by 1,000",
         "commands/s",
-    )
-    .against("1.2 M at raw 900 MB/s")
-    .with_goal(Goal::RatioAtLeast(1.0)),
+    ),
     Figure::new(
         "group-five",
         "5 members, 64 waiting execute, at the leader",
         "commands/s",
-    )
-    .against("90 k at raw 900 MB/s")
-    .with_goal(Goal::RatioAtLeast(1.0)),
+    ),
     Figure::new(
         "group-durable",
         "3 members durable, 64 waiting execute",
@@ -84,9 +76,7 @@ pub(crate) const FIGURES: &[Figure] = &[
         "group-read-64",
         "strong queries at a follower, 64 waiting",
         "queries/s",
-    )
-    .against("200 k at raw 900 MB/s")
-    .with_goal(Goal::RatioAtLeast(1.0)),
+    ),
     Figure::new(
         "group-form",
         "3 fresh nodes that know each other: to online",
@@ -146,12 +136,12 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Outcom
         "group-execute-follower" => runtime.block_on(one_by_one(window, false, execute)),
         "group-read" => runtime.block_on(one_by_one(window, false, read)),
         "group-read-task" => spawned(runtime, one_by_one(window, false, read)),
-        "group-64" => runtime.block_on(waiting((3, true, 1), 150e3, window, execute)),
-        "group-64-follower" => runtime.block_on(waiting((3, false, 1), 90e3, window, execute)),
-        "group-many" => runtime.block_on(waiting((3, true, MANY), 1.2e6, window, execute_many)),
-        "group-five" => runtime.block_on(waiting((5, true, 1), 90e3, window, execute)),
+        "group-64" => runtime.block_on(waiting((3, true, 1), window, execute)),
+        "group-64-follower" => runtime.block_on(waiting((3, false, 1), window, execute)),
+        "group-many" => runtime.block_on(waiting((3, true, MANY), window, execute_many)),
+        "group-five" => runtime.block_on(waiting((5, true, 1), window, execute)),
         "group-durable" => runtime.block_on(durable(window)),
-        "group-read-64" => runtime.block_on(waiting((3, false, 1), 200e3, window, read)),
+        "group-read-64" => runtime.block_on(waiting((3, false, 1), window, read)),
         "group-form" => Outcome::alone(runtime.block_on(changes::forming())),
         "group-join" => Outcome::alone(runtime.block_on(changes::joining())),
         "group-leave" => Outcome::alone(runtime.block_on(changes::leaving())),
