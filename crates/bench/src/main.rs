@@ -5,6 +5,7 @@
 //! explains the report.
 
 mod collections;
+mod end;
 mod functions;
 mod groups;
 mod measure;
@@ -25,6 +26,7 @@ use {
 
 const USAGE: &str = "\
 mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
+mosaik-bench end ROLE …   one process of `cargo xtask compare`
 
   --only NAME   measure figures whose name begins with NAME
   --seconds S   how long each figure is measured in a round (2)
@@ -112,6 +114,7 @@ fn until_killed(doing: impl Future<Output = ()>) -> ExitCode {
 fn main() -> ExitCode {
     let mut given = std::env::args().skip(1);
     match (given.next().as_deref(), given.next()) {
+        (Some(end::COMMAND), _) => return end::main(std::env::args().skip(2)),
         (Some(nodes::CHILD), what) => return print_memory(&what.unwrap_or_default()),
         (Some(groups::LEADER), peer) => {
             return until_killed(groups::lead_until_killed(&peer.unwrap_or_default()));

@@ -1,0 +1,124 @@
+//! What one process of a comparison is told to do, and what it answers.
+//!
+//! The runner and the other systems' clients in `compare/` include this file.
+
+use {
+    serde::{Deserialize, Serialize},
+    std::{net::SocketAddr, path::PathBuf, str::FromStr, time::Duration},
+};
+
+pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// The line that a publisher or a server prints once the other end can connect.
+pub(crate) const READY: &str = "ready";
+
+pub(crate) const USAGE: &str = "\
+end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
+
+  publish, serve    print `ready` and run until they are killed
+  subscribe         prints the items received per second
+  call              prints the median time of a call in microseconds
+  write-leader, write-follower
+                    print the durable writes per second of 64 callers at that member
+
+  --bytes N         the size of an item, a request or a value, at least 8 (64)
+  --answer-bytes N  the size of the answers of `serve` (that of a request)
+  --warm-up S       the time between the first success and the measurement (0.5)
+  --seconds S       the length of the measurement (2)
+  --directory DIR   where this process finds and keeps files (.)
+";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Publish,
+    Subscribe,
+    Serve,
+    Call,
+    Write { at_leader: bool },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Job {
+    pub(crate) role: Role,
+    pub(crate) bind: SocketAddr,
+    pub(crate) peers: Vec<SocketAddr>,
+    pub(crate) bytes: usize,
+    pub(crate) answer_bytes: usize,
+    pub(crate) warm_up: Duration,
+    pub(crate) window: Duration,
+    pub(crate) directory: PathBuf,
+}
+
+impl Job {
+    /// Parses the arguments that [`USAGE`] describes.
+    pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Self> {
+        let role = match words.next().unwrap_or_default().as_str() {
+            "publish" => Role::Publish,
+            "subscribe" => Role::Subscribe,
+            "serve" => Role::Serve,
+            "call" => Role::Call,
+            "write-leader" => Role::Write { at_leader: true },
+            "write-follower" => Role::Write { at_leader: false },
+            other => return Err(format!("unknown role `{other}`").into()),
+        };
+        let (mut bind, mut peers, mut bytes, mut answer_bytes) = (None, Vec::new(), 64, None);
+        let (mut warm_up, mut window, mut directory) = (0.5, 2.0, PathBuf::from("."));
+        while let Some(option) = words.next() {
+            match option.as_str() {
+                "--bind" => bind = Some(value(&option, words.next())?),
+                "--peer" => peers.push(value(&option, words.next())?),
+                "--bytes" => bytes = value(&option, words.next())?,
+                "--answer-bytes" => answer_bytes = Some(value(&option, words.next())?),
+                "--warm-up" => warm_up = value(&option, words.next())?,
+                "--seconds" => window = value(&option, words.next())?,
+                "--directory" => directory = value(&option, words.next())?,
+                _ => return Err(format!("unknown argument {option}").into()),
+            }
+        }
+        if bytes < size_of::<u64>() {
+            return Err("--bytes must be at least 8".into());
+        }
+        Ok(Self {
+            role,
+            bind: bind.ok_or("--bind is required")?,
+            peers,
+            bytes,
+            answer_bytes: answer_bytes.unwrap_or(bytes),
+            warm_up: Duration::try_from_secs_f64(warm_up)?,
+            window: Duration::try_from_secs_f64(window)?,
+            directory,
+        })
+    }
+}
+
+/// Parses the word that follows `option`.
+pub(crate) fn value<T: FromStr>(option: &str, word: Option<String>) -> Result<T> {
+    let word = word.ok_or_else(|| format!("{option} needs a value"))?;
+    (word.parse()).map_err(|_| format!("`{word}` is not a valid value for {option}").into())
+}
+
+/// The result of a job, which is printed as one line of JSON.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Measured {
+    /// A rate per second, or a time in microseconds.
+    pub(crate) value: f64,
+    /// Whether a subscriber missed items.
+    pub(crate) lost_items: bool,
+}
+
+impl Measured {
+    pub(crate) const fn new(value: f64) -> Self {
+        Self {
+            value,
+            lost_items: false,
+        }
+    }
+
+    /// Fails if items were lost, for systems that promise to lose none.
+    pub(crate) fn lossless(self) -> Result<Self> {
+        if self.lost_items {
+            return Err("an item is missing from a lossless stream".into());
+        }
+        Ok(self)
+    }
+}
