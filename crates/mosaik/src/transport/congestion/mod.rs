@@ -1,0 +1,158 @@
+//! Congestion control: BBR on long paths, and Cubic on short ones.
+//!
+//! Cubic takes every lost packet for congestion, and regains its rate one round trip at a time. With
+//! 80 ms and 1 % loss it stays below 1 MB/s. BBR sends at the rate that it measures, but paces its
+//! packets with timers, which are too coarse for a short path.
+
+mod bbr;
+mod delivery;
+#[cfg(test)]
+mod tests;
+
+use {
+    bbr::Bbr,
+    core::{any::Any, time::Duration},
+    iroh::endpoint::{Controller, ControllerFactory, ControllerMetrics, PathStats, RttEstimator},
+    noq_proto::congestion::{Cubic, CubicConfig},
+    std::{sync::Arc, time::Instant},
+};
+
+/// A path is short once one round trip has taken less than this.
+const SHORT_RTT: Duration = Duration::from_millis(2);
+
+/// Returns whether a path is short. Its smoothed round-trip time cannot tell, because that includes
+/// the time in queues, and iroh does not report the minimum.
+pub(super) const fn is_short(path: &PathStats) -> bool {
+    path.bandwidth_estimate.is_none()
+}
+
+pub(super) struct Factory;
+
+impl ControllerFactory for Factory {
+    fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
+        Box::new(ByDistance::Long {
+            bbr: Box::new(Bbr::new(now)),
+            mtu,
+        })
+    }
+}
+
+/// Starts with BBR, and changes to Cubic for good when the path turns out to be short.
+#[derive(Clone, Debug)]
+enum ByDistance {
+    Long { bbr: Box<Bbr>, mtu: u16 },
+    Short(Cubic),
+}
+
+impl Controller for ByDistance {
+    fn on_packet_sent(&mut self, now: Instant, bytes: u16, packet: u64) {
+        match self {
+            Self::Long { bbr, .. } => bbr.on_sent(now, bytes.into()),
+            Self::Short(cubic) => cubic.on_packet_sent(now, bytes, packet),
+        }
+    }
+
+    fn on_ack(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        bytes: u64,
+        packet: u64,
+        is_app_limited: bool,
+        rtt: &RttEstimator,
+    ) {
+        match self {
+            Self::Long { mtu, .. } if rtt.min() < SHORT_RTT => {
+                *self = Self::Short(Cubic::new(Arc::new(CubicConfig::default()), now, *mtu));
+            }
+            Self::Long { bbr, .. } => bbr.on_acked(sent, bytes),
+            Self::Short(cubic) => cubic.on_ack(now, sent, bytes, packet, is_app_limited, rtt),
+        }
+    }
+
+    fn on_end_acks(
+        &mut self,
+        now: Instant,
+        in_flight: u64,
+        is_app_limited: bool,
+        last: Option<u64>,
+    ) {
+        match self {
+            Self::Long { bbr, .. } => bbr.on_end_acks(now, in_flight, is_app_limited),
+            Self::Short(cubic) => cubic.on_end_acks(now, in_flight, is_app_limited, last),
+        }
+    }
+
+    fn on_packet_lost(&mut self, bytes: u16, packet: u64, now: Instant) {
+        match self {
+            Self::Long { bbr, .. } => bbr.on_lost(bytes.into()),
+            Self::Short(cubic) => cubic.on_packet_lost(bytes, packet, now),
+        }
+    }
+
+    fn on_congestion_event(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        is_persistent: bool,
+        is_ecn: bool,
+        lost_bytes: u64,
+        last: u64,
+    ) {
+        match self {
+            // Nothing got through for several round trips, so the old measurements are worthless.
+            Self::Long { bbr, .. } if is_persistent => **bbr = Bbr::new(now),
+            Self::Long { bbr, .. } if is_ecn => bbr.on_marked(),
+            Self::Long { .. } => {}
+            Self::Short(cubic) => {
+                cubic.on_congestion_event(now, sent, is_persistent, is_ecn, lost_bytes, last);
+            }
+        }
+    }
+
+    fn on_spurious_congestion_event(&mut self) {
+        if let Self::Short(cubic) = self {
+            cubic.on_spurious_congestion_event();
+        }
+    }
+
+    fn on_mtu_update(&mut self, new: u16) {
+        match self {
+            Self::Long { mtu, .. } => *mtu = new,
+            Self::Short(cubic) => cubic.on_mtu_update(new),
+        }
+    }
+
+    fn window(&self) -> u64 {
+        match self {
+            Self::Long { bbr, .. } => bbr.window(),
+            Self::Short(cubic) => cubic.window(),
+        }
+    }
+
+    fn metrics(&self) -> ControllerMetrics {
+        match self {
+            Self::Long { bbr, .. } => {
+                let mut metrics = ControllerMetrics::default();
+                metrics.congestion_window = bbr.window();
+                metrics.pacing_rate = Some(bbr.pacing_rate());
+                // In bits per second. `is_short` relies on Cubic having no estimate.
+                metrics.bandwidth_estimate = Some((8.0 * bbr.bandwidth()) as u64);
+                metrics
+            }
+            Self::Short(cubic) => cubic.metrics(),
+        }
+    }
+
+    fn initial_window(&self) -> u64 {
+        bbr::MIN_WINDOW_BYTES
+    }
+
+    fn clone_box(&self) -> Box<dyn Controller> {
+        Box::new(self.clone())
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}
