@@ -23,6 +23,8 @@ pub(super) struct Load {
     bytes: usize,
     writes: usize,
     was_blocked: bool,
+    /// Whether the previous period carried bulk data.
+    was_bulk: bool,
 }
 
 impl Load {
@@ -32,6 +34,7 @@ impl Load {
             bytes: 0,
             writes: 0,
             was_blocked: false,
+            was_bulk: false,
         }
     }
 
@@ -50,9 +53,13 @@ impl Load {
     /// looks up the connection's path each time.
     pub(super) fn demand(&mut self, now: Instant) -> Option<Demand> {
         if !core::mem::take(&mut self.was_blocked) && now - self.since > PERIOD {
-            *self = Self::new(now);
+            let was_bulk = self.bytes >= BULK_BYTES && now - self.since < 2 * PERIOD;
+            *self = Self {
+                was_bulk,
+                ..Self::new(now)
+            };
         }
-        if self.bytes >= BULK_BYTES {
+        if self.was_bulk || self.bytes >= BULK_BYTES {
             return Some(Demand::Bulk);
         }
         (self.writes % CHATTY_WRITES == CHATTY_WRITES - 1).then_some(Demand::Chatty)
