@@ -16,8 +16,9 @@ pub(super) const MTU: usize = 1_500;
 
 const NAME: &str = "long0";
 
-/// The kernel drops packets beyond this many unread ones. It exceeds any sender's window.
-const QUEUE_PACKETS: usize = 131_072;
+/// The kernel drops packets beyond this many unread ones. It is the most that recent kernels
+/// accept, and holds 49 MB.
+const QUEUE_PACKETS: usize = 32_767;
 
 /// Creates a device with `address` and the default route. It exists until the file is closed.
 pub(super) fn create(namespace: &Namespace, address: Ipv4Addr) -> Result<File, String> {
