@@ -1,10 +1,11 @@
 //! Project checks that the compiler and clippy do not cover.
 //!
 //! CI runs `test`, `tidy`, `outside` and the programs that `examples` lists. `release` and `image` run
-//! before a release (see `CONTRIBUTING.md`). The other commands are long test runs (see
-//! `docs/testing.md`).
+//! before a release (see `CONTRIBUTING.md`). `compare` measures mosaik beside other systems (see
+//! `BENCHMARKS.md`). The other commands are long test runs (see `docs/testing.md`).
 
 mod cargo;
+mod compare;
 mod examples;
 mod faults;
 mod fuzz;
@@ -23,7 +24,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK]>";
+     | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for `soak`, `faults`, `lifecycles` and `fuzz`.
 const SOAK_RUNS: u32 = 20;
 const FAULTS_MINUTES: f64 = 30.0;
@@ -40,6 +41,7 @@ fn main() -> ExitCode {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
         ["test", ref filters @ ..] => ended("test", test::run(&root, filters)),
+        ["compare", ref options @ ..] => ended("compare", compare::run(&root, options)),
         ["tidy"] => run_tidy(&root),
         ["outside"] => ended(
             "outside",

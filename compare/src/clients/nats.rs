@@ -1,0 +1,141 @@
+//! Core NATS for streams and calls, and JetStream for durable writes. Neither is encrypted.
+//!
+//! Core NATS does not promise delivery: a subscriber that falls behind loses items or its connection.
+
+use {
+    super::eventually,
+    crate::{
+        job::{Job, Measured, READY, Result, Role},
+        method::{self, Meter},
+    },
+    async_nats::{
+        Client, ConnectOptions, Event, Subject,
+        jetstream::{self, stream},
+    },
+    bytes::Bytes,
+    futures::StreamExt,
+    std::{net::SocketAddr, sync::Arc, time::Duration},
+};
+
+const START: Subject = Subject::from_static("start");
+const ITEMS: Subject = Subject::from_static("items");
+const CALLS: Subject = Subject::from_static("calls");
+
+pub(super) async fn run(job: &Job) -> Result<Measured> {
+    let server = *job.peers.first().ok_or("--peer must name a server")?;
+    match job.role {
+        Role::Publish => publish(&connect(server).await, job).await,
+        Role::Subscribe => subscribe(server, job).await,
+        Role::Serve => serve(&connect(server).await, job).await,
+        Role::Call => call(&connect(server).await, job).await,
+        Role::Write { at_leader } => write(connect(server).await, job, at_leader).await,
+    }
+}
+
+async fn connect(server: SocketAddr) -> Client {
+    eventually(async || Ok(async_nats::connect(server.to_string()).await?)).await
+}
+
+async fn publish(client: &Client, job: &Job) -> Result<Measured> {
+    let items = method::items(job);
+    let mut start = client.subscribe(START).await?;
+    client.flush().await?;
+    println!("{READY}");
+    let request = start.next().await.and_then(|request| request.reply);
+    let reply = request.ok_or("no subscriber asked to start")?;
+    client.publish(reply, Bytes::new()).await?;
+    loop {
+        for item in &items {
+            client.publish(ITEMS, item.clone()).await?;
+        }
+    }
+}
+
+async fn subscribe(server: SocketAddr, job: &Job) -> Result<Measured> {
+    let meter = Arc::new(Meter::default());
+    let watching = Arc::clone(&meter);
+    // A gap shows only when the next item arrives, which may be after the measurement.
+    let options = ConnectOptions::new().event_callback(move |event| {
+        if matches!(event, Event::Disconnected | Event::SlowConsumer(_)) {
+            watching.lost();
+        }
+        async {}
+    });
+    let client = options.connect(server.to_string()).await?;
+    let mut items = client.subscribe(ITEMS).await?;
+    eventually(async || Ok(client.request(START, Bytes::new()).await?)).await;
+    let receive = async {
+        while let Some(item) = items.next().await {
+            meter.received(&item.payload);
+        }
+    };
+    meter.rate_of(job, receive).await
+}
+
+async fn serve(client: &Client, job: &Job) -> Result<Measured> {
+    let answer = method::payload(job.answer_bytes);
+    let mut requests = client.subscribe(CALLS).await?;
+    client.flush().await?;
+    println!("{READY}");
+    while let Some(reply) = requests.next().await.and_then(|request| request.reply) {
+        client.publish(reply, answer.clone()).await?;
+    }
+    Err("the requests ended".into())
+}
+
+async fn call(client: &Client, job: &Job) -> Result<Measured> {
+    let request = method::payload(job.bytes);
+    let call = async || {
+        client.request(CALLS, request.clone()).await?;
+        Ok(())
+    };
+    eventually(&call).await;
+    method::calls(job, call).await
+}
+
+/// Appends to a stream with three replicas in files, with the key in the subject.
+async fn write(client: Client, job: &Job, at_leader: bool) -> Result<Measured> {
+    let mut setup = jetstream::new(client);
+    // The cluster does not answer requests that arrive before it has a leader.
+    setup.set_timeout(Duration::from_millis(500));
+    let config = stream::Config {
+        name: "compare".into(),
+        subjects: vec!["keys.*".into()],
+        storage: stream::StorageType::File,
+        num_replicas: 3,
+        ..stream::Config::default()
+    };
+    let stream = eventually(async || Ok(setup.create_stream(config.clone()).await?)).await;
+    let find_leader = async || {
+        let cluster = stream.get_info().await?.cluster;
+        let cluster = cluster.ok_or("the stream is not replicated")?;
+        if cluster
+            .replicas
+            .iter()
+            .filter(|replica| !replica.offline)
+            .count()
+            < 2
+        {
+            return Err("a replica is missing".into());
+        }
+        Ok(cluster.leader.ok_or("there is no leader")?.parse::<u16>()?)
+    };
+    let leader = eventually(&find_leader).await;
+    let mut servers = job.peers.iter();
+    let server = servers.find(|server| (server.port() == leader) == at_leader);
+    let context = jetstream::new(connect(*server.ok_or("no server has that role")?).await);
+    let publish = move |key: String, value: Bytes| {
+        let context = context.clone();
+        async move {
+            context.publish(format!("keys.{key}"), value).await?.await?;
+            Ok(())
+        }
+    };
+    // A follower refuses writes until it has learned where the stream is.
+    eventually(async || publish("first".into(), Bytes::new()).await).await;
+    let measured = method::writes(job, publish).await?;
+    if eventually(&find_leader).await != leader {
+        return Err("the leader changed during the measurement".into());
+    }
+    Ok(measured)
+}

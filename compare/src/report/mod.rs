@@ -1,0 +1,13 @@
+//! The results of a run, as a Markdown table and as a chart.
+
+mod chart;
+mod machine;
+mod results;
+mod table;
+
+pub(crate) use {
+    chart::chart,
+    machine::Machine,
+    results::{Cell, Row, figure},
+    table::table,
+};
