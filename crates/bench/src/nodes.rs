@@ -21,7 +21,7 @@ use {
 
 pub(crate) const NETWORK: &str = "mosaik-bench";
 const DISCOVERY_TIMEOUT: Duration = Duration::from_mins(1);
-/// Time for background work to finish before memory is measured.
+/// Time for background work to finish before a measurement.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Nodes started before the first memory reading, to exclude one-time allocations.
 const FIRST_NODES: usize = 4;
@@ -69,7 +69,29 @@ pub(crate) async fn complete(count: usize) -> f64 {
     while nodes.len() < count {
         nodes.push(start(Some(&nodes[0])).await);
     }
+    until_complete(nodes, Instant::now()).await
+}
+
+/// Starts `count` nodes that know no peer. Then all dial one of them at the same moment. Measures
+/// the seconds until all know each other.
+pub(crate) async fn complete_after_dial(count: usize) -> f64 {
+    let mut nodes = Vec::new();
+    while nodes.len() < count {
+        nodes.push(start(None).await);
+    }
+    // An idle node compares catalogs less and less often, unlike one that has just started.
+    tokio::time::sleep(SETTLE_TIME).await;
+    let peer = nodes[0].local().addr();
     let started = Instant::now();
+    for node in &nodes[1..] {
+        node.discovery().dial(peer.clone()).await;
+    }
+    until_complete(nodes, started).await
+}
+
+/// Returns the seconds from `started` until all `nodes` know each other, and closes them.
+async fn until_complete(nodes: Vec<Network>, started: Instant) -> f64 {
+    let count = nodes.len();
     for node in &nodes {
         let mut catalog = node.discovery().catalog_watch();
         let all = catalog.wait_for(|catalog| catalog.peers_count() >= count - 1);

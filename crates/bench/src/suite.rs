@@ -77,6 +77,12 @@ const FIGURES: &[Figure] = &[
         "s",
     )
     .with_goal(Goal::AtMost(2.0)),
+    Figure::new(
+        "dial-100",
+        "100 running nodes dial one peer at once, all catalogs complete",
+        "s",
+    )
+    .with_goal(Goal::AtMost(2.0)),
     Figure::new("idle-node", "memory of an idle node", "KiB").with_goal(Goal::AtMost(1_024.0)),
     Figure::new(
         "idle-subscription",
@@ -138,6 +144,7 @@ fn measure_on(runtime: &Runtime, figure: &Figure, window: Duration) -> Outcome {
         }
         "start" => Outcome::alone(runtime.block_on(nodes::starting())),
         "join-100" => Outcome::alone(runtime.block_on(nodes::complete(100))),
+        "dial-100" => Outcome::alone(runtime.block_on(nodes::complete_after_dial(100))),
         "idle-node" | "idle-subscription" => Outcome::alone(nodes::memory_of(figure.name)),
         other => tickets::measure(runtime, other, window)
             .or_else(|| collections::measure(runtime, other, window))
