@@ -123,7 +123,7 @@ impl Network {
         };
         let (preset, resumes) = (config.preset, opened.is_some());
         let (mode, others) = (relay::mode(&config), Others::default());
-        let outbound = Outbound::new(preset, &config.relay_roots);
+        let outbound = Outbound::new(preset, &config.relay_roots).for_relays(&mode);
         let relays = Relays::new(&mode, outbound.clone());
         let gate = relays.gate().await;
         let settings = endpoint::Settings {

@@ -3,11 +3,12 @@
 use {
     super::{handshake, preset::Preset, proxy::Proxies},
     iroh::{
-        Endpoint,
+        Endpoint, RelayMode,
         dns::DnsResolver,
         endpoint::{Builder, presets},
         tls::CaTlsConfig,
     },
+    rustls::crypto::CryptoProvider,
     rustls_pki_types::CertificateDer,
     std::sync::Arc,
 };
@@ -18,6 +19,7 @@ pub(crate) struct Outbound {
     preset: Preset,
     roots: Arc<[CertificateDer<'static>]>,
     proxies: Arc<Proxies>,
+    crypto: Arc<CryptoProvider>,
 }
 
 impl Outbound {
@@ -27,6 +29,15 @@ impl Outbound {
             preset,
             roots: roots.into(),
             proxies: Arc::new(Proxies::from_env()),
+            crypto: iroh::tls::default_provider(),
+        }
+    }
+
+    /// Returns the rules for an endpoint with these `relays`, which decide its key exchanges.
+    pub(crate) fn for_relays(&self, relays: &RelayMode) -> Self {
+        Self {
+            crypto: handshake::crypto(relays),
+            ..self.clone()
         }
     }
 
@@ -38,7 +49,7 @@ impl Outbound {
     pub(crate) fn endpoint(&self) -> Builder {
         let roots = CaTlsConfig::default().with_extra_roots(self.roots.iter().cloned());
         let builder = Endpoint::builder(presets::Minimal)
-            .crypto_provider(handshake::crypto())
+            .crypto_provider(Arc::clone(&self.crypto))
             .ca_tls_config(roots);
         if self.preset.has_public_dns() {
             return builder;

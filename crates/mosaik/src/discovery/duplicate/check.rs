@@ -243,6 +243,7 @@ async fn bind(
         None => (RelayMode::Disabled, None),
     };
     let mut builder = outbound
+        .for_relays(&relays)
         .endpoint()
         .relay_mode(relays)
         .portmapper_config(PortmapperConfig::Disabled)
