@@ -139,8 +139,11 @@ impl<A: Authority> Catalog<A> {
             Err(fault) => return self.refuse(None, fault.into(), out),
         };
         self.view.fed(peer, true);
-        if let Err(reason) = self.take_entry(now, route, &carried, out) {
-            self.refuse(None, reason, out);
+        match self.take_entry(now, route, &carried, out) {
+            // Other nodes may be meeting that peer right now, so one comparison can miss them.
+            Ok((_, Merged::Discovered)) if self.belongs_on_rings(&peer) => self.syncs.hurry(now),
+            Ok(_) => {}
+            Err(reason) => self.refuse(None, reason, out),
         }
         self.view.fed(peer, self.store.up().contains_key(&peer));
     }
