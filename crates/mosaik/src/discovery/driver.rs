@@ -4,9 +4,11 @@ use {
     super::{
         authority::node_key,
         io::{
+            batch::Batch,
             gossip::{Gossip, Neighbor},
             transport::{Arrived, Transport},
         },
+        joins::{Candidate, Joins},
         state::{Action, State},
     },
     crate::{
@@ -33,20 +35,10 @@ const MAX_BATCH: usize = 64;
 const REJOIN_MIN: Duration = Duration::from_secs(1);
 const REJOIN_MAX: Duration = Duration::from_secs(10);
 const REJOIN_PEERS: usize = 3;
-/// Up to this network size, a new node joins the gossip overlay immediately. In a larger network it
-/// waits, because joining opens about ten connections and many nodes may be starting together.
-/// While waiting, it receives peer entries through catalog syncs over its existing links.
-const MAX_NODES_TO_JOIN_AT_ONCE: usize = 8;
-/// In a large network, a node waits `JOIN_AFTER` before joining gossip, plus a random time of up to
-/// `JOIN_SPREAD_PER_NODE` per known node, capped at `JOIN_SPREAD_MAX`.
-const JOIN_AFTER: Duration = Duration::from_secs(1);
-const JOIN_SPREAD_PER_NODE: Duration = Duration::from_millis(40);
-const JOIN_SPREAD_MAX: Duration = Duration::from_secs(10);
 /// Mean interval between checks for another process that uses this node's key.
 const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// How long a starting node waits to learn whether another process is using its key.
 const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
-const MAX_CANDIDATES: usize = 16;
 const MAX_LOST_PEERS: usize = 16;
 /// While this node has no gossip neighbour, it sends its updates directly to at most this
 /// many peers.
@@ -67,8 +59,7 @@ pub(super) struct Driver {
     /// Addresses of peers to which the connection was lost. This node redials them after its own
     /// network outage, because by then every peer may have forgotten this node.
     pub(super) lost: VecDeque<EndpointAddr>,
-    /// Peers that will be asked to become gossip neighbours once the join delay has passed.
-    pub(super) wanted: Vec<PeerId>,
+    pub(super) joins: Joins,
     /// Queue of addresses to contact because a process there may be using this node's key.
     pub(super) calls: mpsc::Sender<EndpointAddr>,
 }
@@ -80,7 +71,6 @@ struct Timers {
     who_am_i: Instant,
     /// When to stop waiting to learn whether another process uses this node's key, and join anyway.
     duplicate_check: Option<Instant>,
-    join: Option<Instant>,
     rejoin: Instant,
     rejoin_delay: Backoff,
     measure: Instant,
@@ -102,7 +92,6 @@ impl Driver {
             return_after_yielding: None,
             who_am_i: Instant::now() + DUPLICATE_CHECK_INTERVAL,
             duplicate_check: None,
-            join: None,
             rejoin: Instant::now() + REJOIN_MIN,
             rejoin_delay: Backoff::new(REJOIN_MIN, REJOIN_MAX),
             measure: Instant::now() + self.measure_delay(),
@@ -115,7 +104,7 @@ impl Driver {
         }
         loop {
             let machine = self.state.next_deadline();
-            let wake_at = timers.next(self.neighbors.is_empty()).min(machine);
+            let wake_at = timers.next(self.is_alone(), self.joins.due()).min(machine);
             let is_suspended = self.state.is_suspended();
             tokio::select! {
                 biased;
@@ -171,11 +160,12 @@ impl Driver {
     }
 
     fn act(&mut self, timers: &mut Timers) {
+        let mut batch = Batch::default();
         for action in self.state.take_actions() {
             match action {
                 Action::Broadcast(bytes) if self.neighbors.is_empty() => self.send_directly(&bytes),
                 Action::Broadcast(bytes) => self.gossip.broadcast(bytes),
-                Action::Send { peer, bytes } => self.transport.send(peer, bytes),
+                Action::Send { peer, bytes } => batch.send(&self.transport, peer, bytes),
                 Action::Probe { peer, nonce } => self.transport.probe(peer, nonce),
                 Action::Publish(after) => timers.publish = Some(Instant::now() + after),
                 Action::ForgetConsumers(after) => {
@@ -185,11 +175,11 @@ impl Driver {
                     timers.return_after_yielding = Some(Instant::now() + after);
                 }
                 Action::Discovered => {
-                    if self.neighbors.is_empty() && timers.join.is_none() {
+                    if self.is_alone() {
                         timers.hurry_rejoin();
                     }
                 }
-                Action::Join(peer) => self.want(peer, timers),
+                Action::Join(candidate) => self.want(candidate),
                 Action::Call(address) => {
                     // If the queue is full, drop the address: the process that may be using this
                     // node's key will be reported again.
@@ -211,22 +201,17 @@ impl Driver {
         self.transport.who_am_i(peer);
     }
 
-    /// Asks a peer to become a gossip neighbour. The first join is delayed in a large network.
-    fn want(&mut self, peer: PeerId, timers: &mut Timers) {
-        let nodes = self.state.snapshot().signed_peers_count();
-        if !self.neighbors.is_empty() || nodes <= MAX_NODES_TO_JOIN_AT_ONCE {
-            return self.gossip.join(vec![peer]);
+    /// Asks a peer to become a gossip neighbour, now or after a delay.
+    fn want(&mut self, candidate: Candidate) {
+        let known = self.state.snapshot().signed_peers_count();
+        if let Some(peer) = self.joins.add(candidate, known, !self.neighbors.is_empty()) {
+            self.gossip.join(vec![peer]);
         }
-        if self.wanted.len() < MAX_CANDIDATES && !self.wanted.contains(&peer) {
-            self.wanted.push(peer);
-        }
-        timers.join.get_or_insert_with(|| {
-            let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
-            let spread = JOIN_SPREAD_PER_NODE
-                .saturating_mul(nodes)
-                .min(JOIN_SPREAD_MAX);
-            Instant::now() + JOIN_AFTER + spread.mul_f64(random_unit())
-        });
+    }
+
+    /// Returns whether this node has no gossip neighbour and is not waiting to ask for one.
+    fn is_alone(&self) -> bool {
+        self.neighbors.is_empty() && self.joins.due().is_none()
     }
 
     /// Sends a broadcast message directly to some connected peers, bypassing gossip. Other
@@ -248,9 +233,8 @@ impl Driver {
             timers.duplicate_check = None;
             self.state.duplicate_check_timed_out();
         }
-        if timers.join.is_some_and(|at| at <= now) {
-            timers.join = None;
-            self.gossip.join(std::mem::take(&mut self.wanted));
+        if let Some(peers) = self.joins.take_due(now) {
+            self.gossip.join(peers);
             timers.rejoin = now + REJOIN_MIN;
         }
         if timers.forget_consumers.is_some_and(|at| at <= now) {
@@ -265,8 +249,9 @@ impl Driver {
             timers.publish = None;
             self.state.publish();
         }
-        if self.neighbors.is_empty() && timers.join.is_none() && timers.rejoin <= now {
-            if !self.state.is_suspended() {
+        if self.is_alone() && timers.rejoin <= now {
+            // The network's size is unknown until a sync with a new peer has ended.
+            if !self.state.is_suspended() && !self.state.is_syncing() {
                 self.rejoin();
             }
             timers.rejoin_delay.double();
@@ -359,10 +344,9 @@ impl Driver {
     }
 
     /// Asks some known peers to become gossip neighbours.
-    fn rejoin(&self) {
-        let chosen = self.some_peers();
-        if !chosen.is_empty() {
-            self.gossip.join(chosen);
+    fn rejoin(&mut self) {
+        for peer in self.some_peers() {
+            self.want(Candidate::Chosen(peer));
         }
     }
 
@@ -409,15 +393,15 @@ impl Driver {
 }
 
 impl Timers {
-    fn next(&self, alone: bool) -> Instant {
-        let rejoin = (alone && self.join.is_none()).then_some(self.rejoin);
+    fn next(&self, alone: bool, join: Option<Instant>) -> Instant {
+        let rejoin = alone.then_some(self.rejoin);
         let yielding = self.return_after_yielding;
         [
             self.publish,
             self.forget_consumers,
             self.duplicate_check,
             yielding,
-            self.join,
+            join,
             rejoin,
         ]
         .into_iter()
@@ -434,7 +418,8 @@ impl Timers {
     }
 }
 
-fn random_unit() -> f64 {
+/// Returns a random number from 0 to 1. Not for cryptographic use.
+pub(super) fn random_unit() -> f64 {
     random_below(1 << 20) as f64 / f64::from(1 << 20)
 }
 

@@ -17,6 +17,7 @@ use {
             transport::Transport,
             wire::Greeting,
         },
+        joins::{Candidate, Joins},
         own_ticket::OwnTicket,
         state::{SeekGuard, State},
     },
@@ -121,7 +122,7 @@ impl Discovery {
             neighbors: BTreeSet::new(),
             linked: HashSet::new(),
             lost: VecDeque::new(),
-            wanted: Vec::new(),
+            joins: Joins::default(),
             calls,
         };
         let tasks = links.tasks().clone();
@@ -342,7 +343,7 @@ impl Discovery {
         let (done, outcome) = tokio::sync::oneshot::channel();
         self.0.introducer.tasks.spawn(async move {
             // The caller may have stopped waiting.
-            let _ = done.send(introducer.meet(address).await);
+            let _ = done.send(introducer.meet(address, Candidate::Chosen).await);
         });
         async move { outcome.await.unwrap_or(Err(Error::Cancelled)) }
     }

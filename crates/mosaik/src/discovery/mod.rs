@@ -5,8 +5,8 @@
 //! that share a stream, function, group or tag with it, and a few others. Changes spread by gossip.
 //! Nodes find missed changes by comparing catalogs, and silent peers by probing them. The protocol
 //! itself is the pure state machine `mosaik_protocol::catalog`. This module adds the keys
-//! (`authority`), the storage (`state`), the I/O (`driver`, `io`), the ways to find the first peers
-//! (`bootstrap`) and the detection of processes that share a key (`duplicate`).
+//! (`authority`), the storage (`state`), the I/O (`driver`, `io`, `joins`), the ways to find the
+//! first peers (`bootstrap`) and the detection of processes that share a key (`duplicate`).
 //!
 //! Any node that knows the network's name can take part, unless a ticket is required (`gate`).
 //! A ticket that the whole network requires is enforced on the links as well (`holders`). Apart from
@@ -29,6 +29,7 @@ mod handle;
 mod held;
 mod holders;
 mod io;
+mod joins;
 mod local;
 pub(crate) mod metrics;
 pub(crate) mod nearness;

@@ -16,6 +16,7 @@ use {
         },
         event_queue::{Change, EventQueue},
         gate::Gate,
+        joins::Candidate,
         local::LocalEntry,
         metrics::Metrics,
     },
@@ -74,7 +75,7 @@ pub(super) enum Action {
     Call(EndpointAddr),
     Discovered,
     /// Ask this peer to become a direct neighbour in the gossip overlay.
-    Join(PeerId),
+    Join(Candidate),
     /// Signal once all previously queued actions have been dispatched.
     Acknowledge(oneshot::Sender<()>),
 }
@@ -633,6 +634,11 @@ impl State {
         outcome
     }
 
+    /// Returns whether a sync that [`State::sync_with`] started is still running.
+    pub(super) fn is_syncing(&self) -> bool {
+        !self.core.lock().syncs.is_empty()
+    }
+
     pub(super) fn snapshot(&self) -> Catalog {
         self.watch.borrow().clone()
     }
@@ -666,10 +672,10 @@ impl State {
         rtt(&self.core.lock().machine, peer)
     }
 
-    /// Queues a request that `peer` become a gossip neighbour. The driver task sends it.
-    pub(super) fn want_neighbor(&self, peer: PeerId) {
+    /// Queues a request that a peer become a gossip neighbour. The driver task sends it.
+    pub(super) fn want_neighbor(&self, candidate: Candidate) {
         let mut core = self.core.lock();
-        core.actions.push_back(Action::Join(peer));
+        core.actions.push_back(Action::Join(candidate));
         self.finish(core);
     }
 

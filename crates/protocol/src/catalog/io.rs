@@ -224,6 +224,9 @@ pub enum Output {
     Broadcast(Bytes),
     /// Send a message (at most `Catalog::max_message_bytes`) to a peer, over an existing connection
     /// if there is one. If that fails, report [`Input::Unreachable`].
+    ///
+    /// Messages may overtake each other. But if the reply to a comparison overtakes the entries that
+    /// were sent before it, the peer reports [`Output::Synced`] before it has them.
     Send {
         /// The receiver.
         peer: NodeKey,

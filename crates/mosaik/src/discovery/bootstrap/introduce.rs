@@ -6,6 +6,7 @@ use {
         discovery::{
             Error, FoundBy, Obstacle, SharedKey, StartOrder,
             io::{gossip::Gossip, lookup::Hints, transport::Transport},
+            joins::Candidate,
             state::State,
         },
         peer::{PeerInfo, SignedPeerEntry},
@@ -48,7 +49,9 @@ impl Introducer {
         self.tasks.spawn(async move {
             let mut catalog = introducer.state.watch();
             loop {
-                introducer.reach(&address, usize::MAX, first.take()).await;
+                introducer
+                    .reach(&address, Candidate::Chosen, usize::MAX, first.take())
+                    .await;
                 if !introducer.state.knows(&address.id) {
                     // Back off: the peer responded, but its entry was rejected (clock skew, say).
                     tokio::time::sleep(RETRY_MAX).await;
@@ -70,7 +73,9 @@ impl Introducer {
         self.state.attempts.begin(&address, FoundBy::Address);
         let first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            introducer.reach(&address, DIAL_RETRIES, first).await;
+            introducer
+                .reach(&address, Candidate::Chosen, DIAL_RETRIES, first)
+                .await;
         });
     }
 
@@ -94,15 +99,28 @@ impl Introducer {
         self.state.attempts.begin(&address, by);
         let first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            introducer.reach(&address, FOUND_RETRIES, first).await;
+            introducer
+                .reach(&address, Candidate::Found, FOUND_RETRIES, first)
+                .await;
             introducer.pending.lock().remove(&peer);
         });
         true
     }
 
+    /// Returns whether an attempt that [`Introducer::found`] started is still running.
+    pub(in crate::discovery) fn is_contacting(&self, peer: &PeerId) -> bool {
+        self.pending.lock().contains(peer)
+    }
+
     /// Contacts a peer until it is in the catalog or the retries run out. `first` is a guard
     /// that keeps initial discovery from finishing. It is dropped after the first attempt.
-    async fn reach(&self, address: &EndpointAddr, max_retries: usize, mut first: Option<Step>) {
+    async fn reach(
+        &self,
+        address: &EndpointAddr,
+        candidate: fn(PeerId) -> Candidate,
+        max_retries: usize,
+        mut first: Option<Step>,
+    ) {
         if address.id == self.transport.links().local_id() {
             return self.check_own_id(address);
         }
@@ -110,7 +128,7 @@ impl Introducer {
         let mut retries = 0;
         let mut connectivity = self.transport.links().connectivity();
         while !self.state.knows(&address.id) {
-            let met = self.meet(address.clone()).await;
+            let met = self.meet(address.clone(), candidate).await;
             drop(first.take());
             match met {
                 Ok(()) | Err(Error::Link(LinkError::OwnId | LinkError::Shutdown)) => return,
@@ -152,8 +170,13 @@ impl Introducer {
         }
     }
 
-    /// Exchanges entries with a peer and merges its catalog.
-    pub(in crate::discovery) async fn meet(&self, address: EndpointAddr) -> Result<(), Error> {
+    /// Exchanges entries with a peer, merges its catalog, and makes it a `candidate` for a gossip
+    /// neighbour.
+    pub(in crate::discovery) async fn meet(
+        &self,
+        address: EndpointAddr,
+        candidate: fn(PeerId) -> Candidate,
+    ) -> Result<(), Error> {
         let peer = address.id;
         self.hints.put(address.clone());
         let entry = self.who_are_you(address).await.inspect_err(|error| {
@@ -163,7 +186,7 @@ impl Introducer {
         self.state.feed(entry);
         let synced = self.state.sync_with(&peer).await;
         // Join gossip after the sync, because the join delay depends on the number of known peers.
-        self.state.want_neighbor(peer);
+        self.state.want_neighbor(candidate(peer));
         match synced {
             Ok(true) => {
                 self.settling.synced();

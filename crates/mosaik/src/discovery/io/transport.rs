@@ -30,10 +30,14 @@ use {
     parking_lot::Mutex,
     std::{
         collections::HashMap,
+        convert::Infallible,
         sync::{Arc, Weak},
         time::Duration,
     },
-    tokio::{sync::mpsc, time::Instant},
+    tokio::{
+        sync::{mpsc, oneshot},
+        time::Instant,
+    },
 };
 
 /// Capacity of the driver's input queue. Excess messages are dropped, and their senders retry.
@@ -47,6 +51,9 @@ const IDENTIFY_ATTEMPTS: usize = 4;
 const CHUNK_BYTES: usize = 64 << 10;
 /// Stream reset code for a long message that was not accepted.
 const REJECTED: VarInt = VarInt::from_u32(1);
+
+/// Resolves when the peer has queued a message for its driver, or the message is lost.
+pub(super) type Delivery = oneshot::Receiver<Infallible>;
 
 /// An input for the discovery task, with the memory quota that it occupies while it is queued.
 #[derive(Debug)]
@@ -297,18 +304,31 @@ impl Transport {
 
     /// Sends a message in the background.
     pub(in crate::discovery) fn send(&self, peer: PeerId, bytes: Bytes) {
+        drop(self.send_after(peer, bytes, Vec::new()));
+    }
+
+    /// Sends a message in the background, once the `earlier` deliveries have ended.
+    pub(super) fn send_after(
+        &self,
+        peer: PeerId,
+        bytes: Bytes,
+        earlier: Vec<Delivery>,
+    ) -> Delivery {
+        let (running, delivery) = oneshot::channel();
         let Some(reservation) = self.0.outgoing.take(peer, bytes.len()) else {
             self.0.state.metrics.overloaded();
-            return;
+            return delivery;
         };
         let transport = self.clone();
         self.0.links.tasks().spawn(async move {
+            futures::future::join_all(earlier).await;
             if let Err(error) = transport.deliver(peer, bytes).await {
                 tracing::debug!(peer = %peer.fmt_short(), %error, "message not delivered");
                 transport.arrived(Input::Unreachable(node_key(&peer)));
             }
-            drop(reservation);
+            drop((reservation, running));
         });
+        delivery
     }
 
     pub(in crate::discovery) fn talks_to(&self, peer: &PeerId) -> bool {

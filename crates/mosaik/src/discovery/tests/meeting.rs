@@ -7,7 +7,7 @@ use {
     },
     crate::{
         Network, PeerId, Tag,
-        discovery::{AnnounceEvent, Catalog, Config, Event},
+        discovery::{AnnounceEvent, Catalog, Config, Event, PeerEntry},
         network::Preset,
         tickets::Ticket,
     },
@@ -212,6 +212,30 @@ async fn after_a_sync_the_peers_catalog_is_merged() {
         );
     }
     close(others.into_iter().chain([hub, newcomer, foreign])).await;
+}
+
+/// A node that ends its first sync with few entries takes the network for small, and joins the
+/// gossip overlay immediately. Many such nodes together cause thousands of handshakes.
+#[tokio::test]
+async fn a_sync_does_not_end_before_its_entries_have_arrived() {
+    const ENTRIES: usize = 60;
+    let id = fresh();
+    let (hub, newcomer) = (node(id).await, node(id).await);
+    let ticket = Ticket::new(Digest::from("padding"), vec![0; 4 << 10].into());
+    for _ in 0..ENTRIES {
+        let secret = SecretKey::generate();
+        let entry = PeerEntry::starting_now(id, EndpointAddr::new(secret.public()));
+        let entry = entry.add_ticket(ticket.clone()).sign(&secret).unwrap();
+        assert!(hub.discovery().feed(entry));
+    }
+    let mut events = newcomer.discovery().events();
+    let sync = newcomer.discovery().sync_with(hub.local().addr());
+    sync.await.unwrap();
+    // Count events, because the peers do not exist and may already have been removed again.
+    let events = std::iter::from_fn(|| events.try_recv().ok());
+    let discovered = events.filter(|event| matches!(event, Event::PeerDiscovered(_)));
+    assert_eq!(discovered.count(), ENTRIES + 1);
+    close([hub, newcomer]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

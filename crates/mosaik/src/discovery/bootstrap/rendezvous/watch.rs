@@ -33,11 +33,14 @@ const POLL_MIN: Duration = Duration::from_millis(100);
 const POLL_MAX: Duration = Duration::from_secs(5);
 const FAST_POLL_PERIOD: Duration = Duration::from_secs(3);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
-/// How many peers to contact per poll if the directory lists more than [`FEW_PEERS`] that
-/// are not in the catalog. The others are then learned from the contacted peers' catalogs.
-const CONTACTS_PER_POLL: usize = 4;
-/// If the directory lists at most this many peers that are not in the catalog, all of them
-/// are contacted, because they may not know each other yet.
+/// How many peers to contact at a time in a network of more than [`FEW_PEERS`]. The others are
+/// learned from the contacted peers' catalogs.
+const MAX_CONTACTS: usize = 4;
+/// A contact stops counting towards [`MAX_CONTACTS`] after this long, so that unresponsive peers do
+/// not hold up the search.
+const CONTACT_PATIENCE: Duration = Duration::from_secs(1);
+/// If there are at most this many peers in the catalog, and at most this many others in the
+/// directory, all of those are contacted, because they may not know each other yet.
 const FEW_PEERS: usize = 16;
 
 /// A handle for removing this node's note on shutdown.
@@ -72,6 +75,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) -> Opt
         files: Arc::clone(&files),
         endpoint,
         introducer: introducer.clone(),
+        contacts: Vec::new(),
     };
     let first_scan = introducer.settling.begin();
     links.tasks().spawn(watcher.run(first_scan));
@@ -102,6 +106,8 @@ struct Watcher {
     files: Arc<NoteFiles>,
     endpoint: Endpoint,
     introducer: Introducer,
+    /// The peers that are being contacted, and since when.
+    contacts: Vec<(PeerId, Instant)>,
 }
 
 /// File system operations, run on blocking threads.
@@ -126,7 +132,7 @@ struct OwnNotes {
 type Seen = HashMap<PeerId, (Vec<u8>, Option<Note>)>;
 
 impl Watcher {
-    async fn run(self, first_scan: Step) {
+    async fn run(mut self, first_scan: Step) {
         let mut first_scan = Some(first_scan);
         let started = Instant::now();
         let mut poll = Backoff::new(POLL_MIN, POLL_MAX);
@@ -161,25 +167,38 @@ impl Watcher {
                 }
             }
             drop(first_scan.take());
-            if started.elapsed() > FAST_POLL_PERIOD {
+            // A node that knows many peers hears of newcomers from them. If all nodes kept polling
+            // quickly, each would connect to every newcomer.
+            if started.elapsed() > FAST_POLL_PERIOD || self.knows_many() {
                 poll.double();
             }
             tokio::time::sleep(poll.delay()).await;
         }
     }
 
-    fn meet(&self, mut unknown: Vec<EndpointAddr>) {
-        let meet = if unknown.len() <= FEW_PEERS {
-            FEW_PEERS
+    fn knows_many(&self) -> bool {
+        self.introducer.state.snapshot().signed_peers_count() > FEW_PEERS
+    }
+
+    fn meet(&mut self, mut unknown: Vec<EndpointAddr>) {
+        // Wait for running contacts. On a busy machine, more handshakes would only slow them down.
+        self.contacts.retain(|(peer, since)| {
+            since.elapsed() < CONTACT_PATIENCE && self.introducer.is_contacting(peer)
+        });
+        let meet = if unknown.len() > FEW_PEERS || self.knows_many() {
+            MAX_CONTACTS.saturating_sub(self.contacts.len())
         } else {
-            CONTACTS_PER_POLL
+            FEW_PEERS
         };
         for _ in 0..meet {
             if unknown.is_empty() {
                 return;
             }
             let address = unknown.swap_remove(random_below(unknown.len()));
-            self.introducer.found(address, FoundBy::Machine);
+            let peer = address.id;
+            if self.introducer.found(address, FoundBy::Machine) {
+                self.contacts.push((peer, Instant::now()));
+            }
         }
     }
 }
