@@ -3,6 +3,7 @@
 mod crowd;
 mod hostile;
 mod inputs;
+mod pace;
 mod pulls;
 mod simulated;
 mod suspicion;
