@@ -16,6 +16,7 @@ use {
     tokio::{
         io::{AsyncBufReadExt, BufReader},
         process::Child,
+        task::JoinSet,
     },
 };
 
@@ -102,7 +103,9 @@ async fn until_complete(nodes: Vec<Network>, started: Instant) -> f64 {
         }
     }
     let took = started.elapsed();
-    close(nodes).await;
+    // Closing a hundred nodes one after the other takes far longer than the measurement.
+    let closing: JoinSet<_> = nodes.into_iter().map(Network::close).collect();
+    closing.join_all().await;
     took.as_secs_f64()
 }
 
