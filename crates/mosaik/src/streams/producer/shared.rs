@@ -25,7 +25,7 @@ use {
     bytes::{Bytes, BytesMut},
     core::{
         any::Any,
-        sync::atomic::AtomicBool,
+        sync::atomic::{AtomicBool, Ordering},
         task::{Context, Poll, Waker},
     },
     mosaik_protocol::subscription::{Criteria, Selector},
@@ -67,6 +67,9 @@ pub(in crate::streams) struct Shared {
     pub(super) policy: Policy,
     pub(super) session: u64,
     pub(super) state: Mutex<State>,
+    /// Whether the last push left the producer online and with capacity. It saves `poll_capacity` the
+    /// lock, and is written only under that lock.
+    has_capacity: AtomicBool,
     pub(super) channels: ChannelsSender,
     pub(super) admissions: Arc<Admissions>,
     pub(super) online: Online,
@@ -244,6 +247,7 @@ impl Shared {
                 infos: HashMap::new(),
                 tally: Tally::default(),
             }),
+            has_capacity: AtomicBool::new(false),
             since: Instant::now(),
             arrivals: Arrivals::default(),
             was_online: watch::Sender::new(online),
@@ -273,6 +277,7 @@ impl Shared {
             let mut state = self.state.lock();
             let met = self.conditions.is_condition_met() && !state.fanout.is_closed();
             state.online = met;
+            self.has_capacity.store(false, Ordering::Relaxed);
             if met && !*self.was_online.borrow() {
                 self.was_online.send_replace(true);
             }
@@ -285,6 +290,9 @@ impl Shared {
 
     /// Polls for capacity to push an item. Fails if the producer is closed.
     pub(super) fn poll_capacity(&self, cx: &Context<'_>) -> Poll<Result<(), ()>> {
+        if self.has_capacity.load(Ordering::Relaxed) {
+            return Poll::Ready(Ok(()));
+        }
         let mut state = self.state.lock();
         if state.fanout.is_closed() {
             return Poll::Ready(Err(()));
@@ -349,6 +357,8 @@ impl Shared {
             state.history.push(frame.shared());
         }
         state.fanout.push(frame, wake);
+        let has_capacity = state.online && state.fanout.has_capacity();
+        self.has_capacity.store(has_capacity, Ordering::Relaxed);
         if wanted {
             Pushed::Offered
         } else {
