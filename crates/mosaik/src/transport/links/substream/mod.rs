@@ -18,6 +18,7 @@
 mod chunks;
 mod directive;
 mod load;
+mod receiver;
 mod record;
 mod recv;
 mod routes;

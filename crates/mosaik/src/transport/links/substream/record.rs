@@ -131,7 +131,7 @@ mod tests {
         fn only_the_records_that_were_sealed_open_and_only_in_order(
             contents in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 1..80), 2..6),
             flipped: proptest::sample::Index,
-            bit in 0..8,
+            bit in 0u8..8,
         ) {
             let (mut sealer, mut wire) = (cipher(), Vec::new());
             for content in &contents {
@@ -146,7 +146,7 @@ mod tests {
             };
             prop_assert_eq!(&open_all(&wire), &contents);
             prop_assert!(open_all(&wire[contents[0].len() + OVERHEAD_BYTES..]).is_empty());
-            *flipped.get_mut(&mut wire) ^= 1 << bit;
+            *flipped.get_mut(&mut wire) ^= 1u8 << bit;
             let opened = open_all(&wire);
             prop_assert!(opened.len() < contents.len() && contents.starts_with(&opened));
         }

@@ -467,11 +467,11 @@ async fn there_is_no_socket_unless_both_ends_allow_it_and_the_peer_is_admitted()
         (Limits::DEFAULT, off, Protocol::Stream),
         (Limits::DEFAULT, Limits::DEFAULT, Protocol::Discovery),
     ] {
-        let mut flow = Pair::with(sender, receiver).await;
-        let mut flow = (flow.flow(protocol).await, flow);
-        flow.0.pass(8 << 20).await;
-        assert_eq!(flow.0.routes(0).socket_bytes(), (0, 0));
-        assert_eq!(flow.0.routes(1).sockets.held(), 0);
+        let mut pair = Pair::with(sender, receiver).await;
+        let mut flow = pair.flow(protocol).await;
+        flow.pass(8 << 20).await;
+        assert_eq!(flow.routes(0).socket_bytes(), (0, 0));
+        assert_eq!(flow.routes(1).sockets.held(), 0);
     }
 }
 
@@ -501,7 +501,7 @@ async fn a_stranger_at_the_offered_port_gets_no_bytes() {
         let mut received = Vec::new();
         let read = tokio::io::AsyncReadExt::read_to_end(&mut stranger, &mut received);
         drop(soon("the end of the socket", read).await);
-        assert_eq!(received, []);
+        assert_eq!(received.len(), 0);
     }
     let busy = async {
         while !flow.is_on_socket() {
