@@ -247,6 +247,12 @@ impl Links {
             return;
         };
         while let Some(incoming) = endpoint.accept().await {
+            // Late packets of a handshake that has failed look like the start of a new one.
+            if incoming.decrypt().is_none() {
+                self.0.meter.refused("undecryptable");
+                incoming.ignore();
+                continue;
+            }
             let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
                 self.0.meter.refused("handshakes");
                 incoming.refuse();
