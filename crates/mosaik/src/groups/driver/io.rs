@@ -40,6 +40,8 @@ pub(super) struct Io {
     /// The disk space that the store lacked at the start of this iteration.
     pub(super) shortage: Option<Shortage>,
     pub(super) space_timer: Option<Instant>,
+    /// The groups that expect more calls as soon as other tasks have run.
+    pub(super) gathering: Vec<Slot>,
     /// Scratch space for a core's outputs.
     pub(super) outputs: Outputs,
     /// This process's id, and the record by which other nodes on this machine can tell that the
@@ -71,6 +73,7 @@ impl Io {
             disk,
             shortage: None,
             space_timer: None,
+            gathering: Vec::new(),
             outputs: Outputs::new(),
             presence: None,
             holders: Holders::default(),

@@ -1,8 +1,9 @@
-//! [`Linger`]: decides whether a leader waits for more commands before proposing a batch.
+//! [`Linger`]: decides whether a member waits for more commands before proposing a batch.
 //!
 //! Callers tend to call again as soon as they get a reply, and one large log entry is cheaper than
 //! several small ones. A single caller is not delayed unless others were active recently. The wait
-//! ends on a timer, which may fire up to a millisecond late.
+//! ends on a timer, which may fire up to a millisecond late. That is longer than a commit on a fast
+//! disk takes, so there the driver waits for returning callers by yielding to their tasks instead.
 
 use {core::time::Duration, mosaik_primitives::time::Instant};
 
@@ -14,6 +15,9 @@ const MAX_LINGER: Duration = Duration::from_millis(1);
 const MAX_DISK_LINGER: Duration = Duration::from_millis(20);
 /// The write latency at or above which a store counts as slow.
 const SLOW_STORE_LATENCY: Duration = Duration::from_micros(500);
+/// A batch stops yielding to other tasks after this many yields in a row that brought no call. One
+/// is not enough, because the callers may be running on another thread.
+const MAX_IDLE_YIELDS: u32 = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Batch {
@@ -34,6 +38,11 @@ pub(super) struct Linger {
     /// The estimated number of concurrent callers: a decaying peak of the concurrent calls.
     callers: usize,
     answered: Option<Instant>,
+    /// The number of calls in the current batch at the latest decision.
+    calls: usize,
+    /// How often the driver has yielded since the current batch last grew.
+    idle_yields: u32,
+    wants_yield: bool,
 }
 
 impl Linger {
@@ -58,13 +67,29 @@ impl Linger {
         let callers = batch.calls + batch.in_flight;
         self.callers = self.callers.max(callers);
         self.until = self.deadline(batch, since).filter(|until| *until > now);
-        if self.until.is_none() {
+        if std::mem::replace(&mut self.calls, batch.calls) < batch.calls {
+            self.idle_yields = 0;
+        }
+        self.wants_yield = self.expects_calls(batch) && now < since + MAX_LINGER;
+        self.idle_yields += u32::from(self.wants_yield);
+        let waits = self.until.is_some() || self.wants_yield;
+        if !waits {
             // The batch is about to be proposed. Decay the estimated number of callers by a
             // quarter, but not below the number of calls that are pending now.
             self.callers = callers.max(self.callers - self.callers.div_ceil(4));
-            self.since = None;
+            (self.since, self.calls) = (None, 0);
         }
-        self.until.is_some()
+        waits
+    }
+
+    /// Returns whether the store is a fast disk, and answered callers are likely to call again as
+    /// soon as their tasks run.
+    fn expects_calls(&self, batch: Batch) -> bool {
+        !self.store_time.is_zero()
+            && self.store_time < SLOW_STORE_LATENCY
+            && batch.commands < FULL_BATCH
+            && batch.calls + batch.in_flight < self.callers
+            && self.idle_yields < MAX_IDLE_YIELDS
     }
 
     /// Returns when a batch begun at `since` should stop waiting for calls, or `None` for no wait.
@@ -88,6 +113,11 @@ impl Linger {
 
     pub(super) const fn until(&self) -> Option<Instant> {
         self.until
+    }
+
+    /// Returns whether the driver must let other tasks run and then ask again, without a timer.
+    pub(super) const fn wants_yield(&self) -> bool {
+        self.wants_yield
     }
 }
 
@@ -203,6 +233,34 @@ mod tests {
             now += Duration::from_millis(4);
         }
         assert!((1..20).contains(&waited), "{waited}");
+    }
+
+    #[test]
+    fn callers_that_return_one_by_one_share_a_batch_on_a_fast_disk() {
+        let mut linger = with_store(Duration::from_micros(100));
+        assert!(!linger.should_wait(batch(20, 0), at(0)));
+        for calls in 1..20 {
+            for _ in 0..MAX_IDLE_YIELDS {
+                assert!(linger.should_wait(batch(calls, 0), at(500)));
+                assert!(linger.wants_yield() && linger.until().is_none());
+            }
+        }
+        assert!(!linger.should_wait(batch(20, 0), at(500)));
+    }
+
+    #[test]
+    fn yielding_ends_if_callers_do_not_return() {
+        let mut linger = with_store(Duration::from_micros(100));
+        assert!(!linger.should_wait(batch(FULL_BATCH, 0), at(0)));
+        assert!(linger.should_wait(batch(1, 0), at(0)));
+        assert!(!linger.should_wait(batch(2, 0), at(1_000)), "timed out");
+        // The clock stands still, as it does in a runtime whose time is paused.
+        let mut yields = || {
+            let waits = |_: &u32| linger.should_wait(batch(1, 0), at(2_000));
+            (0..100).take_while(waits).count()
+        };
+        assert_eq!(yields(), MAX_IDLE_YIELDS as usize);
+        assert!((0..20).any(|_| yields() == 0), "the callers are forgotten");
     }
 
     #[test]

@@ -409,6 +409,9 @@ impl Member {
             self.check_left();
             self.publish(io);
         }
+        if !self.batch.is_empty() && self.linger.wants_yield() {
+            io.gathering.push(self.slot);
+        }
         let held = self.linger.until().filter(|_| !self.batch.is_empty());
         let next = self.core.next_deadline().into_iter().chain(held).min();
         io.timers.set(Timer::Core(self.slot), &mut self.timer, next);
@@ -423,7 +426,9 @@ impl Member {
             commands: commands.sum(),
             in_flight: self.proposals.len().saturating_sub(self.batch.len()),
         };
-        self.leaving.is_none() && self.core.is_leader() && self.linger.should_wait(batch, now)
+        // Each batch that a follower forwards becomes an entry, and costs every member an fsync.
+        let may_linger = self.core.is_leader() || matches!(self.store, Store::Disk(_));
+        self.leaving.is_none() && may_linger && self.linger.should_wait(batch, now)
     }
 
     fn propose_batch(&mut self, io: &mut Io) {

@@ -145,6 +145,8 @@ impl Driver {
                     alarm.as_mut().reset(at);
                 }
             }
+            let is_gathering = !self.io.gathering.is_empty();
+            self.dirty.extend(self.io.gathering.drain(..));
             let mut stored = Vec::new();
             let catalog_changed = tokio::select! {
                 biased;
@@ -165,6 +167,7 @@ impl Driver {
                 }
                 () = alarm.as_mut(), if wake_at.is_some() => false,
                 () = inbox.ready() => false,
+                () = std::future::ready(()), if is_gathering => false,
             };
             self.io.update_now();
             self.review_space();
@@ -178,7 +181,7 @@ impl Driver {
                 }
             }
             self.settle();
-            if busy {
+            if is_gathering || busy {
                 // Let the callers that just got replies send more requests, to form a larger batch.
                 tokio::task::yield_now().await;
             }
