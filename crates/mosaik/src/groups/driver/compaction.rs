@@ -28,6 +28,11 @@ use {
 const MAX_RETAINED_ENTRIES: u64 = 262_144;
 /// Like `MAX_RETAINED_ENTRIES`, but limits the size of the log in bytes.
 const MAX_RETAINED_BYTES: u64 = 64 << 20;
+/// A durable member lets its log grow to this multiple of its state's size before it saves the state
+/// again. Saving then adds only a fraction to the bytes that the log itself writes.
+const LOG_PER_STATE: u64 = 4;
+/// Limits [`LOG_PER_STATE`], and with it the log that a restart must replay for a small state.
+const MAX_DEFERRED_LOG_BYTES: u64 = 64 << 20;
 /// A warning is logged when a log that cannot be compacted reaches this size.
 const GROWTH_WARNING_BYTES: u64 = 64 << 20;
 /// Maximum number of messages deferred during a snapshot installation. Further ones are dropped.
@@ -111,6 +116,10 @@ impl Compaction {
         self.snapshot
     }
 
+    fn is_due(&self) -> bool {
+        self.marks.is_due(growth_to_save(self.stored_bytes))
+    }
+
     /// Returns whether the core's inputs must wait, because a received snapshot is being installed.
     pub(super) const fn is_frozen(&self) -> bool {
         self.deferred.is_some()
@@ -168,6 +177,12 @@ impl Compaction {
     }
 }
 
+/// Returns by how many bytes the log must grow before a state of `bytes` is worth saving again.
+fn growth_to_save(bytes: u64) -> u64 {
+    let wanted = bytes.saturating_mul(LOG_PER_STATE);
+    wanted.min(MAX_DEFERRED_LOG_BYTES).max(bytes)
+}
+
 impl Member {
     const fn is_on_disk(&self) -> bool {
         matches!(self.store, Store::Disk(_))
@@ -176,7 +191,7 @@ impl Member {
     /// Starts or advances compaction. Called at the end of each iteration of the driver's loop.
     pub(super) fn maybe_compact(&mut self, io: &mut Io) {
         match self.compaction.stage {
-            Stage::Idle if self.compaction.marks.is_due(self.compaction.stored_bytes) => {
+            Stage::Idle if self.compaction.is_due() => {
                 // A leader repeats its snapshot offer after four election timeouts. After six
                 // without an offer, assume that no member is fetching the snapshot any more.
                 let timeout = self.config.consensus().election_timeout * 6;
@@ -451,5 +466,16 @@ impl Member {
         self.shared.metrics.snapshots_installed.increment(1);
         self.handle(Input::SnapshotInstalled(last), io);
         self.compaction.base = self.core.status().base;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_outgrows_only_a_small_state() {
+        let growth = [0, 2, 32, 100].map(|mebibytes| growth_to_save(mebibytes << 20) >> 20);
+        assert_eq!(growth, [0, 8, 64, 100]);
     }
 }

@@ -11,7 +11,10 @@ use {
 };
 
 /// The chunk size, which bounds the memory used to write or read a snapshot.
-pub(crate) const CHUNK_BYTES: usize = 1 << 20;
+///
+/// The sizes of the store's pages are powers of two. With its key and checksum, a chunk of a full
+/// MiB would occupy a page of 2 MiB.
+pub(crate) const CHUNK_BYTES: usize = (1 << 20) - 256;
 
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 17;
@@ -87,6 +90,10 @@ impl<S: LogStore> Write for ChunkWriter<'_, S> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         if let Some(error) = &self.failed {
             return Err(io::Error::other(error.clone()));
+        }
+        if self.buffer.is_empty() {
+            // The state has filled a chunk, so it is likely to fill the next one too.
+            self.buffer.reserve(CHUNK_BYTES);
         }
         let taken = data.len().min(CHUNK_BYTES - self.buffer.len());
         self.buffer.extend_from_slice(&data[..taken]);

@@ -42,10 +42,11 @@ pub type Provider<S> = <S as StateSync>::Provider;
 /// # When logs are compacted
 /// Each member compacts its own log. It asks its provider once 8,192 entries or 4 MiB of
 /// them have been committed since it last asked. A member that keeps its log on disk also
-/// waits until the new entries are as large as the state was when it was last saved. The
-/// latest 1,024 entries or 256 KiB, whichever is less, stay in the log for members that are
-/// a little behind. While another member may be running a session, the leader does not
-/// compact its log until 262,144 entries or 64 MiB have accumulated. The program's
+/// waits until the new entries are as large as the state was when it was last saved, and
+/// until they have reached either four times that size or 64 MiB. The latest 1,024 entries
+/// or 256 KiB, whichever is less, stay in the log for members that are a little behind.
+/// While another member may be running a session, the leader does not compact its log
+/// until 262,144 entries or 64 MiB have accumulated. The program's
 /// [`Storage`](crate::groups::Storage) is pruned up to the same command as the log.
 ///
 /// A member that keeps its log on disk saves the state first, see [`StateMachine::save`].
