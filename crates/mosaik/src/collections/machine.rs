@@ -20,7 +20,7 @@ use {
             encoding::{DecodeError, EncodeError},
         },
     },
-    bytes::Bytes,
+    bytes::{Bytes, BytesMut},
     mosaik_primitives::UniqueId,
     mosaik_protocol::consensus::{EntryBody, Term},
     parking_lot::{Mutex, RwLock, RwLockReadGuard},
@@ -45,6 +45,11 @@ impl Datum for Packed {
 
     fn encode(&self) -> Result<Bytes, EncodeError> {
         Ok(self.0.clone())
+    }
+
+    fn encode_into(&self, buffer: &mut BytesMut) -> Result<(), EncodeError> {
+        buffer.extend_from_slice(&self.0);
+        Ok(())
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -292,6 +297,10 @@ impl<S: State> StateMachine for Machine<S> {
 
     fn signature(&self) -> UniqueId {
         self.signature
+    }
+
+    fn decode_command(bytes: &Bytes) -> Result<Packed, DecodeError> {
+        Ok(Packed(bytes.clone()))
     }
 
     fn apply(&mut self, command: Packed, ctx: &dyn ApplyContext) {

@@ -67,7 +67,7 @@ impl Default for Encoded {
     fn default() -> Self {
         // Large enough to avoid reallocating for most entries.
         Self {
-            bytes: BytesMut::with_capacity(128),
+            bytes: BytesMut::with_capacity(512),
             ends: Vec::new(),
         }
     }

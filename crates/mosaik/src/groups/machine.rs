@@ -5,6 +5,7 @@ use {
         context::ApplyContext,
         sync::{LogReplaySync, StateSync},
     },
+    bytes::Bytes,
     mosaik_primitives::{Datum, UniqueId},
     mosaik_protocol::consensus::Preference,
     serde::{Serialize, de::DeserializeOwned},
@@ -229,6 +230,14 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// Returns whether this member takes part in elections. Called once, when it joins.
     fn leadership_preference(&self) -> LeadershipPreference {
         LeadershipPreference::Normal
+    }
+
+    /// Decodes a command of a log entry. Overridden by machines that need no copy of the bytes.
+    #[doc(hidden)]
+    fn decode_command(
+        bytes: &Bytes,
+    ) -> Result<Self::Command, <Self::Command as Datum>::DecodeError> {
+        Self::Command::decode(bytes)
     }
 }
 

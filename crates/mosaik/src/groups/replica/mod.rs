@@ -27,6 +27,7 @@ use {
         sync::{LogReplaySync, Provider, StateSync, StateSyncProvider},
     },
     crate::{primitives::Datum, util::NetworkId},
+    bytes::Bytes,
     catching_up::CatchingUp,
     core::{
         any::{Any, TypeId},
@@ -181,6 +182,7 @@ impl<M: StateMachine> Replica<M> {
                 return Err(Halted::Other(why.into()));
             };
             let (term, time) = (committed.entry.term.into(), encoded.time);
+            commands.reserve(encoded.count as usize);
             let numbered = encoded
                 .iter()
                 .zip(Index::from(committed.before).as_u64() + 1..);
@@ -378,9 +380,9 @@ impl<M: StateMachine> Replica<M> {
 /// Older mosaik versions encoded commands without field names, which some command types
 /// need, so no member can decode those commands. `is_read_back` means that the proposer
 /// checked that the command decodes, in which case a failure is specific to this member.
-fn decode<M: StateMachine>(bytes: &[u8], is_read_back: bool) -> Read<M::Command> {
+fn decode<M: StateMachine>(bytes: &Bytes, is_read_back: bool) -> Read<M::Command> {
     // Catch panics in the user's decoder, so that the preceding commands are still applied.
-    let read = catch_unwind(AssertUnwindSafe(|| match M::Command::decode(bytes) {
+    let read = catch_unwind(AssertUnwindSafe(|| match M::decode_command(bytes) {
         Ok(command) => Read::Command(command),
         Err(_) if !is_read_back && M::Command::lacks_names(bytes) => Read::Never,
         Err(why) => Read::Failed(why.to_string()),
