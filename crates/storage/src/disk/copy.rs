@@ -296,8 +296,7 @@ impl Copy {
         let [Space(log), Space(chunks), Space(staging)] = spaces;
         self.next_space = self.next_space.max(log.max(chunks).max(staging) + 1);
         self.copied.groups += 1;
-        let mut value = Vec::new();
-        record::encode_group(&group, &record, &mut value);
+        let value = record::encode_group(&group, &record, &mut Vec::new()).to_vec();
         self.waiting_bytes += value.len();
         self.waiting_groups.push((record::group_key(&group), value));
         self.flush_if_large()

@@ -22,21 +22,24 @@ pub(super) const HEADER_LEN: usize = CHECKSUM_LEN + MAGIC.len() + 8 + 8;
 /// A random id, chosen when a store is created.
 pub(super) type StoreId = [u8; 16];
 
+/// Spare bytes before a frame that is being built. With the checksum's place, they fit a store's id.
+const SPARE_LEN: usize = size_of::<StoreId>() - CHECKSUM_LEN;
+
 #[derive(Debug)]
 pub(super) struct FrameBuilder(Vec<u8>);
 
 impl FrameBuilder {
     pub(super) fn new() -> Self {
-        Self(vec![0; HEADER_LEN])
+        Self(vec![0; SPARE_LEN + HEADER_LEN])
     }
 
     pub(super) fn clear(&mut self) {
-        self.0.truncate(HEADER_LEN);
+        self.0.truncate(SPARE_LEN + HEADER_LEN);
     }
 
     /// The size of the frame in the journal.
     pub(super) fn len(&self) -> u64 {
-        self.0.len().next_multiple_of(ALIGNMENT) as u64
+        (self.0.len() - SPARE_LEN).next_multiple_of(ALIGNMENT) as u64
     }
 
     pub(super) fn push(&mut self, batch: &WriteBatch) {
@@ -45,15 +48,17 @@ impl FrameBuilder {
 
     /// Completes the frame and pads it to [`ALIGNMENT`].
     pub(super) fn finish(&mut self, id: &StoreId, sequence: u64) -> &[u8] {
-        let frame = &mut self.0;
+        let frame = &mut self.0[SPARE_LEN..];
         let body_len = (frame.len() - HEADER_LEN) as u64;
         frame[8..16].copy_from_slice(&MAGIC);
         frame[16..24].copy_from_slice(&body_len.to_le_bytes());
         frame[24..32].copy_from_slice(&sequence.to_le_bytes());
-        let sum = checksum(id, &frame[CHECKSUM_LEN..]);
-        frame[..CHECKSUM_LEN].copy_from_slice(&sum);
-        frame.resize(frame.len().next_multiple_of(ALIGNMENT), 0);
-        frame
+        // Equal to `checksum`, but blake3 uses its widest vectors only on input in one piece.
+        self.0[..id.len()].copy_from_slice(id);
+        let sum = blake3::hash(&self.0);
+        self.0[SPARE_LEN..id.len()].copy_from_slice(&sum.as_bytes()[..CHECKSUM_LEN]);
+        self.0.resize(SPARE_LEN + self.len() as usize, 0);
+        &self.0[SPARE_LEN..]
     }
 }
 

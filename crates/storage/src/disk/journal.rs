@@ -14,6 +14,10 @@ use {
     std::{io, sync::Arc},
 };
 
+/// A new file is filled in writes of this size. Linux caches a file in units as large as the writes
+/// that created them, up to 2 MiB, and every later write and fsync walks through a whole unit.
+const FILL_BYTES: usize = 32 << 10;
+
 #[derive(Debug)]
 struct JournalFile {
     medium: Arc<dyn Medium>,
@@ -54,16 +58,35 @@ impl JournalFile {
         Ok(content)
     }
 
-    fn write(&mut self, position: u64, frame: &[u8]) -> Result<(), StoreError> {
-        let end = position + frame.len() as u64;
-        if end > self.len {
-            self.medium
-                .set_len(end)
-                .map_err(|error| self.error("resize", &error))?;
-            self.len = end;
+    fn fill(&mut self, len: u64) -> Result<(), StoreError> {
+        self.extend_to(len)?;
+        let zeros = vec![0; FILL_BYTES];
+        for position in (0..len).step_by(FILL_BYTES) {
+            let piece = &zeros[..FILL_BYTES.min((len - position) as usize)];
+            let written = self.medium.write(position, piece);
+            written.map_err(|error| self.error("write", &error))?;
         }
+        self.sync()
+    }
+
+    fn write(&mut self, position: u64, frame: &[u8]) -> Result<(), StoreError> {
+        self.extend_to(position + frame.len() as u64)?;
         let written = self.medium.write(position, frame);
         written.map_err(|error| self.error("write", &error))?;
+        self.sync()
+    }
+
+    fn extend_to(&mut self, len: u64) -> Result<(), StoreError> {
+        if len > self.len {
+            self.medium
+                .set_len(len)
+                .map_err(|error| self.error("resize", &error))?;
+            self.len = len;
+        }
+        Ok(())
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
         self.medium
             .sync()
             .map_err(|error| self.error("fsync", &error))
@@ -101,8 +124,7 @@ impl Journal {
                 last: 0,
             };
             // Fill the file with zeros to allocate its disk space before any commit needs it.
-            let zeros = vec![0; capacity as usize];
-            file.write(0, &zeros)?;
+            file.fill(capacity)?;
         }
         Ok(())
     }

@@ -91,7 +91,10 @@ impl Pipeline {
         state.journaled = frame.sequence;
         state.backlog_bytes += frame.bytes;
         state.frames.push_back(frame);
-        self.changed.notify_all();
+        // An applier that already has frames is collecting more, and wakes up by its own timeout.
+        if state.frames.len() == 1 || state.is_urgent() {
+            self.changed.notify_all();
+        }
         while state.backlog_bytes > BACKLOG_BYTES && state.blocked.is_none() {
             state = self
                 .changed

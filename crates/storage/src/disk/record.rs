@@ -100,16 +100,19 @@ fn key_bytes((space, number): RecordKey) -> [u8; 16] {
     bytes
 }
 
-/// Replaces the contents of `out` with a checksum followed by `parts`.
+/// Returns a checksum followed by `parts`, using `out` as the buffer.
 fn seal<'o>(key: &[u8], parts: &[&[u8]], out: &'o mut Vec<u8>) -> &'o [u8] {
     out.clear();
     out.extend_from_slice(&[0; CHECKSUM_LEN]);
+    out.extend_from_slice(key);
     for part in parts {
         out.extend_from_slice(part);
     }
-    let sum = checksum(key, &out[CHECKSUM_LEN..]);
-    out[..CHECKSUM_LEN].copy_from_slice(&sum);
-    out
+    // Equal to `checksum`, but blake3 uses its widest vectors only on input in one piece.
+    let sum = blake3::hash(&out[CHECKSUM_LEN..]);
+    let sealed = &mut out[key.len()..];
+    sealed[..CHECKSUM_LEN].copy_from_slice(&sum.as_bytes()[..CHECKSUM_LEN]);
+    sealed
 }
 
 fn unseal<'v>(key: &[u8], value: &'v [u8]) -> Result<&'v [u8], &'static str> {
@@ -126,9 +129,7 @@ fn unseal<'v>(key: &[u8], value: &'v [u8]) -> Result<&'v [u8], &'static str> {
 /// Prefixes an arbitrary `body` with a valid checksum.
 #[cfg(fuzzing)]
 pub(super) fn reseal(key: &[u8], body: &[u8]) -> Vec<u8> {
-    let mut out = Vec::new();
-    seal(key, &[body], &mut out);
-    out
+    seal(key, &[body], &mut Vec::new()).to_vec()
 }
 
 pub(super) fn encode_entry<'o>(space: Space, entry: &Entry, out: &'o mut Vec<u8>) -> &'o [u8] {
