@@ -102,7 +102,8 @@ mod tests {
         direction.send(now + Duration::from_secs(1), &[5; 100]);
         for (second, number) in [(11, 0), (12, 1), (13, 2), (14, 5)] {
             let arrives = now + Duration::from_secs(second);
-            assert_eq!(direction.receive(arrives - Duration::from_millis(1)), None);
+            let before = now + Duration::from_millis(second * 1_000 - 1);
+            assert_eq!(direction.receive(before), None);
             assert_eq!(direction.receive(arrives), Some(vec![number; 100]));
         }
         assert_eq!(direction.next_arrival(), None);

@@ -56,9 +56,11 @@ impl Drop for Forwarder {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         let outcome = self.thread.take().map(JoinHandle::join);
-        if !matches!(outcome, Some(Ok(Ok(())))) && !thread::panicking() {
-            panic!("the link stopped forwarding packets: {outcome:?}");
-        }
+        let has_worked = matches!(outcome, Some(Ok(Ok(()))));
+        assert!(
+            has_worked || thread::panicking(),
+            "the link stopped forwarding packets: {outcome:?}"
+        );
     }
 }
 

@@ -380,7 +380,7 @@ impl Transport {
             answer.is_none().then_some(())
         };
         match tokio::time::timeout(EXCHANGE_TIMEOUT, body).await {
-            Ok(Some(_)) => Ok(()),
+            Ok(Some(())) => Ok(()),
             Ok(None) => Err(LinkError::Lost(
                 "the peer did not accept the message".into(),
             )),

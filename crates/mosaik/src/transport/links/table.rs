@@ -21,7 +21,11 @@ use {
         util::{NetworkId, PeerId, Quota},
     },
     bytes::{BufMut, Bytes, BytesMut},
-    core::{future::Future, net::IpAddr, time::Duration},
+    core::{
+        future::Future,
+        net::{IpAddr, SocketAddr},
+        time::Duration,
+    },
     iroh::{
         Endpoint, EndpointAddr, RelayMap,
         endpoint::{ConnectionError, VarInt, WriteError},
@@ -140,7 +144,7 @@ impl Links {
             bound: endpoint
                 .bound_sockets()
                 .iter()
-                .map(|bound| bound.ip())
+                .map(SocketAddr::ip)
                 .collect(),
             endpoint: RwLock::new(Some(endpoint)),
             network_id,

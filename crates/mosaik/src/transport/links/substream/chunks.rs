@@ -28,6 +28,7 @@ pub(super) fn front(chunks: &[Bytes], mut len: usize) -> impl Iterator<Item = By
 }
 
 /// Removes the first `len` bytes from `chunks`, and the empty chunks that follow them.
+#[expect(clippy::mut_mut, reason = "shortens the caller's slice")]
 pub(super) fn advance(chunks: &mut &mut [Bytes], mut len: usize) {
     let mut emptied = 0;
     for chunk in chunks.iter_mut() {

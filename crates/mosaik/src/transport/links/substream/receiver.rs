@@ -259,18 +259,12 @@ impl Receiver {
         let Route::Segment(segment) = &mut self.route else {
             unreachable!("only called while a segment is the route");
         };
-        let stream = match &mut segment.stream {
-            Some(stream) => stream,
-            None => match ready!(self.routes.arrivals.poll_take(segment.index, self.id, cx)) {
-                Some(stream) => {
-                    segment.stream = Some(stream);
-                    return Poll::Ready(Ok(true));
-                }
-                None => {
-                    self.route = Route::Broken;
-                    return Poll::Ready(Ok(true));
-                }
-            },
+        let Some(stream) = &mut segment.stream else {
+            segment.stream = ready!(self.routes.arrivals.poll_take(segment.index, self.id, cx));
+            if segment.stream.is_none() {
+                self.route = Route::Broken;
+            }
+            return Poll::Ready(Ok(true));
         };
         match want.poll_fetch(stream, &mut self.carried, cx) {
             Poll::Ready(Ok(Some(len))) => segment.read += len as u64,

@@ -35,6 +35,7 @@ impl SendStream {
     }
 
     /// Writes the beginning of `data`, removes it from there and returns its length. Cancel safe.
+    #[expect(clippy::mut_mut, reason = "shortens the caller's slice")]
     pub(crate) async fn write_many_chunks(
         &mut self,
         data: &mut &mut [Bytes],
