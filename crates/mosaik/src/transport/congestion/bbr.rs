@@ -23,6 +23,10 @@ const SLACK: Duration = Duration::from_millis(4);
 const STARTUP_GAIN: f64 = 2.77;
 /// Startup ends after this many rounds in which the bandwidth grew by less than a quarter.
 const STARTUP_FLAT_ROUNDS: u32 = 3;
+/// A round that delivers this much can end startup even if the sender lacked data. Otherwise a stream
+/// that is limited by its own window would be sent in bursts for good, and iroh drops outgoing packets
+/// while it works through a burst.
+const LARGE_ROUND_BYTES: u64 = 2 << 20;
 /// The pacing gains for probing for more bandwidth, and for draining the queue that this builds.
 const PROBE_GAIN: f64 = 1.25;
 const DRAIN_GAIN: f64 = 0.7;
@@ -236,10 +240,11 @@ impl Bbr {
         }
         let bandwidth = self.bandwidth();
         let has_grown = |factor| bandwidth > factor * self.earlier_bandwidth;
+        let is_telling = round.is_saturated || round.acked_bytes >= LARGE_ROUND_BYTES;
         let next = match self.phase {
             Phase::Startup { .. } if round.is_congested() => Phase::Drain { rounds: 0 },
             Phase::Startup { .. } if has_grown(PROBE_GAIN) => Phase::Startup { flat_rounds: 0 },
-            Phase::Startup { flat_rounds } => match flat_rounds + u32::from(round.is_saturated) {
+            Phase::Startup { flat_rounds } => match flat_rounds + u32::from(is_telling) {
                 STARTUP_FLAT_ROUNDS => Phase::Drain { rounds: 0 },
                 flat_rounds => Phase::Startup { flat_rounds },
             },

@@ -222,3 +222,23 @@ fn short_bursts_on_a_lossy_path_are_not_held_back() {
         world.run(path, path.rtt);
     }
 }
+
+#[test]
+fn a_sender_that_is_limited_by_its_own_window_sends_evenly() {
+    let path = Path {
+        bytes_per_second: 1e9,
+        rtt: Duration::from_millis(80),
+        loss: 0.0,
+        queue: Duration::from_secs(1),
+    };
+    let (mut world, window) = (World::new(1), 4_000);
+    world.add(0);
+    for _ in 0..3_000 {
+        let sender = &mut world.senders[0];
+        sender.waiting = window - sender.in_flight.len() as u64;
+        world.run(path, TICK);
+    }
+    let even = (window * PACKET_BYTES) as f64 / path.rtt.as_secs_f64();
+    let ratio = world.senders[0].bbr.pacing_rate() as f64 / even;
+    assert!((0.6..1.4).contains(&ratio), "{ratio}");
+}
