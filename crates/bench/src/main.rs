@@ -11,6 +11,8 @@ mod groups;
 mod measure;
 mod nodes;
 mod raw;
+#[cfg(target_os = "linux")]
+mod regions;
 mod report;
 mod streams;
 mod suite;
@@ -27,6 +29,7 @@ use {
 const USAGE: &str = "\
 mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
 mosaik-bench end ROLE …   one process of `cargo xtask compare`
+mosaik-bench regions …    groups, calls and bulk data across a long link
 
   --only NAME   measure figures whose name begins with NAME
   --seconds S   how long each figure is measured in a round (2)
@@ -115,6 +118,8 @@ fn main() -> ExitCode {
     let mut given = std::env::args().skip(1);
     match (given.next().as_deref(), given.next()) {
         (Some(end::COMMAND), _) => return end::main(std::env::args().skip(2)),
+        #[cfg(target_os = "linux")]
+        (Some(regions::COMMAND), _) => return regions::main(std::env::args().skip(2)),
         (Some(nodes::CHILD), what) => return print_memory(&what.unwrap_or_default()),
         (Some(groups::LEADER), peer) => {
             return until_killed(groups::lead_until_killed(&peer.unwrap_or_default()));
