@@ -6,7 +6,10 @@
 //! The caller sends the requests and restores the snapshot.
 
 use {
-    super::message::MAX_PARTS,
+    super::{
+        message::MAX_PARTS,
+        window::{MIN_PARTS, Window},
+    },
     crate::{
         groups::{cursor::Cursor, index::Index},
         util::PeerId,
@@ -23,8 +26,6 @@ use {
     tokio::time::Instant,
 };
 
-/// Maximum outstanding part requests per member (2 MiB).
-const IN_FLIGHT: usize = 8;
 /// Maximum number of additional members to download the same snapshot from.
 const MAX_EXTRA_SOURCES: usize = 3;
 /// Minimum number of missing parts for downloading a snapshot from several members. Each member
@@ -87,7 +88,9 @@ struct Parts {
 
 #[derive(Debug)]
 struct Source {
-    in_flight: HashSet<UniqueId>,
+    /// The requested parts, and when each was requested.
+    in_flight: HashMap<UniqueId, Instant>,
+    window: Window,
     /// The start of the member's reply timeout: the time of its last reply, or of the first
     /// request that was sent to it while it had none outstanding.
     since: Instant,
@@ -96,7 +99,8 @@ struct Source {
 impl Source {
     fn new(since: Instant) -> Self {
         Self {
-            in_flight: HashSet::new(),
+            in_flight: HashMap::new(),
+            window: Window::default(),
             since,
         }
     }
@@ -110,8 +114,8 @@ impl Parts {
     /// Stops downloading from `peer`, and queues its unanswered part requests for other members.
     fn lose(&mut self, peer: &PeerId) {
         let lost = self.sources.remove(peer).map(|source| source.in_flight);
-        for part in lost.into_iter().flatten() {
-            let is_asked = |other: &Source| other.in_flight.contains(&part);
+        for (part, _) in lost.into_iter().flatten() {
+            let is_asked = |other: &Source| other.in_flight.contains_key(&part);
             if !self.sources.values().any(is_asked) {
                 self.missing.push_back(part);
             }
@@ -122,7 +126,7 @@ impl Parts {
     fn allowed(&self, now: Instant) -> usize {
         let earned = now.duration_since(self.since).as_secs_f64() * PARTS_PER_SECOND;
         if self.is_paced {
-            (IN_FLIGHT + earned as usize).saturating_sub(self.asked)
+            (MIN_PARTS + earned as usize).saturating_sub(self.asked)
         } else {
             usize::MAX
         }
@@ -132,14 +136,20 @@ impl Parts {
         let mut requests = Vec::new();
         let peers: Vec<_> = self.sources.keys().copied().collect();
         for peer in peers {
-            let open = self.sources.values().flat_map(|source| &source.in_flight);
-            let open: Vec<_> = open.take(IN_FLIGHT).copied().collect();
+            let open = self
+                .sources
+                .values()
+                .flat_map(|source| source.in_flight.keys());
+            let open: Vec<_> = open.take(MIN_PARTS).copied().collect();
             let allowed = self.allowed(now).min(self.missing.len());
             let Some(source) = self.sources.get_mut(&peer) else {
                 continue;
             };
             let was_idle = source.in_flight.is_empty();
-            let capacity = IN_FLIGHT - source.in_flight.len().min(IN_FLIGHT);
+            let capacity = source
+                .window
+                .parts(now)
+                .saturating_sub(source.in_flight.len());
             let mut next: Vec<_> = self.missing.drain(..capacity.min(allowed)).collect();
             self.asked += next.len();
             if self.missing.is_empty() && next.is_empty() && was_idle {
@@ -153,7 +163,7 @@ impl Parts {
             }
             let next = next
                 .into_iter()
-                .filter(|part| source.in_flight.insert(*part));
+                .filter(|part| source.in_flight.insert(*part, now).is_none());
             requests.extend(next.map(|part| (peer, Wanted::Part(part))));
         }
         requests
@@ -348,9 +358,10 @@ impl Fetch {
         let Some(source) = parts.sources.get_mut(&from) else {
             return;
         };
-        if !source.in_flight.contains(&hash) {
+        let Some(&asked) = source.in_flight.get(&hash) else {
             return;
-        }
+        };
+        source.window.arrived(asked, now);
         source.since = now;
         match part.filter(|part| Digest::hash(part) == hash) {
             Some(part) => {
@@ -369,7 +380,7 @@ impl Fetch {
             return None;
         };
         let waits = parts.is_paced && !parts.missing.is_empty();
-        waits.then(|| now + Duration::from_secs_f64(IN_FLIGHT as f64 / 2.0 / PARTS_PER_SECOND))
+        waits.then(|| now + Duration::from_secs_f64(MIN_PARTS as f64 / 2.0 / PARTS_PER_SECOND))
     }
 
     /// Returns the snapshot and its source once all parts have arrived.

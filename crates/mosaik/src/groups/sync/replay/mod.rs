@@ -25,6 +25,7 @@ mod provider;
 mod session;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub use {
     config::LogReplaySync, message::LogReplaySyncMessage, provider::LogReplayProvider,
