@@ -2,8 +2,8 @@
 //!
 //! UDP gives no notice when a peer's process is killed. A connection in use is therefore
 //! pinged after [`PING_AFTER`] without traffic, and counts as lost after
-//! [`SILENCE_TIMEOUT`]. Time during which this process was paused does not count, and
-//! scheduling delays extend the timeout, so a CPU-starved process does not drop its peers.
+//! [`SILENCE_TIMEOUT`] and one round trip. Time during which this process was paused does not count,
+//! and scheduling delays extend the timeout, so a CPU-starved process does not drop its peers.
 
 use {
     super::{
@@ -29,8 +29,10 @@ const TICK: Duration = Duration::from_millis(250);
 const PING_AFTER: Duration = Duration::from_millis(450);
 /// A connection counts as lost after this long without a packet from the peer.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(1_700);
+/// The most that a connection's round-trip time adds to a timeout, because the peer can inflate it.
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Consecutive polls without traffic after which [`Links::silence`] resolves.
+/// Consecutive polls without traffic after which [`Links::silence`] resolves on a short path.
 const SILENT_POLLS: u32 = 4;
 /// A connection that nothing uses is closed after this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -121,8 +123,8 @@ impl Links {
         }
     }
 
-    /// Resolves when a peer has ignored pings for nearly half a second. The link may still recover
-    /// until [`SILENCE_TIMEOUT`] has passed.
+    /// Resolves when a peer has ignored pings for nearly half a second and a round trip. The link may
+    /// still recover until [`SILENCE_TIMEOUT`] has passed.
     pub(crate) async fn silence(&self, peer: &PeerId) {
         let (mut heard, mut silent) = (None, 0);
         loop {
@@ -140,7 +142,7 @@ impl Links {
                 continue;
             }
             silent += 1;
-            if silent >= SILENT_POLLS {
+            if silent >= SILENT_POLLS + round_trip(&conn).div_duration_f64(POLL_INTERVAL) as u32 {
                 return;
             }
             self.send_datagram(peer, DatagramKind::Ping, &[]);
@@ -160,7 +162,7 @@ fn check(
         Some(before) if before.received == received => before.silent + ran,
         _ => Duration::ZERO,
     };
-    if silent >= max_wait {
+    if silent >= max_wait && silent >= max_wait + round_trip(conn) {
         tracing::debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
         conn.set_lost();
         close(&conn.connection, UnexpectedClose::REASON);
@@ -170,6 +172,11 @@ fn check(
         send_ping(conn);
     }
     Some(Watched { received, silent })
+}
+
+/// Returns how long the answer to a ping takes.
+fn round_trip(conn: &Conn) -> Duration {
+    conn.path().1.min(MAX_ROUND_TRIP)
 }
 
 pub(super) fn send_ping(conn: &Conn) {
