@@ -14,6 +14,7 @@ mod chaos;
 mod cluster;
 mod copies;
 mod disk;
+mod distance;
 mod earlier_lives;
 mod encodings;
 mod faults;

@@ -27,6 +27,10 @@ use {
     },
 };
 
+/// A linked voter may be silent for this many of its round trips and still count as able to vote.
+/// That is enough for the transport to resend a lost packet twice.
+const SILENT_ROUND_TRIPS: u32 = 8;
+
 #[derive(Debug)]
 pub(crate) struct Transfer {
     pub(crate) to: Member,
@@ -305,6 +309,7 @@ impl Leader {
                 acked: progress.matched,
             };
             progress.commit_sent = commit.max(progress.commit_sent);
+            progress.time_round(self.round, cx.now);
             let body = Body::Heartbeat {
                 commit,
                 round: self.round,
@@ -331,10 +336,20 @@ impl Leader {
         let given_up = |voter: &Member| heard(voter).is_some_and(|at| cx.now.since(at) > limit);
         let voters = membership.voters();
         let missing = voters.iter().filter(silent).count();
+        // On a long link, one lost packet delays an answer beyond the next heartbeat.
+        let may_be_late = |voter: &&Member| {
+            let progress = self.peers.get(voter);
+            cx.links.contains(&voter.peer)
+                && progress.is_some_and(|progress| {
+                    let patience = progress.round_trip.saturating_mul(SILENT_ROUND_TRIPS);
+                    cx.now.since(progress.heard) < patience.min(cx.config.election_timeout)
+                })
+        };
+        let failed = missing - voters.iter().filter(silent).filter(may_be_late).count();
         // A membership change is imminent if a caught-up learner can replace a missing voter.
         let replaced = missing > 0 && self.caught_up(membership, cx).is_some();
         Strength {
-            spare: (voters.len() - missing).saturating_sub(membership.quorum()) as u32,
+            spare: (voters.len() - failed).saturating_sub(membership.quorum()) as u32,
             whole: cx.log.membership_index() <= cx.commit
                 && !replaced
                 && voters.iter().filter(silent).all(given_up),
@@ -537,8 +552,7 @@ impl Core {
             cx.storing.send(from, Body::Forgot { had }, out);
             return;
         }
-        progress.heard = cx.now;
-        progress.acked_round = progress.acked_round.max(round);
+        progress.answered(round, cx.now);
         progress.quiesced = quiesced;
         progress.acked(stored);
         if round == sent.round {

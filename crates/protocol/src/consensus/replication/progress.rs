@@ -5,6 +5,7 @@ use {
         config::Config,
         ids::{LogIndex, Position},
     },
+    core::time::Duration,
     mosaik_primitives::time::Instant,
     std::collections::VecDeque,
 };
@@ -46,6 +47,10 @@ pub(crate) struct Progress {
     inflight: VecDeque<(LogIndex, usize)>,
     inflight_bytes: usize,
     pub(crate) heard: Instant,
+    /// How long the follower last took to answer a heartbeat. Zero until that is known.
+    pub(crate) round_trip: Duration,
+    /// The heartbeat round whose answer is being timed, and when it was sent.
+    timed: Option<(u64, Instant)>,
     /// The first heartbeat round that includes the follower.
     pub(crate) first_round: u64,
     /// The latest heartbeat round that the follower answered.
@@ -83,6 +88,8 @@ impl Progress {
             inflight: VecDeque::new(),
             inflight_bytes: 0,
             heard,
+            round_trip: Duration::ZERO,
+            timed: None,
             first_round: 0,
             acked_round: 0,
             round_sent: Sent::default(),
@@ -105,6 +112,23 @@ impl Progress {
             forgot: Some(had),
             ..Self::new(had.next(), self.heard)
         };
+    }
+
+    /// Starts to time heartbeat `round`, unless an earlier one is still unanswered.
+    pub(crate) fn time_round(&mut self, round: u64, now: Instant) {
+        self.timed.get_or_insert((round, now));
+    }
+
+    /// Records the answer to heartbeat `round`.
+    pub(crate) fn answered(&mut self, round: u64, now: Instant) {
+        self.heard = now;
+        self.acked_round = self.acked_round.max(round);
+        // An answer to a later round means that the timed heartbeat was lost.
+        if let Some((timed, sent)) = self.timed.take_if(|(timed, _)| *timed <= round)
+            && timed == round
+        {
+            self.round_trip = now.since(sent);
+        }
     }
 
     pub(crate) fn is_full(&self, config: &Config) -> bool {

@@ -141,7 +141,9 @@ impl Core {
             } if wanted == from => (prev, probing),
             _ => return,
         };
-        progress.probe(progress.next);
+        // Earlier appends still count as in flight. Otherwise nothing would limit how much of the
+        // store is sent ahead of the acknowledgements.
+        progress.mode = Mode::Probe { waiting: false };
         let next = progress.next;
         let cached = next >= cx.log.first_cached();
         let known = [Some(cx.log.base().at), read].into_iter().flatten();
