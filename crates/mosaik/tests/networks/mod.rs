@@ -4,6 +4,8 @@
 //! are unavailable.
 
 mod address;
+#[cfg(target_os = "linux")]
+mod long_link;
 mod nat;
 mod process;
 mod program;
