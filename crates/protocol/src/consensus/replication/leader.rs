@@ -341,8 +341,8 @@ impl Leader {
             let progress = self.peers.get(voter);
             cx.links.contains(&voter.peer)
                 && progress.is_some_and(|progress| {
-                    let patience = progress.round_trip.saturating_mul(SILENT_ROUND_TRIPS);
-                    cx.now.since(progress.heard) < patience.min(cx.config.election_timeout)
+                    let timeout = progress.round_trip.saturating_mul(SILENT_ROUND_TRIPS);
+                    cx.now.since(progress.heard) < timeout.min(cx.config.election_timeout)
                 })
         };
         let failed = missing - voters.iter().filter(silent).filter(may_be_late).count();
