@@ -3,7 +3,7 @@
 use {
     super::{
         RecvStream, Routes, SendStream, directive::Directive, routes::Distance,
-        segment::SEGMENT_BYTES,
+        segment::SEGMENT_BYTES, socket::SocketWriter,
     },
     crate::{
         NetworkId,
@@ -292,7 +292,7 @@ async fn bytes_arrive_once_and_in_order_while_routes_change_and_fail() {
                     };
                 }
                 segments += usize::from(routes[0].budget.used() > 0);
-                let corrupt = send.inspect(|sender| sender.socket().map(|socket| socket.corrupt()));
+                let corrupt = send.inspect(|sender| sender.socket().map(SocketWriter::corrupt));
                 sockets += usize::from(corrupt.flatten().is_some());
                 tokio::time::sleep(Duration::from_millis(random.next() % 30)).await;
             }
