@@ -10,7 +10,10 @@ use {
         groups::fuzzing as groups,
         peer::SignedPeerEntry,
         streams::fuzzing as streams,
-        transport::links::header::{Answer, Header},
+        transport::links::{
+            self,
+            header::{Answer, Header},
+        },
     },
     bytes::Bytes,
     mosaik_primitives::{Limits, codec::decode_bounded},
@@ -24,6 +27,11 @@ pub fn header(bytes: &[u8]) -> bool {
 /// Decodes the reply to the header that opens a sub-stream.
 pub fn answer(bytes: &[u8]) -> bool {
     Answer::decode(&Bytes::copy_from_slice(bytes)).is_some()
+}
+
+/// Decodes the directives that say where a sub-stream's bytes are.
+pub fn directives(bytes: &[u8]) -> bool {
+    links::decode_directives(bytes)
 }
 
 /// Decodes a discovery entry with its signature.

@@ -49,6 +49,8 @@ mod window;
 #[cfg(feature = "tdx")]
 pub(crate) use each::{Hold, Watcher};
 pub use error::LinkError;
+#[cfg(fuzzing)]
+pub(crate) use substream::decode_directives;
 pub(crate) use {
     accept::{Begun, Incoming, accepted},
     ask::{Answering, Request, RequestStream, Unanswered},

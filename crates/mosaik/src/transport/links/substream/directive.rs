@@ -81,6 +81,13 @@ impl Decoder {
     }
 }
 
+/// Returns whether `bytes` consist of valid directives, of which the last may be incomplete.
+#[cfg(fuzzing)]
+pub(crate) fn decode_all(bytes: &[u8]) -> bool {
+    let mut decoder = Decoder::default();
+    bytes.iter().all(|byte| decoder.push(*byte).is_ok())
+}
+
 #[cfg(test)]
 mod tests {
     use {super::*, proptest::prelude::*};

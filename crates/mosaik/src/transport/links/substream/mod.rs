@@ -30,5 +30,7 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
+#[cfg(fuzzing)]
+pub(crate) use directive::decode_all as decode_directives;
 pub(super) use routes::Routes;
 pub(crate) use {recv::RecvStream, send::SendStream};
