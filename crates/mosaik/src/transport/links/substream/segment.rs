@@ -107,15 +107,15 @@ impl Unread {
         let useful = congestion_window.saturating_mul(CONGESTION_WINDOWS) / SEGMENT_BYTES as u64;
         // Half of the budget at most, so that one stalled reader does not take all of it.
         let limit = useful.min(routes.budget.own_limit as u64 / 2) as usize;
-        if limit < MIN_SEGMENTS {
-            return Err(NoSegment::Unavailable);
-        }
-        let slot = (self.0.len() < limit).then(|| routes.budget.take());
+        let has_room = limit >= MIN_SEGMENTS && self.0.len() < limit;
+        let slot = has_room.then(|| routes.budget.take());
         let opened = slot.flatten().and_then(|slot| {
             let stream = routes.connection.open_uni().now_or_never()?.ok()?;
             Some((slot, stream))
         });
         let Some((slot, stream)) = opened else {
+            // Beside unread segments, inline data would keep the main stream's high priority, and get
+            // ahead of other sub-streams.
             return Err(if self.is_empty() {
                 NoSegment::Unavailable
             } else {

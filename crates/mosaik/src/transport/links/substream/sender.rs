@@ -371,6 +371,11 @@ impl Sender {
     }
 
     #[cfg(test)]
+    pub(super) const fn is_inline(&self) -> bool {
+        matches!(self.route, Route::Inline { .. })
+    }
+
+    #[cfg(test)]
     pub(super) fn offered_port(&self) -> Option<u16> {
         self.offers.port()
     }

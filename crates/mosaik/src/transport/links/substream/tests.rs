@@ -3,7 +3,7 @@
 use {
     super::{
         RecvStream, Routes, SendStream, directive::Directive, routes::Distance,
-        segment::SEGMENT_BYTES, socket::SocketWriter,
+        segment::SEGMENT_BYTES, sender::Sender, socket::SocketWriter,
     },
     crate::{
         NetworkId,
@@ -459,7 +459,29 @@ async fn a_long_path_gets_a_large_window_unless_it_is_narrow_or_the_peer_is_not_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn there_is_no_socket_unless_both_ends_allow_it_and_the_peer_is_admitted() {
+async fn a_path_that_narrows_gets_no_more_data_until_its_segments_are_read() {
+    let mut pair = Pair::new().await;
+    let mut flow = pair.busy_flow(FAR).await;
+    let data = pattern(flow.written, SEGMENT_BYTES);
+    flow.written += data.len();
+    flow.send.write_chunk(data).await.unwrap();
+    flow.pretend(NARROW);
+    flow.fill(&[64 << 10]).await;
+    assert_eq!(flow.send.inspect(Sender::is_inline), Some(false));
+    flow.pass(2 << 20).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn loopback_gets_a_socket_only_if_both_ends_allow_it_and_the_peer_is_admitted() {
+    let mut pair = Pair::new().await;
+    let mut flow = pair.flow(Protocol::Stream).await;
+    let busy = async {
+        while flow.routes(1).socket_bytes().1 == 0 {
+            flow.pass(100_000).await;
+        }
+    };
+    soon("bytes on a socket", busy).await;
+
     let mut off = Limits::DEFAULT;
     off.sockets_per_peer = 0;
     for (sender, receiver, protocol) in [
@@ -481,11 +503,7 @@ async fn a_stranger_at_the_offered_port_gets_no_bytes() {
     let mut flow = pair.flow(Protocol::Stream).await;
     flow.pretend(NEAR);
     // The receiver does not read, so it does not see the offer before the stranger connects.
-    let offered = |flow: &Flow| {
-        flow.send
-            .inspect(super::sender::Sender::offered_port)
-            .flatten()
-    };
+    let offered = |flow: &Flow| flow.send.inspect(Sender::offered_port).flatten();
     let port = loop {
         if let Some(port) = offered(&flow) {
             break port;

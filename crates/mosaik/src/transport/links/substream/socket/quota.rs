@@ -9,7 +9,7 @@ use {
 };
 
 /// The sockets of all nodes in this process. Some systems allow a process only 256 open files.
-static IN_PROCESS: Semaphore = Semaphore::const_new(if cfg!(test) { 512 } else { 64 });
+static IN_PROCESS: Semaphore = Semaphore::const_new(64);
 
 #[derive(Debug)]
 pub(in crate::transport::links::substream) struct Sockets {
