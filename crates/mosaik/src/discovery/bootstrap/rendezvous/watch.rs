@@ -38,7 +38,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_CONTACTS: usize = 4;
 /// A contact stops counting towards [`MAX_CONTACTS`] after this long, so that unresponsive peers do
 /// not hold up the search.
-const CONTACT_PATIENCE: Duration = Duration::from_secs(1);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// If there are at most this many peers in the catalog, and at most this many others in the
 /// directory, all of those are contacted, because they may not know each other yet.
 const FEW_PEERS: usize = 16;
@@ -183,7 +183,7 @@ impl Watcher {
     fn meet(&mut self, mut unknown: Vec<EndpointAddr>) {
         // Wait for running contacts. On a busy machine, more handshakes would only slow them down.
         self.contacts.retain(|(peer, since)| {
-            since.elapsed() < CONTACT_PATIENCE && self.introducer.is_contacting(peer)
+            since.elapsed() < CONTACT_TIMEOUT && self.introducer.is_contacting(peer)
         });
         let meet = if unknown.len() > FEW_PEERS || self.knows_many() {
             MAX_CONTACTS.saturating_sub(self.contacts.len())
