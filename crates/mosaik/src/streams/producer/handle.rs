@@ -49,8 +49,9 @@ use {
 /// they got everything.
 ///
 /// As a [`Sink`]: `send` waits while the producer is offline or its buffer is full, and resolves
-/// when the buffer has accepted the item. `flush` does nothing more. `close` waits until consumers
-/// have confirmed everything that was accepted.
+/// when the buffer has accepted the item. `flush` does nothing more. `close` waits until the remaining
+/// consumers have confirmed everything that was accepted. It succeeds even if the producer has given up on
+/// a consumer, so use [`Producer::finish`] if that matters.
 pub struct Producer<D: Datum> {
     core: Arc<Core<D>>,
     when: When,

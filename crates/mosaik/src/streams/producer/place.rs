@@ -54,6 +54,18 @@ pub(super) async fn expired(discovery: &Discovery, subscription: &Subscription) 
     }
 }
 
+/// Logs the items that an expired place held. A closed producer does that for every subscription.
+pub(super) fn warn_lost(subscription: &Subscription) {
+    let Subscription {
+        shared, id, peer, ..
+    } = subscription;
+    let items = shared.outstanding(*id);
+    if items > 0 && !shared.is_closed() {
+        let (stream, consumer) = (shared.config.stream_id, peer.fmt_short());
+        tracing::warn!(%stream, %consumer, items, "a consumer missed items: its resume window has ended");
+    }
+}
+
 /// Returns whether a signal or a debugger has stopped a process. Always `false` without `/proc`.
 fn is_suspended(pid: i32) -> bool {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();

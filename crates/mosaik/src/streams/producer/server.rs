@@ -171,7 +171,7 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     if ended == Ended::Lost && shared.detach(subscription.id) {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,
-            () = place::expired(&streams.0.discovery, &subscription) => {}
+            () = place::expired(&streams.0.discovery, &subscription) => place::warn_lost(&subscription),
         }
     }
 }
