@@ -48,7 +48,7 @@ impl Offers {
         if self.pending.is_some() || self.not_before.is_some_and(|at| Instant::now() < at) {
             return None;
         }
-        let permit = routes.sockets.for_sending(demand)?;
+        let permit = routes.sockets.for_sending(stream, demand)?;
         let connection = &routes.connection;
         let keys = Keys::derive(connection, stream, connection.side(), self.made)?;
         let (listener, port) = listen(ip).inspect_err(|error| self.failed(error)).ok()?;

@@ -135,7 +135,7 @@ impl SocketWriter {
         {
             self.acked += read.len() as u64;
         }
-        if self.acked >= MAX_BYTES {
+        if self.acked >= MAX_BYTES || self.permit.is_revoked() {
             return Err(ErrorKind::QuotaExceeded.into());
         }
         self.timeout.as_mut().reset(Instant::now() + ACK_TIMEOUT);
