@@ -4,15 +4,17 @@
 //! - [`DiskStore`] keeps all groups of a node in one directory and makes all waiting writes durable
 //!   with one fsync.
 //! - [`FaultyStore`] simulates what can go wrong with a disk, repeatably from a seed.
+//! - [`Sealed`] encrypts and authenticates the records of another store.
 //! - [`conformance`] tests any store, including a user's own, against the contract.
 //!
 //! The stores implement the trait [`LogStore`], defined in `mosaik_protocol::store`. They use no
-//! async runtime and do not interpret the stored bytes.
+//! async runtime. Except for `Sealed`, they do not interpret the stored bytes.
 
 pub mod conformance;
 mod disk;
 pub mod faulty;
 mod memory;
+mod sealed;
 
 #[cfg(fuzzing)]
 #[doc(hidden)]
@@ -25,4 +27,5 @@ pub use {
     faulty::FaultyStore,
     memory::MemoryStore,
     mosaik_protocol::store::*,
+    sealed::{Cipher, CipherError, Sealed, is_sealed},
 };

@@ -10,5 +10,6 @@ mod integration {
     mod faults;
     mod observed;
     mod power_cut;
+    mod sealed;
     mod unsynced;
 }
