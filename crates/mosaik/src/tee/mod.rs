@@ -10,6 +10,7 @@
 //! | `tdx` | Intel TDX | `tdx` |
 //! | `testing` | none: a vendor in software, for tests and examples | `tee-testing` |
 
+mod http;
 mod revocable;
 pub mod snp;
 #[cfg(feature = "tdx")]

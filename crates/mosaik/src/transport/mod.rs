@@ -13,7 +13,7 @@ pub(crate) mod links;
 pub(crate) mod outbound;
 mod path;
 mod preset;
-mod proxy;
+pub(crate) mod proxy;
 pub(crate) mod relay;
 pub(crate) mod tasks;
 pub(crate) mod waking;
