@@ -2,18 +2,23 @@
 
 use {
     super::{Device, der},
-    crate::tdx::{Collateral, TrustAnchor},
+    crate::{
+        Refusal,
+        chain::Certificate,
+        tdx::{Collateral, TrustAnchor},
+    },
     chrono::{DateTime, Datelike, SecondsFormat, TimeDelta, Utc},
     dcap_qvl::{QuoteCollateralV3, TcbStatus},
     rcgen::{
-        BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
-        CustomExtension, DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose,
-        PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber, SigningKey, date_time_ymd,
+        BasicConstraints, CertificateParams, CertificateRevocationListParams, CustomExtension,
+        DnType, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+        RevokedCertParams, SerialNumber, date_time_ymd,
     },
     ring::{
         rand::SystemRandom,
         signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair},
     },
+    serde::{Deserialize, Serialize},
     serde_json::json,
     std::sync::{
         Arc,
@@ -32,11 +37,24 @@ const AUTHORITY_SERIAL: u64 = 2;
 pub struct Vendor(Arc<Inner>);
 
 struct Inner {
-    root: CertifiedIssuer<'static, KeyPair>,
-    authority: CertifiedIssuer<'static, KeyPair>,
+    root: Signer,
+    authority: Signer,
     /// Signs the TCB info and the quoting enclave's identity.
-    publisher: CertifiedIssuer<'static, KeyPair>,
+    publisher: Signer,
     next_serial: AtomicU64,
+}
+
+/// A key and its certificate.
+struct Signer {
+    issuer: Issuer<'static, KeyPair>,
+    certificate: Vec<u8>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    /// The key and the certificate of the root, the authority and the publisher, in hexadecimal.
+    signers: [(String, String); 3],
+    next_serial: u64,
 }
 
 /// The contents of the collateral that a vendor publishes.
@@ -98,6 +116,48 @@ fn authority(name: &str, serial: u64) -> CertificateParams {
     params
 }
 
+/// Returns the parameters of the root, the authority and the publisher.
+fn roles() -> [CertificateParams; 3] {
+    let mut publisher = named("Publications of a vendor in software");
+    publisher.serial_number = Some(3.into());
+    publisher.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    [
+        authority("Root of a vendor in software", 1),
+        authority("Processors in software", AUTHORITY_SERIAL),
+        publisher,
+    ]
+}
+
+impl Signer {
+    /// Generates a key and has `parent`, or the key itself, certify it.
+    fn generate(params: CertificateParams, parent: Option<&Self>) -> Self {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect(WORKS);
+        let certificate = match parent {
+            Some(parent) => params.signed_by(&key, &parent.issuer),
+            None => params.self_signed(&key),
+        };
+        Self {
+            certificate: certificate.expect(WORKS).der().to_vec(),
+            issuer: Issuer::new(params, key),
+        }
+    }
+
+    fn save(&self) -> (String, String) {
+        let key = self.issuer.key().serialized_der();
+        (hex::encode(key), hex::encode(&self.certificate))
+    }
+
+    fn restore(params: CertificateParams, (key, certificate): &(String, String)) -> Option<Self> {
+        let (key, certificate) = (hex::decode(key).ok()?, hex::decode(certificate).ok()?);
+        let key = KeyPair::from_pkcs8_der_and_sign_algo(&key.into(), &PKCS_ECDSA_P256_SHA256);
+        let key = key.ok()?;
+        (Certificate::read(&certificate)?.key() == key.public_key_raw()).then(|| Self {
+            issuer: Issuer::new(params, key),
+            certificate,
+        })
+    }
+}
+
 /// Signs `message` and returns fixed-width `r` and `s`, as Intel's formats require.
 pub(super) fn sign(key: &KeyPair, message: &[u8]) -> [u8; 64] {
     let random = SystemRandom::new();
@@ -119,31 +179,61 @@ impl Default for Vendor {
 impl Vendor {
     /// Creates a vendor with fresh random keys.
     pub fn new() -> Self {
-        let key = || KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect(WORKS);
-        let root = authority("Root of a vendor in software", 1);
-        let root = CertifiedIssuer::self_signed(root, key()).expect(WORKS);
-        let processors = authority("Processors in software", AUTHORITY_SERIAL);
-        let processors = CertifiedIssuer::signed_by(processors, key(), &root).expect(WORKS);
-        let mut publisher = named("Publications of a vendor in software");
-        publisher.serial_number = Some(3.into());
-        publisher.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        let publisher = CertifiedIssuer::signed_by(publisher, key(), &root).expect(WORKS);
+        let [root, authority, publisher] = roles();
+        let root = Signer::generate(root, None);
         Self(Arc::new(Inner {
+            authority: Signer::generate(authority, Some(&root)),
+            publisher: Signer::generate(publisher, Some(&root)),
             root,
-            authority: processors,
-            publisher,
             next_serial: AtomicU64::new(100),
         }))
     }
 
+    /// Serializes the vendor, **including its secret keys**, for use in another process.
+    pub fn save(&self) -> String {
+        let inner = &self.0;
+        let saved = Saved {
+            signers: [&inner.root, &inner.authority, &inner.publisher].map(Signer::save),
+            next_serial: inner.next_serial.load(Ordering::Relaxed),
+        };
+        serde_json::to_string(&saved).expect("serializing text and numbers cannot fail")
+    }
+
+    /// Restores the output of [`Vendor::save`]. The vendor has the same [anchor](Vendor::anchor).
+    ///
+    /// Each copy numbers its [devices](Vendor::device) independently. To give every process a
+    /// distinct processor, use [`Vendor::device_numbered`].
+    pub fn restore(saved: &str) -> Result<Self, Refusal> {
+        let saved: Saved = serde_json::from_str(mosaik_primitives::text::strip_bom(saved))
+            .map_err(|why| Refusal::Malformed(format!("saved vendor: {why}")))?;
+        let signer = |params, index: usize| {
+            Signer::restore(params, &saved.signers[index]).ok_or_else(|| {
+                Refusal::Malformed("saved vendor: a key or a certificate is damaged".into())
+            })
+        };
+        let [root, authority, publisher] = roles();
+        Ok(Self(Arc::new(Inner {
+            root: signer(root, 0)?,
+            authority: signer(authority, 1)?,
+            publisher: signer(publisher, 2)?,
+            next_serial: AtomicU64::new(saved.next_serial),
+        })))
+    }
+
     /// Returns the trust anchor that a policy needs to accept this vendor's devices.
     pub fn anchor(&self) -> TrustAnchor {
-        TrustAnchor::Test(self.0.root.der().to_vec())
+        TrustAnchor::Test(self.0.root.certificate.clone())
     }
 
     /// Creates a simulated processor.
     pub fn device(&self) -> Device {
         let serial = self.0.next_serial.fetch_add(1, Ordering::Relaxed);
+        self.device_numbered(serial)
+    }
+
+    /// Creates the simulated processor with this [serial number](Device::serial), which also
+    /// determines its processor id. [`Vendor::device`] counts up from 100.
+    pub fn device_numbered(&self, serial: u64) -> Device {
         Device::new(self.clone(), serial)
     }
 
@@ -154,8 +244,14 @@ impl Vendor {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let extension = CustomExtension::from_oid_content(&der::EXTENSION, processor.encode());
         params.custom_extensions.push(extension);
-        let own = params.signed_by(key, &self.0.authority).expect(WORKS);
-        pem(&[own.der(), self.0.authority.der(), self.0.root.der()])
+        let own = params
+            .signed_by(key, &self.0.authority.issuer)
+            .expect(WORKS);
+        pem(&[
+            own.der(),
+            &self.0.authority.certificate,
+            &self.0.root.certificate,
+        ])
     }
 
     /// Signs `publication` and returns it as collateral.
@@ -166,19 +262,18 @@ impl Vendor {
             publisher,
             ..
         } = &*self.0;
-        let revoke = |serials: &[u64], issuer: &CertifiedIssuer<'_, KeyPair>| {
-            revocations(publication, serials, issuer)
-        };
+        let revoke =
+            |serials: &[u64], signer: &Signer| revocations(publication, serials, &signer.issuer);
         let authorities: &[u64] = if publication.is_authority_revoked {
             &[AUTHORITY_SERIAL]
         } else {
             &[]
         };
         let (levels, enclave) = (levels(publication), enclave(publication));
-        let sign = |text: &str| sign(publisher.key(), text.as_bytes()).to_vec();
-        let chain = pem(&[publisher.der(), root.der()]);
+        let sign = |text: &str| sign(publisher.issuer.key(), text.as_bytes()).to_vec();
+        let chain = pem(&[&publisher.certificate, &root.certificate]);
         let published = QuoteCollateralV3 {
-            pck_crl_issuer_chain: pem(&[authority.der(), root.der()]),
+            pck_crl_issuer_chain: pem(&[&authority.certificate, &root.certificate]),
             root_ca_crl: revoke(authorities, root),
             pck_crl: revoke(&publication.revoked, authority),
             tcb_info_issuer_chain: chain.clone(),
@@ -203,7 +298,7 @@ fn pem(certificates: &[&[u8]]) -> String {
 fn revocations(
     publication: &Publication,
     serials: &[u64],
-    issuer: &CertifiedIssuer<'_, impl SigningKey>,
+    issuer: &Issuer<'_, KeyPair>,
 ) -> Vec<u8> {
     // The revocation list's dates are rounded down to whole days. Add a margin at both ends,
     // so that the list is valid for at least as long as the rest of the collateral.

@@ -3,3 +3,4 @@
 mod measured;
 mod tdx_refusals;
 mod tickets;
+mod vendor;
