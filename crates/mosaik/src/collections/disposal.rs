@@ -43,11 +43,14 @@ impl Disposal {
         // which depends on the stored state.
         if shared.group.config().consensus().min_voters == 1 {
             let (store, floor) = (Arc::clone(&shared.store), Arc::clone(&floor));
+            // In a zone, the last member must also erase a lock that others have held, or they could
+            // not open it again. Its own floor does not cover their tokens.
+            let is_guarded = network.groups().is_guarded();
             shared.group.dispose_if(move |last| {
                 let content = store.read();
                 content.version == last.as_u64()
                     && content.state.len() == 0
-                    && latest_token(&content) <= floor.get()
+                    && (is_guarded || latest_token(&content) <= floor.get())
             });
         }
         let inherited = floor.get();

@@ -47,6 +47,8 @@ pub(super) struct Inner<M: StateMachine> {
     pub(super) when: When,
     /// State that a collection's machine shares with its handles.
     pub(super) view: Option<View>,
+    /// Whether the node has a warden.
+    pub(super) is_guarded: bool,
 }
 
 impl<M: StateMachine> Drop for Inner<M> {
@@ -122,7 +124,8 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Arranges for the group's stored data to be erased when the group stops, provided that this
-    /// node was always the only member and `can_discard(last command's index)` returns `true`.
+    /// node was always the only member and `can_discard(last command's index)` returns `true`. A
+    /// guarded group may have had other members, because they erase their copies when they leave.
     pub(crate) fn dispose_if(&self, can_discard: impl Fn(Index) -> bool + Send + Sync + 'static) {
         self.0
             .shared
@@ -268,7 +271,12 @@ impl<M: StateMachine> Group<M> {
     ///
     /// **Dangerous**: commands that only the lost voters had stored are lost. If those voters come
     /// back, the group exists twice until the two sides merge. Use this only as a last resort.
+    ///
+    /// In a trust zone this only logs a warning, because recovery is up to the zone's owner.
     pub fn recover(&self) {
+        if self.0.is_guarded {
+            return tracing::warn!(group = %self, "{}", super::ManageError::OwnerOnly);
+        }
         tracing::warn!(group = %self, "recovering without the majority");
         self.send_action(Action::Recover);
     }

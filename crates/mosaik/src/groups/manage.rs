@@ -57,6 +57,9 @@ pub enum ManageError {
     /// This node is not a voter, so it cannot recover the group and become its leader.
     #[error("only a writer that votes can recover the group: open one, and recover there")]
     CannotVote,
+    /// The group is in a trust zone, where recovery takes an order from the zone's owner.
+    #[error("only the zone's owner can recover the group, with `mosaik zone recover`")]
+    OwnerOnly,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -98,6 +101,9 @@ impl<M: StateMachine> Group<M> {
 
     /// Like [`Group::recover`], but only if the group is stalled, and waits for the result.
     pub(crate) async fn recover_stalled(&self) -> Result<(), ManageError> {
+        if self.0.is_guarded {
+            return Err(ManageError::OwnerOnly);
+        }
         let stalled = self.poll_status(|status| match obstacle(status) {
             Some(ManageError::Stalled(_)) => Some(Ok(())),
             Some(other) => Some(Err(other)),

@@ -49,6 +49,7 @@ mod store;
 mod stored;
 mod sync;
 mod token_floor;
+mod warden;
 mod watcher;
 mod when;
 
@@ -59,6 +60,9 @@ pub(crate) use {
     stored::{Stored, stored},
     token_floor::TokenFloor,
 };
+
+#[cfg_attr(not(feature = "zones"), allow(unused_imports))]
+pub(crate) use warden::{Permit, Warden};
 
 pub use {
     crate::util::GroupId,

@@ -20,6 +20,7 @@ use {
         status::is_forming,
         sync::LogReplaySync,
         token_floor::TokenFloor,
+        warden::Warden,
         when::When,
     },
     crate::{
@@ -115,6 +116,7 @@ struct Inner {
     departure_window: Duration,
     /// Whether the node has a store.
     durable: bool,
+    warden: Option<Arc<dyn Warden>>,
     token_floor: Option<Arc<TokenFloor>>,
     /// Joined groups, so that joining twice returns the same group.
     joined: Mutex<HashMap<GroupId, Joined>>,
@@ -141,6 +143,8 @@ pub(crate) struct Overview {
     managed: Weak<dyn Managed>,
     slot: Slot,
     inbox: Arc<Inbox>,
+    /// Whether only the zone's owner may recover the group.
+    pub(crate) is_guarded: bool,
 }
 
 impl Overview {
@@ -152,6 +156,9 @@ impl Overview {
 
     /// See [`Group::recover`].
     pub(crate) fn recover(&self) {
+        if self.is_guarded {
+            return;
+        }
         tracing::warn!(group = %self.config.group_id().short(), "recovering without the majority");
         self.inbox.notify(Command::Action {
             slot: self.slot,
@@ -183,6 +190,7 @@ impl Groups {
         departure_window: Duration,
         store: Option<DiskStore>,
         data_dir: Option<&Path>,
+        warden: Option<Arc<dyn Warden>>,
     ) -> Self {
         let durable = store.is_some();
         let inbox = Arc::<Inbox>::default();
@@ -195,7 +203,8 @@ impl Groups {
             departure_window,
             Arc::clone(&slots),
             store,
-        );
+        )
+        .with_warden(warden.clone());
         links.tasks().spawn(driver.run());
         links.tasks().spawn(watch_duplicate_identity(
             discovery.start_order(),
@@ -208,6 +217,7 @@ impl Groups {
             slots,
             departure_window,
             durable,
+            warden,
             token_floor: data_dir.and_then(TokenFloor::open).map(Arc::new),
             joined: Mutex::default(),
             joins: watch::Sender::new(false),
@@ -235,9 +245,28 @@ impl Groups {
                 managed: Weak::clone(&joined.managed),
                 slot: joined.slot,
                 inbox: Arc::clone(&self.0.inbox),
+                is_guarded: self.is_guarded(),
             })
         });
         existing.collect()
+    }
+
+    /// Returns whether this node has a [`Warden`].
+    pub(crate) fn is_guarded(&self) -> bool {
+        self.0.warden.is_some()
+    }
+
+    /// Passes the owner's order to this node's member of `group`: unless it finds a leader, it
+    /// continues from the best log in reach, or bootstraps the group if there is none. Returns
+    /// `false` if this node does not run the group.
+    #[cfg_attr(not(feature = "zones"), allow(dead_code))]
+    pub(crate) fn recover_by_order(&self, group: &GroupId) -> bool {
+        let joined = self.0.joined.lock();
+        let running = joined.get(group).filter(|joined| joined.live().is_some());
+        running.is_some_and(|&Joined { slot, .. }| {
+            let action = Action::Recover;
+            self.0.inbox.notify(Command::Action { slot, action })
+        })
     }
 
     /// Returns the persistent lower bound for the fencing tokens of this node's new locks, or
@@ -342,7 +371,7 @@ impl Groups {
             .with_carrier(view.clone()),
         );
         let core = core_config(&config, &machine, local);
-        let durable = self.0.durable;
+        let durable = self.0.durable && self.0.warden.as_ref().is_none_or(|it| it.is_unlocked());
         let config = Arc::new(if durable {
             config.with_durability(Durability::Disk)
         } else {
@@ -404,6 +433,7 @@ impl Groups {
             applier,
             inbox: Arc::clone(inbox),
             view,
+            is_guarded: self.is_guarded(),
         }
     }
 }

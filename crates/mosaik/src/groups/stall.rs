@@ -38,6 +38,8 @@ pub struct Stall {
     /// Whether this node fails its own [network-wide ticket requirement](crate::network::NetworkBuilder::require_ticket).
     /// The missing members may then be running, and refusing this node.
     pub lacks_ticket: bool,
+    /// Whether the group is in a trust zone, where only the owner can recover it.
+    pub(crate) is_guarded: bool,
 }
 
 impl fmt::Display for Stall {
@@ -60,13 +62,17 @@ impl fmt::Display for Stall {
         }
         // Name the network too, because groups in different networks can have the same id.
         let (group, network) = (self.group.short(), self.network.short());
+        let remedy = if self.is_guarded {
+            "have the zone's owner run `mosaik zone recover`".to_owned()
+        } else {
+            format!("run `mosaik group recover {group} -n {network}`")
+        };
         if let Some(process) = self.silent_process {
             return write!(
                 f,
                 "process {process} on this machine holds its state but does not answer. If it is \
                  suspended, resume it with `kill -CONT {process}`. To give that state up, end it with \
-                 `kill -9 {process}`. To work until it answers, and merge then, run `mosaik group \
-                 recover {group} -n {network}`"
+                 `kill -9 {process}`. To work until it answers, and merge then, {remedy}"
             );
         }
         if let Some((restored, earlier)) = self.restore_conflict.as_deref() {
@@ -90,6 +96,14 @@ impl fmt::Display for Stall {
                  backup and move their data to `set-aside/`"
             );
         }
+        if self.is_guarded && self.voters == 0 {
+            return write!(
+                f,
+                "no reachable member has its state, and the zone does not permit it to start empty. \
+                 Start or reconnect its members. If they are gone for good, or if the zone is new, \
+                 {remedy}"
+            );
+        }
         if self.missing.is_empty() {
             f.write_str("too few voters are reachable")?;
         } else {
@@ -110,13 +124,18 @@ impl fmt::Display for Stall {
                  within about 10 s. If the stall lasts longer, start or reconnect that voter. If it is \
                  gone for good,",
             )?,
+            0 if self.is_guarded => f.write_str(
+                ". Reconnect them if they are running. A voter that restarts has lost its vote, so if \
+                 they have stopped, start them with their disks and",
+            )?,
             0 => f.write_str(". Start or reconnect them. If they are gone for good,")?,
             1 => f.write_str(". Start one more voting writer (a keeper), or")?,
             n => write!(f, ". Start {n} more voting writers (keepers), or")?,
         }
-        write!(
-            f,
-            " run `mosaik group recover {group} -n {network}` on a machine where a voting writer runs"
-        )
+        write!(f, " {remedy}")?;
+        if !self.is_guarded {
+            f.write_str(" on a machine where a voting writer runs")?;
+        }
+        Ok(())
     }
 }

@@ -188,6 +188,7 @@ impl Network {
             departure_window,
             store,
             config.data_dir.as_deref(),
+            None,
         );
         let set_aside = opened.as_ref().and_then(|opened| opened.set_aside.clone());
         super::control::start(&links, &groups, opened);

@@ -21,6 +21,8 @@ pub mod limits {
     /// Maximum number of ancestors (earlier Raft histories that it continues) that a lineage
     /// remembers. Any older ancestor is treated as a fork of the group.
     pub const ANCESTORS: usize = 64;
+    /// Maximum number of former identities that the disk of a guarded member remembers.
+    pub const FORMER: usize = 16;
     /// Maximum number of commands in one entry.
     pub const ENTRY_COMMANDS: usize = 65_536;
     /// Maximum size of an encoded entry body, in bytes.
@@ -110,6 +112,10 @@ pub struct Config {
     /// Whether to fail this member's pending proposals when its lineage loses a merge. Set it if
     /// commands refer to state that the merge replaces, such as leases. Default: `false`.
     pub merge_fails_proposals: bool,
+    /// Whether the hosts may roll back or copy disks. Every process must then have a new `peer` key,
+    /// and starts a lineage only with a [`Permit`](super::Permit), by order or as a tie-breaker.
+    /// All members of a group must agree on this. Default: `false`.
+    pub guarded: bool,
     /// Whether an idle group stops heartbeats and relies on the driver to report lost links.
     pub quiesce: bool,
     /// Maximum command bytes per entry, unless a single proposal is larger. Default: 256 KiB.
@@ -153,6 +159,7 @@ impl Config {
             max_voters: 5,
             merge: MergePolicy::Resubmit,
             merge_fails_proposals: false,
+            guarded: false,
             quiesce: true,
             batch_bytes: 256 << 10,
             proposal_bytes: 16 << 20,

@@ -11,6 +11,7 @@ use {
         lineage::{
             continuation::Gathering,
             formation::Fresh,
+            guarded::Attempt,
             leaderless::{Leaderless, Stall},
             merge::Foreign,
             resubmit::Retired,
@@ -121,6 +122,7 @@ pub struct Core {
     pub(super) stall: Option<Stall>,
     /// Whether a member refuses to admit this node. See [`Input::Refused`].
     pub(super) refused: bool,
+    pub(super) attempt: Attempt,
 }
 
 /// Returns the stored or a new hard state, with its start counter incremented.
@@ -129,7 +131,7 @@ fn start_again(config: &Config, found: Option<HardState>) -> Result<HardState, S
         member: Member::new(config.peer, config.incarnation),
         ..HardState::default()
     });
-    if hard.member.peer != config.peer {
+    if hard.member.peer != config.peer && !config.guarded {
         return Err(StartError::OtherPeer(hard.member.peer));
     }
     hard.starts += 1;
@@ -210,6 +212,7 @@ impl Core {
             rival: None,
             stall: None,
             refused: false,
+            attempt: Attempt::default(),
             storing: Storing::new(hard, log.last_index()),
             log,
             config,
@@ -221,6 +224,9 @@ impl Core {
             core.storing.reset(core.log.base().at);
         }
         core.append_recovery();
+        if core.me().peer != core.config.peer {
+            core.inherit(out);
+        }
         core.reset_election_timer();
         core.forget_lost_genesis(out);
         if fresh {
@@ -244,6 +250,7 @@ impl Core {
             return;
         }
         self.take(input, out);
+        self.review_attempt();
         self.tick(out);
         self.settle(out);
     }
@@ -284,6 +291,7 @@ impl Core {
             Input::Process { member, running } => self.on_process(member, running, out),
             Input::SetAside => self.on_set_aside(),
             Input::Recover => self.recover(out),
+            Input::Permitted(token) => self.on_permitted(token),
             Input::Remove(member) => self.on_leave_request(member, member, out),
             Input::Refused(refused) => self.on_refused(refused),
         }

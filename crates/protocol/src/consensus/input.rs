@@ -16,7 +16,7 @@ use {
     super::{
         entry::Entry,
         ids::{Index, Lineage, LogIndex, Member, PeerKey, Position, Term, Token},
-        lineage::leaderless::Stall,
+        lineage::{guarded::Permit, leaderless::Stall},
         membership::{Membership, Preference},
         message::Message,
         profile::ProcessId,
@@ -100,7 +100,12 @@ pub enum Input {
     Leave,
     /// Continue alone in a new lineage, because the majority is permanently lost. Dangerous:
     /// commits known only to that majority are lost.
+    ///
+    /// For a guarded member this is the owner's order. It also bootstraps a group that has no state
+    /// in reach, and is dropped as soon as the member finds a leader.
     Recover,
+    /// The [`Output::AskPermit`] with this token was granted. A refusal needs no input.
+    Permitted(u64),
     /// Ask the leader to remove the given member, without retrying. A running member will rejoin.
     Remove(Member),
     /// Whether an authenticated member refuses to admit this node. While one does, this node does
@@ -115,7 +120,7 @@ pub enum Input {
     LocalHolders(Vec<PeerKey>),
     /// The process is about to exit. An in-memory member leaves the group. A durable member keeps
     /// its data and remains a voter, except that it gives up its vote if it is one of only two
-    /// durable voters. The core emits [`Event::Left`] when it is done.
+    /// durable voters, or is guarded. The core emits [`Event::Left`] when it is done.
     Stop,
     /// The answer to [`Output::CheckProcess`]. It can be given only if the voter's process ran
     /// on this machine.
@@ -198,6 +203,14 @@ pub enum Output {
     /// The group was restored from a backup, which supersedes this member's data. Keep a copy of
     /// the store for the operator, then answer with [`Input::SetAside`].
     SetAside,
+    /// A guarded member is ready to start a lineage. If it may, answer with [`Input::Permitted`].
+    /// The request is repeated every two heartbeat intervals for as long as it applies.
+    AskPermit {
+        /// What the member wants to do.
+        permit: Permit,
+        /// A random number that is the same in repeated requests. It starts at most one lineage.
+        token: u64,
+    },
 }
 
 /// A committed entry for the driver to apply.

@@ -37,7 +37,7 @@ pub use {
         CommittedEntry, Event, Input, NotDone, Outcome, Output, Outputs, Proposal, ProposalId,
         ReadId, ReadOutcome, Write,
     },
-    lineage::{ancestry, leaderless::Stall, rival::Generations},
+    lineage::{ancestry, guarded::Permit, leaderless::Stall, rival::Generations},
     membership::{Membership, Preference, Replacement, Standing},
     message::{Body, Message, Strength},
     profile::{ProcessId, Profile},

@@ -222,6 +222,34 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "read-outlives-lineage",
         "a strong read returns an index of the previous lineage",
     ),
+    (
+        "guarded-founds-unasked",
+        "a guarded member bootstraps although its permit was refused",
+    ),
+    (
+        "guarded-resumes-unasked",
+        "a guarded member continues from disks although its permit was refused",
+    ),
+    (
+        "guarded-resumes-without-quorum",
+        "a guarded member asks to resume without the disks of a quorum",
+    ),
+    (
+        "guarded-saves-its-permit",
+        "a guarded member keeps its request for a permit after it has had a leader",
+    ),
+    (
+        "guarded-disk-breaks-ties",
+        "a guarded member inherits the tie-breaker's role with its disk",
+    ),
+    (
+        "guarded-disk-is-resubmitted",
+        "a guarded member resubmits commands from an inherited disk",
+    ),
+    (
+        "guarded-keeps-its-vote",
+        "a guarded member stops without resigning",
+    ),
 ];
 
 #[cfg(feature = "mutants")]

@@ -5,7 +5,7 @@ use {
         ancestry::Ancestry,
         ids::{Index, Lineage, LogIndex, Member, PeerKey, Position, Term},
         membership::Membership,
-        profile::{Volatile, get_volatile, put_volatile},
+        profile::{Volatile, get_former, get_volatile, put_former, put_volatile},
         window::Window,
         wire::{Reader, WireError, put_member, put_option_member, put_position, put_varint},
     },
@@ -13,8 +13,9 @@ use {
     mosaik_primitives::time::UnixMillis,
 };
 
-/// Hard state format versions. Version 2 adds `place`, and version 3 adds [`History`].
-const HARD_STATE_VERSIONS: [u8; 3] = [1, 2, 3];
+/// Hard state format versions. Version 2 adds `place`, version 3 adds [`History`], and version 4,
+/// which only guarded members write, adds [`History::former`].
+const HARD_STATE_VERSIONS: [u8; 4] = [1, 2, 3, 4];
 const SNAPSHOT_VERSION: u8 = 1;
 
 /// The state that a member must persist besides its log.
@@ -59,6 +60,9 @@ pub struct History {
     /// The time at which the member started from a backup. It is 0 if the member did not start
     /// from a backup, and is reset to 0 once the member follows a leader or becomes one.
     pub restored_at: u64,
+    /// The members that wrote this store in its current lineage under other node keys, oldest
+    /// first. Empty unless the member is guarded.
+    pub former: Vec<Member>,
 }
 
 impl History {
@@ -77,6 +81,7 @@ impl History {
             outvotes: reader.option_member()?,
             backup: reader.varint()?,
             restored_at: reader.varint()?,
+            former: Vec::new(),
         })
     }
 }
@@ -87,8 +92,9 @@ impl HardState {
         let mut buf = BytesMut::with_capacity(160);
         // Use the oldest format that can hold the state, for compatibility with earlier releases.
         let has_history = self.history != History::default();
+        let has_former = !self.history.former.is_empty();
         let version = if has_history {
-            2
+            2 + usize::from(has_former)
         } else {
             usize::from(self.place != 0)
         };
@@ -109,6 +115,9 @@ impl HardState {
         }
         if has_history {
             self.history.encode(&mut buf);
+        }
+        if has_former {
+            put_former(&mut buf, &self.history.former);
         }
         buf.freeze()
     }
@@ -143,9 +152,12 @@ impl HardState {
                 ));
             }
         }
-        if version == HARD_STATE_VERSIONS[2] {
+        if version >= HARD_STATE_VERSIONS[2] {
             state.place = reader.u64_le()?;
             state.history = History::decode(&mut reader)?;
+        }
+        if version == HARD_STATE_VERSIONS[3] {
+            state.history.former = get_former(&mut reader)?;
         }
         reader.finish()?;
         Ok(state)

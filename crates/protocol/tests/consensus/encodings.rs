@@ -366,6 +366,7 @@ fn history() -> History {
         outvotes: Some(member(2)),
         backup: 77,
         restored_at: 78,
+        former: Vec::new(),
     }
 }
 
@@ -383,6 +384,7 @@ fn continuation_bodies() -> Vec<(&'static str, Body)> {
         compacted: Index(20),
         ancestry,
         volatile,
+        former: Vec::new(),
     });
     let at = position(2, 7);
     let entries = vec![Entry {

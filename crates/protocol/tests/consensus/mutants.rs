@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 23] = [
+const SIMULATOR_ONLY: [&str; 30] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -32,6 +32,13 @@ const SIMULATOR_ONLY: [&str; 23] = [
     "pair-keeps-its-votes",
     "last-voter-runs-off",
     "read-outlives-lineage",
+    "guarded-founds-unasked",
+    "guarded-resumes-unasked",
+    "guarded-resumes-without-quorum",
+    "guarded-saves-its-permit",
+    "guarded-disk-breaks-ties",
+    "guarded-disk-is-resubmitted",
+    "guarded-keeps-its-vote",
 ];
 
 /// Enables the mutant `name`, runs tests from cheapest to costliest, and names the first to fail.

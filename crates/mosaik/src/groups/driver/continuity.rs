@@ -33,6 +33,7 @@ impl Member {
                 .map(|(_, process)| *process),
             needed_bytes: None,
             lacks_ticket: io.discovery.lacks_ticket(),
+            is_guarded: io.warden.is_some(),
         });
         if let Some(stall) = self.stall.as_ref().filter(|_| self.low_space.is_none()) {
             tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
@@ -57,6 +58,7 @@ impl Member {
                 silent_process: None,
                 needed_bytes: Some(low.shortage.needed_bytes),
                 lacks_ticket: false,
+                is_guarded: io.warden.is_some(),
             }),
         };
         if std::mem::replace(&mut self.shared.status.lock().stall, stall.clone()) == stall {

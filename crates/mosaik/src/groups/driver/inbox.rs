@@ -213,6 +213,11 @@ pub(crate) enum Command {
         peer: PeerId,
         slot: Slot,
     },
+    /// The warden has answered a request.
+    Permit {
+        request: super::permits::Request,
+        granted: bool,
+    },
     /// An older process with this node's key is running (`Some`) or has stopped (`None`).
     DuplicateIdentity(Option<SharedKey>),
     /// Leave all groups, then reply.

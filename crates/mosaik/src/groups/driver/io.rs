@@ -9,7 +9,7 @@ use {
     },
     crate::{
         discovery::{Discovery, Presence},
-        groups::{Config, store::Disk},
+        groups::{Config, Warden, store::Disk},
         transport::links::Links,
         util::{Backoff, PeerId},
     },
@@ -20,7 +20,7 @@ use {
     },
     mosaik_protocol::consensus::{Outputs, PeerKey, ProcessId},
     mosaik_storage::Shortage,
-    std::{sync::Arc, time::SystemTime},
+    std::{collections::HashSet, sync::Arc, time::SystemTime},
 };
 
 #[derive(Debug)]
@@ -48,6 +48,12 @@ pub(super) struct Io {
     /// process is alive. Created on first use.
     presence: Option<(ProcessId, Presence)>,
     pub(super) holders: Holders,
+    /// If set, all groups are guarded.
+    pub(super) warden: Option<Arc<dyn Warden>>,
+    /// The groups whose request for a permit the warden has yet to answer.
+    pub(super) asking: HashSet<Digest>,
+    /// Whether the network has begun to close.
+    pub(super) is_closing: bool,
 }
 
 impl Io {
@@ -77,6 +83,9 @@ impl Io {
             outputs: Outputs::new(),
             presence: None,
             holders: Holders::default(),
+            warden: None,
+            asking: HashSet::new(),
+            is_closing: false,
         }
     }
 

@@ -6,6 +6,7 @@ use {
         carrying::Carrying,
         catalog::Listed,
         compaction::Compaction,
+        disposal::{Disposal, Leaving},
         holders::holds_state,
         inbox::{Action, ErasedQuery, Propose, Reply, Slot},
         io::{Io, peer_key, wall_clock},
@@ -57,12 +58,6 @@ pub(crate) const HAND_OVER_WINDOWS: u32 = 4;
 pub(super) struct Waiting {
     pub(super) reply: Reply,
     pub(super) since: Instant,
-}
-
-#[derive(Debug)]
-pub(super) struct Leaving {
-    /// Whether the member keeps its data and membership, to resume after a restart.
-    keeps_membership: bool,
 }
 
 pub(super) struct NotStarted {
@@ -154,6 +149,7 @@ impl Member {
         } else {
             join.core.process = Some(io.process());
         }
+        join.core.guarded = io.warden.is_some();
         let carrier = join.machine.carrier();
         join.core.merge_fails_proposals = carrier.is_some_and(|carrier| carrier.has_leases());
         let observes = join.core.preference == consensus::Preference::Observer;
@@ -311,7 +307,11 @@ impl Member {
             && status.membership.voters().len() <= 2;
         let windows = if is_needed { HAND_OVER_WINDOWS } else { 1 };
         let until = io.now + io.departure_window() * windows;
-        self.leaving = Some(Leaving { keeps_membership });
+        self.leaving = Some(Leaving {
+            keeps_membership,
+            is_deliberate: !io.is_closing,
+            is_confirmed: false,
+        });
         io.timers
             .set(Timer::Leave(self.slot), &mut self.leave_timer, Some(until));
         io.unlist(*self.config.group_id());
@@ -603,11 +603,10 @@ impl Member {
 
     /// Ends the group on this node and resolves all pending requests.
     pub(super) fn end(mut self, over: &EndReason, io: &mut Io) {
-        let keeps_membership = self
-            .leaving
-            .as_ref()
-            .is_none_or(|leaving| leaving.keeps_membership)
-            && !self.is_disposable();
+        let disposal = match over {
+            EndReason::Left => self.disposal(io),
+            EndReason::Halted(_) => Disposal::Keep,
+        };
         if let EndReason::Halted(why) = over {
             // Set the reason before waking callers, whose errors include it.
             self.shared.status.lock().halted = Some(why.clone());
@@ -628,6 +627,8 @@ impl Member {
         };
         self.leaving.get_or_insert(Leaving {
             keeps_membership: true,
+            is_deliberate: false,
+            is_confirmed: false,
         });
         let keys: Vec<_> = self.bonds.keys().copied().collect();
         for key in keys {
@@ -651,10 +652,13 @@ impl Member {
         };
         self.emit_events();
         self.shared.end(why);
-        if let (EndReason::Left, false, Store::Disk(log), Some(disk)) =
-            (over, keeps_membership, &self.store, &mut io.disk)
+        if disposal != Disposal::Keep
+            && let (Store::Disk(log), Some(disk)) = (&self.store, &mut io.disk)
         {
             disk.remove(log.group(), io.now);
+        }
+        if disposal == Disposal::Release {
+            io.release(*self.config.group_id());
         }
         self.machine.close();
     }

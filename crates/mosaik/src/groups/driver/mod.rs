@@ -25,6 +25,7 @@ mod member;
 mod outputs;
 mod pacing;
 mod peers;
+mod permits;
 mod probe;
 mod refusals;
 mod run;

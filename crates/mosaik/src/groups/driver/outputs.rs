@@ -5,6 +5,7 @@ use {
         inbox::Command,
         io::{Io, peer_key},
         member::{EndReason, Member},
+        permits::Request,
         timers::Timer,
     },
     crate::{
@@ -91,6 +92,12 @@ impl Member {
                     }
                 }
                 Output::SetAside => self.set_aside(io),
+                Output::AskPermit { permit, token } => io.ask_permit(Request {
+                    slot: self.slot,
+                    group: *self.config.group_id(),
+                    permit,
+                    token,
+                }),
                 other => unreachable!("unhandled consensus output: {other:?}"),
             }
         }
@@ -305,6 +312,9 @@ impl Member {
             CoreEvent::Apart(lineage) => Event::Apart(digest(lineage)),
             CoreEvent::Removed => Event::Removed,
             CoreEvent::Left => {
+                if let Some(leaving) = &mut self.leaving {
+                    leaving.is_confirmed = true;
+                }
                 self.over.get_or_insert(EndReason::Left);
                 return;
             }

@@ -128,6 +128,11 @@ impl Driver {
         }
     }
 
+    pub(crate) fn with_warden(mut self, warden: Option<Arc<dyn crate::groups::Warden>>) -> Self {
+        self.io.warden = warden;
+        self
+    }
+
     /// Runs until the network closes.
     pub(crate) async fn run(mut self) {
         let inbox = Arc::clone(&self.io.inbox);
@@ -265,6 +270,7 @@ impl Driver {
             Command::Validated { peer, slot } => {
                 self.with(slot, |member, io| member.on_validated(peer, io));
             }
+            Command::Permit { request, granted } => self.on_permit(request, granted),
             Command::DuplicateIdentity(by) => self.duplicate_identity(by),
             Command::Close(done) => self.close(done),
         }
@@ -455,6 +461,7 @@ impl Driver {
     }
 
     fn close(&mut self, done: oneshot::Sender<()>) {
+        self.io.is_closing = true;
         for (_, join) in self.waiting.drain() {
             self.opening.remove(&join.slot);
             join.refuse(None);

@@ -182,6 +182,9 @@ impl Control {
 
     async fn recover(&self, id: Option<GroupId>) -> Result<GroupOverview, Refused> {
         let group = self.joined(id)?;
+        if group.is_guarded {
+            return Err(Refused::new(crate::groups::ManageError::OwnerOnly));
+        }
         let now = || GroupOverview::joined(&group, &self.local);
         let before = now();
         if let Some(why) = before.not_alone {

@@ -8,7 +8,7 @@ use {
         core::{Core, Role},
         ids::{Member, PeerKey},
         input::Outputs,
-        lineage::{leaderless::Stall, survey::Report},
+        lineage::{guarded::Permit, leaderless::Stall, survey::Report},
         membership::Standing,
         mutants::mutant,
         profile::Fate,
@@ -27,6 +27,8 @@ pub(crate) enum Grounds {
     Copies,
     /// Only read-only members still hold the state. A new voter starts from their copy of it.
     Readers,
+    /// The group is guarded, and the disks of a quorum are in reach. This takes a permit.
+    Disks,
 }
 
 /// The peers that must join a recovered group before it accepts commands. Otherwise, the new leader
@@ -57,7 +59,8 @@ impl Core {
                     && !self.links.contains(&voter.peer)
                 || mutant!("continue-without-disk")
         };
-        self.log.membership().counted().all(may_be_gone)
+        !self.config.guarded
+            && self.log.membership().counted().all(may_be_gone)
             && self.is_outsider(self.me().peer)
             && self
                 .fellows()
@@ -71,6 +74,9 @@ impl Core {
         }
         if history.outvotes.is_some() {
             return Some(Grounds::TieBreaker);
+        }
+        if self.config.guarded {
+            return self.is_accounted_for().then_some(Grounds::Disks);
         }
         if membership
             .counted()
@@ -131,8 +137,12 @@ impl Core {
                 self.forget_lineage(out);
             }
         } else if recovering {
-            self.continue_alone(false, out);
-        } else if let Some(grounds) = grounds.filter(|grounds| self.is_due(*grounds)) {
+            if !self.config.guarded || self.is_order_due() {
+                self.continue_alone(false, out);
+            }
+        } else if let Some(grounds) = grounds.filter(|grounds| self.is_due(*grounds))
+            && (grounds != Grounds::Disks || self.obtain(Permit::Resume, out))
+        {
             let peers = self
                 .in_reach()
                 .filter(|report| report.lineage.is_none() || report.lineage == self.lineage());
@@ -170,6 +180,8 @@ impl Core {
         // Wait for peers to connect: one may have a newer log, or may have recovered the group.
         let heard_all = self.has_heard_everyone();
         let looked_around = waited >= self.peer_wait();
+        let mut profiles = self.fellows().filter_map(|report| report.trusted());
+        let all_cut_off = looked_around && profiles.all(|profile| profile.cut_off);
         match grounds {
             Grounds::TieBreaker => {
                 let partner = self.storing.hard().history.outvotes;
@@ -180,9 +192,11 @@ impl Core {
                 (looked_around || heard_all && self.fellows().next().is_some())
                     && self.has_best_log()
             }
-            Grounds::Copies | Grounds::Readers => {
-                let mut profiles = self.fellows().filter_map(|report| report.trusted());
-                looked_around && profiles.all(|profile| profile.cut_off) && self.has_best_log()
+            Grounds::Copies | Grounds::Readers => all_cut_off && self.has_best_log(),
+            Grounds::Disks => {
+                all_cut_off
+                    && !self.is_superseded()
+                    && (self.has_best_log() || self.attempt.has_asked())
             }
         }
     }

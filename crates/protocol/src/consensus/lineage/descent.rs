@@ -145,9 +145,10 @@ impl Core {
             .is_some_and(|leader| leader.peer != self.me().peer);
         // Joining discards this member's commands beyond the shared prefix. That is safe if there
         // are none, or if the other lineage inherited every committed command and has a leader
-        // that can replicate them to this member again.
+        // that can replicate them to this member again. A stranger may not resubmit them anyway.
         let has_no_more = self.log.end().commands <= kinship.shared.commands
             || kinship.complete && is_led
+            || self.is_stranger()
             || mutant!("descendant-always-wins");
         // A member started from a backup joins the other lineage only if that lineage has a leader.
         let is_restored = self.storing.hard().history.restored_at != 0;
@@ -177,6 +178,7 @@ impl Core {
         hard.vote = None;
         hard.continued = None;
         hard.history.outvotes = None;
+        hard.history.former.clear();
         self.storing.drop_held();
         if self.log.last_index() > shared.index {
             self.truncate(shared.index.next(), out);

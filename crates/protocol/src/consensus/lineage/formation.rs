@@ -13,6 +13,7 @@ use {
         entry::{Entry, EntryBody, Genesis},
         ids::{Lineage, LogIndex, Member, PeerKey, Term},
         input::{Event, Output, Outputs},
+        lineage::guarded::Attempt,
         membership::{Membership, Preference},
         message::{Body, Hello},
     },
@@ -282,27 +283,30 @@ impl Core {
                     .get(&member.peer)
                     .is_some_and(|other| other.preference != Preference::Observer)
         };
-        let (able, observers): (Vec<_>, Vec<_>) = circle.iter().copied().partition(eligible);
+        let (mut able, observers): (Vec<_>, Vec<_>) = circle.iter().copied().partition(eligible);
         let lowest = able.first() == Some(&me);
         // Wait until the previous lineage is erased, so that the store never mixes two lineages.
         let leaving = self.storing.is_busy();
-        if now < fresh.bootstrap_at
-            || leaving
-            || !lowest
-            || able.len() < self.config.min_voters as usize
-        {
+        let is_due = now >= fresh.bootstrap_at;
+        if leaving || able.len() < self.config.min_voters as usize {
             return;
         }
-        let voters = able
-            .iter()
-            .copied()
-            .take(self.config.max_voters as usize)
-            .collect();
-        let learners = able
-            .into_iter()
-            .skip(self.config.max_voters as usize)
-            .collect();
-        if let Ok(membership) = Membership::new(voters, learners, observers) {
+        // A permit is good for one genesis, which must therefore depend on as few peers as
+        // possible. The others are promoted once they have answered.
+        let (starts, voters) = if self.config.guarded {
+            (
+                self.may_bootstrap(is_due, lowest, out),
+                self.config.min_voters,
+            )
+        } else {
+            (is_due && lowest, self.config.max_voters)
+        };
+        if !starts {
+            return;
+        }
+        able.sort_by_key(|member| *member != me);
+        let learners = able.split_off(able.len().min(voters as usize));
+        if let Ok(membership) = Membership::new(able, learners, observers) {
             self.bootstrap(membership, out);
         }
     }
@@ -354,6 +358,7 @@ impl Core {
         self.leaderless = None;
         self.gathering = None;
         self.rival = None;
+        self.attempt = Attempt::default();
         self.learn_ancestry();
         self.role = Role::Follower;
         self.following = Following {

@@ -5,7 +5,7 @@ use {
         core::{Core, Role},
         ids::{Member, PeerKey},
         input::{Event, Output, Outputs},
-        lineage::{copying::Copying, rival::Generations},
+        lineage::{continuation::Grounds, copying::Copying, rival::Generations},
         mutants::mutant,
     },
     core::time::Duration,
@@ -146,7 +146,8 @@ impl Core {
         let is_electing = !self.is_cut_off();
         // Do not update an already reported stall while an election or an automatic recovery is
         // in progress, because either may end the stall.
-        let is_under_way = is_electing || writers_help && lacking == 0;
+        let needs_permit = self.grounds() == Some(Grounds::Disks);
+        let is_under_way = is_electing || writers_help && lacking == 0 && !needs_permit;
         if is_electing && waited < timeout * 2 || is_under_way && self.stall.is_some() {
             return;
         }

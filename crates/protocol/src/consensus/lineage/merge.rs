@@ -29,7 +29,10 @@ use {
         entry::{EntryBody, Seal},
         ids::{Index, Lineage, LogIndex, Member, Position, Term},
         input::{Event, Output, Outputs},
-        lineage::{descent::Kinship, formation::Fresh, leaderless::Stall, resubmit::Retired},
+        lineage::{
+            descent::Kinship, formation::Fresh, guarded::Attempt, leaderless::Stall,
+            resubmit::Retired,
+        },
         message::{Body, Hello, Resubmit},
         mutants::mutant,
         replication::{leader::Leader, log::Log},
@@ -196,6 +199,11 @@ impl Core {
         if hello.sealed || generation.is_ne() || !leads && self.can_follow(hello, &kinship) {
             return;
         }
+        if !leads && self.is_stranger() {
+            // The host may have kept this log in order to replay commands that were given up.
+            let dropped = self.log.end().commands.distance(shared.commands);
+            return self.start_over_in(lineage, Some(member), (0, dropped), out);
+        }
         let silence = self.now.since(self.following.heard);
         let heavier = weight(lineage, hello, inherited)
             > weight(self.lineage(), &self.hello(false), inherited);
@@ -350,7 +358,7 @@ impl Core {
     /// Makes a follower in a lineage that lost a merge start resubmitting its commands, once
     /// the lineage's final entry (the seal) is committed and has been passed to the driver.
     pub(crate) fn retire_when_sealed(&mut self, out: &mut Outputs) {
-        if !matches!(self.role, Role::Follower | Role::Candidate(_)) {
+        if !matches!(self.role, Role::Follower | Role::Candidate(_)) || self.is_stranger() {
             return;
         }
         if let Some((index, winner)) = self.seal_in_log()
@@ -440,7 +448,8 @@ impl Core {
     /// A member of an unsealed lineage still has its log and promised nothing by retiring. It
     /// becomes a follower again, since an election may need its vote. A sealed lineage can commit
     /// nothing more, so after a long wait each writer starts its own lineage from the sealed log.
-    /// Those lineages merge as usual, and operation ids deduplicate their common commands.
+    /// Those lineages merge as usual, and operation ids deduplicate their common commands. A guarded
+    /// member waits for an order instead.
     pub(crate) fn give_up_waiting(&mut self, out: &mut Outputs) -> bool {
         let Role::Retired(retired) = &self.role else {
             return false;
@@ -459,7 +468,7 @@ impl Core {
         if waited > self.config.stall_timeout() {
             self.set_stall(Some(Stall::default()), out);
         }
-        if self.is_sealed() && waited > grace && !self.is_observer() {
+        if self.is_sealed() && waited > grace && !self.is_observer() && !self.config.guarded {
             self.continue_alone(true, out);
             return true;
         }
@@ -489,6 +498,7 @@ impl Core {
         };
         self.gathering = None;
         self.leaderless = None;
+        self.attempt = Attempt::default();
         self.storing.drop_held();
         self.storing.reset(Position::ZERO);
         self.log = Log::after(&SnapshotMeta::default());

@@ -6,6 +6,7 @@ pub(super) mod continuation;
 mod copying;
 mod descent;
 pub(super) mod formation;
+pub(super) mod guarded;
 pub(super) mod leaderless;
 pub(super) mod merge;
 mod newcomer;

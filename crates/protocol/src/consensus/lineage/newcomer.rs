@@ -10,7 +10,7 @@ use crate::consensus::{
 
 impl Core {
     /// Returns the reports of linked peers that already hold the group's state.
-    fn holders(&self) -> impl Iterator<Item = &Report> {
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &Report> {
         let reports = self.survey.reports.values().map(|report| &**report);
         reports.filter(|report| report.has_state() && !is_orphan(report))
     }

@@ -11,6 +11,7 @@ use crate::consensus::{
     entry::{Entry, EntryBody, Recovery},
     ids::Lineage,
     input::{Event, Output, Outputs},
+    lineage::guarded::Attempt,
 };
 
 impl Core {
@@ -24,6 +25,9 @@ impl Core {
         {
             self.adopt_lineage(lineage, out);
             self.track_leader();
+        }
+        if self.config.guarded {
+            return self.on_order(out);
         }
         let must_copy = self.better_copy().is_some() || self.log.last_index().is_zero();
         let is_stalled = self.stall.is_some();
@@ -72,6 +76,7 @@ impl Core {
         };
         let history = &mut hard.history;
         history.outvotes = None;
+        history.former.clear();
         history.ancestry = history.ancestry.continued_from(tip);
         if let time @ 1.. = core::mem::take(&mut history.restored_at) {
             history.ancestry.generation = time.max(history.ancestry.generation.saturating_add(1));
@@ -86,6 +91,7 @@ impl Core {
         self.leaderless = None;
         self.gathering = None;
         self.installing = None;
+        self.attempt = Attempt::default();
         self.reads.change_lineage();
         out.push(Output::Event(Event::Continued {
             from: parent,

@@ -78,6 +78,7 @@ impl Core {
             compacted: self.log.base().commands,
             ancestry: history.ancestry.clone(),
             volatile: history.volatile.clone(),
+            former: history.former.clone(),
         }
     }
 

@@ -130,11 +130,12 @@ impl Leader {
         // four, for example, does not. In all other cases, keep them: a voter that returns can
         // vote at once, whereas a removed voter must first rejoin and catch up.
         let gains = voters.len().is_multiple_of(2) || dead_voters > 1;
-        // Also remove an in-memory voter whose process has exited, because it cannot return.
+        // Also remove an in-memory voter whose process has exited, because it cannot return. Nor
+        // can a guarded voter that was killed, and it would keep the others from resigning.
         let volatile = &cx.storing.hard().history.volatile;
         let has_ended = |voter: &Member| {
             voters.len() > cx.config.min_voters as usize
-                && matches!(fate_in(volatile, voter), Some(Fate::Ended(_)))
+                && (cx.config.guarded || matches!(fate_in(volatile, voter), Some(Fate::Ended(_))))
         };
         dead.iter()
             .filter(|member| gains || has_ended(member) || !voters.contains(member))

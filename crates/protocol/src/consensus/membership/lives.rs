@@ -55,6 +55,10 @@ pub(crate) fn record_location(
     config: &Config,
     rng: &mut Prng,
 ) -> Option<Member> {
+    if config.guarded {
+        // The host can forge the location. The node key tells whether this process wrote the store.
+        return None;
+    }
     let moved = ![0, hard.place].contains(&place) && hard.place != 0;
     if place != 0 {
         hard.place = place;

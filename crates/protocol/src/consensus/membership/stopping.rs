@@ -50,6 +50,8 @@ impl Core {
             && !mutant!("pair-keeps-its-votes");
         self.begin_to_stop(match self.config.process {
             Some(_) => Intent::Leave,
+            // A guarded member cannot use its vote in another process.
+            None if self.config.guarded && !mutant!("guarded-keeps-its-vote") => Intent::Resign,
             None if resigns => Intent::Resign,
             None => Intent::Pause,
         });
@@ -111,14 +113,14 @@ impl Core {
             return true;
         }
         let (last, membership) = (self.log.last_index(), self.log.membership());
+        let is_for_good = intent == Intent::Leave || self.config.guarded;
         let has_all = |peer| {
             let known = leader.peers.iter().find(|(member, _)| member.peer == peer);
             let Some((member, progress)) = known else {
-                return intent != Intent::Leave;
+                return !is_for_good;
             };
-            let takes_over = intent == Intent::Leave
-                && self.config.max_voters > 1
-                && membership.learners().contains(member);
+            let takes_over =
+                is_for_good && self.config.max_voters > 1 && membership.learners().contains(member);
             progress.matched == last && progress.commit_sent == last && !takes_over
         };
         self.commit == last && self.links.iter().copied().all(has_all)

@@ -345,8 +345,14 @@ fn put_hello(buf: &mut BytesMut, hello: &Hello) {
         put_member(buf, member);
     }
     // Bit 0 is `answer`, and bit 1 says that a profile follows. Without a profile, the byte is 0 or
-    // 1, which earlier versions read as a plain boolean.
-    buf.put_u8(u8::from(hello.answer) | u8::from(hello.profile.is_some()) << 1);
+    // 1, which earlier versions read as a plain boolean. Bit 2 says that the profile ends with
+    // former identities, which only guarded members have.
+    let parts = match &hello.profile {
+        None => 0,
+        Some(profile) if profile.former.is_empty() => 2,
+        Some(_) => 6,
+    };
+    buf.put_u8(u8::from(hello.answer) | parts);
     if let Some(profile) = &hello.profile {
         profile.encode(buf);
     }
@@ -597,12 +603,12 @@ fn get_hello(reader: &mut Reader) -> Result<Hello, WireError> {
         ..Hello::default()
     };
     let tag = reader.u8()?;
-    if tag > 3 {
+    if !matches!(tag, 0..=3 | 6 | 7) {
         return Err(WireError::UnknownTag { what: "hello", tag });
     }
     hello.answer = tag & 1 != 0;
     if tag & 2 != 0 {
-        hello.profile = Some(Profile::decode(reader)?);
+        hello.profile = Some(Profile::decode(reader, tag & 4 != 0)?);
     }
     Ok(hello)
 }

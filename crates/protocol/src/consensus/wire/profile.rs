@@ -57,6 +57,8 @@ pub struct Profile {
     pub ancestry: Ancestry,
     /// The voters that the sender knows to keep their state in memory.
     pub volatile: Vec<Volatile>,
+    /// The members whose disk the sender has taken over. Empty unless the group is guarded.
+    pub former: Vec<Member>,
 }
 
 impl Profile {
@@ -70,9 +72,12 @@ impl Profile {
         }
         self.ancestry.encode(buf);
         put_volatile(buf, &self.volatile);
+        if !self.former.is_empty() {
+            put_former(buf, &self.former);
+        }
     }
 
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, WireError> {
+    pub(crate) fn decode(reader: &mut Reader, has_former: bool) -> Result<Self, WireError> {
         Ok(Self {
             process: ProcessId::new(reader.varint()?),
             trusted: reader.bool()?,
@@ -83,8 +88,28 @@ impl Profile {
             compacted: Index(reader.varint()?),
             ancestry: Ancestry::decode(reader)?,
             volatile: get_volatile(reader)?,
+            former: if has_former {
+                get_former(reader)?
+            } else {
+                Vec::new()
+            },
         })
     }
+}
+
+pub(crate) fn put_former(buf: &mut BytesMut, former: &[Member]) {
+    put_varint(buf, former.len() as u64);
+    for member in former {
+        put_member(buf, member);
+    }
+}
+
+pub(crate) fn get_former(reader: &mut Reader) -> Result<Vec<Member>, WireError> {
+    let former = reader.members("former identities", limits::FORMER)?;
+    if former.is_empty() {
+        return Err(WireError::Invalid("the list of former identities is empty"));
+    }
+    Ok(former)
 }
 
 pub(crate) fn put_volatile(buf: &mut BytesMut, voters: &[Volatile]) {
