@@ -8,6 +8,7 @@ pub mod chronicle;
 pub mod disk;
 pub mod failure;
 pub mod finale;
+pub mod guarded;
 pub mod history;
 pub mod invariants;
 pub mod lifecycle;

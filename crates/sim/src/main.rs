@@ -4,7 +4,7 @@ use {
     mosaik_sim::{
         campaign::{self, Outcome},
         failure::Failure,
-        lifecycle, mutants, open,
+        guarded, lifecycle, mutants, open,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -23,12 +23,15 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --seeds N         run N seeds on all cores
   --lifecycle S     replay one lifecycle with default settings and print its trace
   --lifecycles N    run N lifecycles on all cores
+  --guarded S       replay one run of a guarded group and print its trace
+  --guarded-runs N  run N guarded groups on all cores
   --scenarios       run every scenario script
   --scenario NAME   run one scenario script and print its trace
   --determinism     run a few seeds twice and compare their traces
   --mutants         plant every known fault and require that each is found
                     (needs the feature `mutants`)
-  --ci              determinism, scenarios, 2,000 seeds and 2,000 lifecycles
+  --ci              determinism, scenarios, 2,000 seeds, 2,000 lifecycles
+                    and 300 guarded groups
 
   --first S         first seed of --seeds (default 0)
   --members N       members a run starts with (default 5)
@@ -38,6 +41,26 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
 ";
 
 const CI_SEEDS: u64 = 2_000;
+const CI_GUARDED: u64 = 300;
+
+/// A kind of randomized run that returns its number of acknowledged writes.
+struct Family {
+    /// The flag that replays one run, without its dashes.
+    flag: &'static str,
+    plural: &'static str,
+    run: fn(u64, &Options, Trace) -> Result<usize, Failure>,
+}
+
+const LIFECYCLES: Family = Family {
+    flag: "lifecycle",
+    plural: "lifecycles",
+    run: lifecycle::run,
+};
+const GUARDED: Family = Family {
+    flag: "guarded",
+    plural: "guarded groups",
+    run: guarded::run,
+};
 
 #[derive(Debug, Default)]
 struct Arguments {
@@ -46,6 +69,8 @@ struct Arguments {
     seeds: Option<u64>,
     lifecycle: Option<u64>,
     lifecycles: Option<u64>,
+    guarded: Option<u64>,
+    guarded_runs: Option<u64>,
     first: u64,
     jobs: usize,
     scenarios: bool,
@@ -72,6 +97,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--seeds" => arguments.seeds = Some(number(value()?)?),
             "--lifecycle" => arguments.lifecycle = Some(number(value()?)?),
             "--lifecycles" => arguments.lifecycles = Some(number(value()?)?),
+            "--guarded" => arguments.guarded = Some(number(value()?)?),
+            "--guarded-runs" => arguments.guarded_runs = Some(number(value()?)?),
             "--first" => arguments.first = number(value()?)?,
             "--members" => arguments.options.members = number(value()?)? as usize,
             "--seconds" => arguments.options.seconds = number(value()?)?,
@@ -115,11 +142,17 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     if let Some(name) = &arguments.scenario {
         ran.push(tell(name, &arguments.options));
     }
-    if let Some(seed) = arguments.lifecycle {
-        let result = lifecycle::run(seed, &arguments.options, Trace::printed());
+    for (Family { flag, run, .. }, seed) in [
+        (LIFECYCLES, arguments.lifecycle),
+        (GUARDED, arguments.guarded),
+    ] {
+        let Some(seed) = seed else {
+            continue;
+        };
+        let result = run(seed, &arguments.options, Trace::printed());
         match &result {
-            Ok(writes) => println!("lifecycle {seed}: no violation; {writes} acknowledged"),
-            Err(failure) => println!("lifecycle {seed}: {failure}"),
+            Ok(writes) => println!("{flag} {seed}: no violation; {writes} acknowledged"),
+            Err(failure) => println!("{flag} {seed}: {failure}"),
         }
         ran.push(result.is_ok());
     }
@@ -134,7 +167,13 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
         ran.push(seeds(count, arguments));
     }
     if let Some(count) = arguments.lifecycles.or(arguments.ci.then_some(CI_SEEDS)) {
-        ran.push(lifecycles(count, arguments));
+        ran.push(runs(&LIFECYCLES, count, arguments));
+    }
+    if let Some(count) = arguments
+        .guarded_runs
+        .or(arguments.ci.then_some(CI_GUARDED))
+    {
+        ran.push(runs(&GUARDED, count, arguments));
     }
     if arguments.mutants {
         ran.push(all_mutants(arguments));
@@ -222,17 +261,21 @@ fn seeds(count: u64, arguments: &Arguments) -> bool {
     })
 }
 
-fn lifecycles(count: u64, arguments: &Arguments) -> bool {
+fn runs(family: &Family, count: u64, arguments: &Arguments) -> bool {
     let started = Instant::now();
     let writes = AtomicU64::new(0);
     let outcome = campaign::run_all(arguments.first, count, arguments.jobs, 10, |seed| {
-        let acknowledged = lifecycle::run(seed, &arguments.options, Trace::hashed())?;
+        let acknowledged = (family.run)(seed, &arguments.options, Trace::hashed())?;
         writes.fetch_add(acknowledged as u64, Ordering::Relaxed);
         Ok(())
     });
     println!("  {} writes were acknowledged", writes.into_inner());
-    summary("lifecycles", &outcome, started.elapsed(), |seed| {
-        format!("--lifecycle {seed}{}", options_text(&arguments.options))
+    summary(family.plural, &outcome, started.elapsed(), |seed| {
+        format!(
+            "--{} {seed}{}",
+            family.flag,
+            options_text(&arguments.options)
+        )
     })
 }
 

@@ -6,6 +6,7 @@ use {
     crate::{
         campaign,
         failure::Failure,
+        guarded,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -72,6 +73,16 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
         });
         noticed.map(|failure| format!("--scenario {name}: {failure}"))
     };
+    let survived = || Failure::new("every mutant is detected", format!("{name} survived"));
+    if name.starts_with("guarded-") {
+        let notices = |seed: u64| {
+            let run =
+                |with| campaign::guarded(|| guarded::run(seed, with, Trace::hashed()).map(drop));
+            let noticed = run(&options).err().filter(|_| run(&sound).is_ok());
+            noticed.map(|failure| format!("--guarded {seed}: {failure}"))
+        };
+        return (0..SEEDS[1]).find_map(notices).ok_or_else(survived);
+    }
     (0..SEEDS[0])
         .find_map(seed_notices)
         .or_else(|| {
@@ -80,5 +91,5 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
                 .find_map(|(name, _)| scenario_notices(name))
         })
         .or_else(|| (SEEDS[0]..SEEDS[1]).find_map(seed_notices))
-        .ok_or_else(|| Failure::new("every mutant is detected", format!("{name} survived")))
+        .ok_or_else(survived)
 }

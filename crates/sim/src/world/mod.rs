@@ -30,7 +30,7 @@ use {
     },
     bytes::Bytes,
     links::Links,
-    mosaik_protocol::consensus::{Lineage, Member, Outputs},
+    mosaik_protocol::consensus::{Lineage, Member, Outputs, Permit},
     std::collections::{BTreeMap, BTreeSet},
     twins::Duplicate,
 };
@@ -109,6 +109,8 @@ pub struct World {
     pub dropped: u64,
     /// The events that nodes have reported. The caller drains this list.
     pub told: Vec<(usize, mosaik_protocol::consensus::Event)>,
+    /// The requests of guarded nodes, as `(node, permit, token)`. The caller drains this list.
+    pub permits: Vec<(usize, Permit, u64)>,
     /// Members whose disks were lost.
     pub wiped: BTreeSet<Member>,
     /// Rules with which a scripted scenario drops or holds back matching messages.
@@ -150,6 +152,7 @@ impl World {
             watch_leaders: false,
             dropped: 0,
             told: Vec::new(),
+            permits: Vec::new(),
             wiped: BTreeSet::new(),
             filters: Vec::new(),
             held: Vec::new(),
