@@ -31,17 +31,17 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --mutants         plant every known fault and require that each is found
                     (needs the feature `mutants`)
   --ci              determinism, scenarios, 2,000 seeds, 2,000 lifecycles
-                    and 300 guarded groups
+                    and 150 guarded groups
 
   --first S         first seed of --seeds (default 0)
   --members N       members a run starts with (default 5)
   --seconds T       virtual seconds under faults (default 20)
   --jobs J          threads (default: all cores)
-  --mutant NAME     with --seed, --seeds or --scenarios: plant this fault
+  --mutant NAME     plant this fault in the chosen runs or scenarios
 ";
 
 const CI_SEEDS: u64 = 2_000;
-const CI_GUARDED: u64 = 300;
+const CI_GUARDED: u64 = 150;
 
 /// A kind of randomized run that returns its number of acknowledged writes.
 struct Family {

@@ -8,8 +8,8 @@ use {
     mosaik_primitives::time::{Instant, UnixMillis},
     mosaik_protocol::consensus::{
         Config, Core, Entry, EntryBody, Event, GroupKeyId, Index, Input, Lineage, LogIndex, Member,
-        Membership, Message, Outcome, Output, PeerKey, Proposal, ReadOutcome, Restored, RoleName,
-        SnapshotMeta, Term, Write,
+        Membership, Message, Outcome, Output, PeerKey, Permit, Proposal, ReadOutcome, Restored,
+        RoleName, SnapshotMeta, Term, Write,
     },
     std::collections::{BTreeMap, BTreeSet, VecDeque},
 };
@@ -30,6 +30,8 @@ pub(crate) struct Node {
     pub(crate) outcomes: BTreeMap<u64, Vec<Outcome>>,
     pub(crate) reads: BTreeMap<u64, (ReadOutcome, usize)>,
     pub(crate) events: Vec<Event>,
+    /// The permits that the member has asked for, with their tokens.
+    pub(crate) permits: Vec<(Permit, u64)>,
     pub(crate) delay: Duration,
     todo: VecDeque<Output>,
     working: bool,
@@ -128,6 +130,7 @@ impl Cluster {
                 outcomes: BTreeMap::new(),
                 reads: BTreeMap::new(),
                 events: Vec::new(),
+                permits: Vec::new(),
                 delay: Duration::from_millis(1),
                 todo: VecDeque::new(),
                 working: false,
@@ -341,6 +344,10 @@ impl Cluster {
                     let core = &self.nodes[&member.peer.0[0]].core;
                     let running = core.as_ref().is_some_and(|core| core.status().me == member);
                     self.input(id, Input::Process { member, running });
+                }
+                Output::AskPermit { permit, token } => {
+                    let node = self.nodes.get_mut(&id).unwrap();
+                    node.permits.push((permit, token));
                 }
                 other => panic!("unknown output {other:?}"),
             }

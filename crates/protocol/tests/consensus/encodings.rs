@@ -336,6 +336,19 @@ fn samples() -> Vec<(String, Bytes)> {
         ..placed_state()
     };
     samples.push(("state/hard-history".into(), state.encode()));
+    let former = vec![member(2), member(3)];
+    let mut guarded = hard_state();
+    guarded.history.former.clone_from(&former);
+    samples.push(("state/hard-guarded".into(), guarded.encode()));
+    let profile = Some(Profile {
+        former,
+        ..Profile::default()
+    });
+    let hello = Body::Hello(Box::new(Hello {
+        profile,
+        ..*hello()
+    }));
+    samples.push(("message/hello-guarded".into(), message(hello).encode()));
     samples
 }
 

@@ -19,6 +19,7 @@ mod earlier_lives;
 mod encodings;
 mod faults;
 mod founding;
+mod guarded;
 mod hostile;
 mod limits;
 mod merging;

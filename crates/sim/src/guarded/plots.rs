@@ -28,8 +28,13 @@ impl Run {
                 self.resume()
             }),
             Plot::Rollbacks => {
-                self.wreak_havoc(true)?;
-                self.wreak_havoc(true)?;
+                let target = self.victim().expect("the group is whole");
+                for _ in 0..2 {
+                    self.surround(target)?;
+                }
+                for _ in 0..2 {
+                    self.wreak_havoc(true)?;
+                }
                 self.roll_back()
             }
         }
@@ -93,6 +98,24 @@ impl Run {
             _ => self.start(Image::default())?,
         };
         self.expect_whole("a newcomer takes the vacant place", REPLACEMENT)
+    }
+
+    /// Cuts `target` off for a while, together with copies of the other members. To all of these,
+    /// it looks as if the originals had restarted.
+    fn surround(&mut self, target: usize) -> Result<(), Failure> {
+        let mut others = self.running();
+        others.retain(|node| *node != target);
+        let sides = (0..PROCESSES).map(|node| usize::from(others.contains(&node)));
+        self.world.network.divide(&sides.collect::<Vec<_>>());
+        let copies = others.iter().map(|node| self.start(self.disk_of(*node)));
+        let copies: Vec<_> = copies.collect::<Result<_, _>>()?;
+        self.pass(12 * SECOND)?;
+        for copy in copies {
+            self.kill(copy);
+        }
+        self.shelved.clear();
+        self.world.suffer(Fault::Heal)?;
+        self.expect_whole("a member returns from a partition", SETTLE)
     }
 
     /// Kills, stops, starts and partitions nodes at random, while the owner orders nothing.
