@@ -2,30 +2,39 @@
 //!
 //! Linux has one interface for all platforms, `/sys/kernel/config/tsm/report`. A program creates a
 //! subdirectory there, writes 64 bytes to `inblob` and reads the signed evidence from `outblob`.
-//! This requires root privileges.
+//! This requires root privileges, Linux 6.7 or newer, and a mounted configfs. A TDX guest also
+//! needs its host to run Intel's quote generation service (QGS), which signs the evidence.
 //!
 //! The interface exists whenever the kernel module is loaded, even without suitable hardware. In
 //! that case, creating a subdirectory fails.
 
 use {
     crate::{MAX_EVIDENCE, Platform, Refusal, tdx},
+    ring::rand::{SecureRandom, SystemRandom},
     std::{
         fs,
         io::{self, Read},
         path::{Path, PathBuf},
-        process,
-        sync::atomic::{AtomicU64, Ordering},
     },
 };
 
 const SYSTEM: &str = "/sys/kernel/config/tsm/report";
+
+/// Maximum size of the host's certificates in bytes. The kernel's own limit is 32 KiB.
+const MAX_CERTIFICATES: usize = 64 << 10;
+
+/// The usual cause when a TDX guest gets no quote.
+pub(crate) const NEEDS_SERVICE: &str = "a TDX guest gets quotes only if its host connects it to a running quote generation service (QGS)";
 
 /// An error while requesting evidence.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The program does not run in a confidential virtual machine, or the kernel lacks support.
-    #[error("this machine does not support attestation ({0})")]
+    #[error(
+        "this machine does not support attestation ({0}); it takes a confidential guest with Linux 6.7 or newer, \
+         the driver tdx_guest or sev_guest loaded, and configfs mounted at /sys/kernel/config"
+    )]
     Unsupported(io::Error),
     /// The program lacks permission to request evidence.
     #[error("requesting evidence requires root ({0})")]
@@ -37,19 +46,30 @@ pub enum Error {
     #[error("this machine has {0}")]
     OtherPlatform(Platform),
     /// The kernel or the hardware has failed.
-    #[error("the kernel returned no evidence ({step}: {source})")]
+    #[error("the kernel returned no evidence ({step}: {source}){}", hint(step))]
     Failed {
         /// The name of the file on which the operation failed.
         step: &'static str,
         /// The underlying I/O error.
         source: io::Error,
     },
+    /// The kernel returned an empty TDX quote, because the host did not produce one.
+    #[error("the kernel returned an empty quote; {NEEDS_SERVICE}")]
+    NoQuote,
     /// Another program wrote to the same request concurrently.
     #[error("another process modified the evidence request")]
     Disturbed,
     /// The returned evidence is malformed or too large.
     #[error("the processor's answer is unusable: {0}")]
     Unreadable(#[from] Refusal),
+}
+
+/// Depending on the kernel and the host, a missing quoting service also makes the read fail.
+fn hint(step: &str) -> String {
+    match step {
+        "outblob" => format!("; {NEEDS_SERVICE}"),
+        _ => String::new(),
+    }
 }
 
 /// A provider of evidence about the calling program.
@@ -60,6 +80,18 @@ pub trait Source: Send + Sync + 'static {
     /// Produces signed evidence that contains the guest's measurements and `report_data`. The
     /// call may block for about a second.
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, Error>;
+
+    /// Returns [`evidence`](Self::evidence) together with the certificates that the host supplies
+    /// for it (the kernel's `auxblob`).
+    ///
+    /// On SEV-SNP, these are a certificate table as defined by the GHCB specification. They are
+    /// unverified, and empty if the host supplies none, as is always the case on TDX.
+    fn evidence_with_certificates(
+        &self,
+        report_data: &[u8; 64],
+    ) -> Result<(Vec<u8>, Vec<u8>), Error> {
+        Ok((self.evidence(report_data)?, Vec::new()))
+    }
 }
 
 /// Requests attestation evidence through the kernel's TSM interface.
@@ -97,11 +129,75 @@ impl Request {
         }
     }
 
+    fn write(&self, name: &'static str, content: &[u8]) -> Result<(), Error> {
+        self.file(name, |path| {
+            let mut file = fs::OpenOptions::new().write(true).open(path)?;
+            io::Write::write_all(&mut file, content)
+        })
+    }
+
+    /// Reads a file of at most `limit` bytes.
+    fn read(&self, name: &'static str, limit: usize) -> Result<Vec<u8>, Error> {
+        let mut content = Vec::new();
+        self.file(name, |path| {
+            let file = fs::File::open(path)?;
+            file.take(limit as u64 + 1).read_to_end(&mut content)
+        })?;
+        if content.len() > limit {
+            return Err(Refusal::TooLarge(content.len()).into());
+        }
+        Ok(content)
+    }
+
     /// Reads the kernel's count of writes to this request.
     fn generation(&self) -> Result<u64, Error> {
         let text = self.file("generation", |path| fs::read_to_string(path))?;
         text.trim().parse().map_err(|_| Error::Disturbed)
     }
+
+    fn answer(&self, report_data: &[u8; 64]) -> Result<Answer, Error> {
+        let platform = self.platform()?;
+        let is_snp = platform == Platform::Snp;
+        let mut generation = self.generation()?;
+        if is_snp {
+            // The kernel asks for level 0 by default, which fails in a guest that runs at a less
+            // privileged level.
+            let floor = self.file("privlevel_floor", |path| fs::read_to_string(path))?;
+            self.write("privlevel", floor.trim().as_bytes())?;
+            generation += 1;
+        }
+        self.write("inblob", report_data)?;
+        generation += 1;
+        let evidence = self.read("outblob", MAX_EVIDENCE)?;
+        let certificates = if is_snp && self.0.join("auxblob").exists() {
+            self.read("auxblob", MAX_CERTIFICATES)?
+        } else {
+            Vec::new()
+        };
+        if self.generation()? != generation {
+            return Err(Error::Disturbed);
+        }
+        if evidence.is_empty() {
+            return Err(if is_snp {
+                Refusal::Malformed("the report is empty".to_owned()).into()
+            } else {
+                Error::NoQuote
+            });
+        }
+        Ok(Answer {
+            platform,
+            evidence,
+            certificates,
+        })
+    }
+}
+
+/// The kernel's answer to one request.
+#[derive(Debug)]
+struct Answer {
+    platform: Platform,
+    evidence: Vec<u8>,
+    certificates: Vec<u8>,
 }
 
 impl Default for Reader {
@@ -123,18 +219,26 @@ impl Reader {
 
     /// Reads the measurements of the local TDX guest.
     pub fn measurements(&self) -> Result<tdx::Measurements, Error> {
-        match self.evidence_after(&[0; 64], |_| ())? {
-            (Platform::Tdx, quote) => Ok(tdx::Quote::parse(&quote)?.into()),
-            (other, _) => Err(Error::OtherPlatform(other)),
+        let answer = self.evidence_after(&[0; 64], |_| ())?;
+        match answer.platform {
+            Platform::Tdx => Ok(tdx::Quote::parse(&answer.evidence)?.into()),
+            other => Err(Error::OtherPlatform(other)),
         }
     }
 
     /// Creates a request directory and passes it to `made`, which lets tests populate it as the
     /// kernel would.
     fn request(&self, made: impl FnOnce(&Path)) -> Result<Request, Error> {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let path = self.root.join(format!("mosaik-{}-{number}", process::id()));
+        // Process ids are not unique: containers share them, and a killed process leaves its
+        // directory behind.
+        let mut name = [0; 16];
+        SystemRandom::new()
+            .fill(&mut name)
+            .map_err(|_| Error::Failed {
+                step: "getrandom",
+                source: io::Error::other("the system provides no randomness"),
+            })?;
+        let path = self.root.join(format!("mosaik-{}", hex::encode(name)));
         fs::create_dir(&path).map_err(|why| match why.kind() {
             io::ErrorKind::PermissionDenied => Error::NotPermitted(why),
             _ => Error::Unsupported(why),
@@ -147,29 +251,8 @@ impl Reader {
         &self,
         report_data: &[u8; 64],
         made: impl FnOnce(&Path),
-    ) -> Result<(Platform, Vec<u8>), Error> {
-        let request = self.request(made)?;
-        let platform = request.platform()?;
-        let before = request.generation()?;
-        request.file("inblob", |path| {
-            let mut file = fs::OpenOptions::new().write(true).open(path)?;
-            io::Write::write_all(&mut file, report_data)
-        })?;
-        let evidence = request.file("outblob", |path| {
-            let mut evidence = Vec::new();
-            let limit = MAX_EVIDENCE as u64 + 1;
-            fs::File::open(path)?
-                .take(limit)
-                .read_to_end(&mut evidence)?;
-            Ok(evidence)
-        })?;
-        if request.generation()? != before + 1 {
-            return Err(Error::Disturbed);
-        }
-        if evidence.len() > MAX_EVIDENCE {
-            return Err(Refusal::TooLarge(evidence.len()).into());
-        }
-        Ok((platform, evidence))
+    ) -> Result<Answer, Error> {
+        self.request(made)?.answer(report_data)
     }
 }
 
@@ -179,8 +262,15 @@ impl Source for Reader {
     }
 
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, Error> {
-        self.evidence_after(report_data, |_| ())
-            .map(|(_, evidence)| evidence)
+        Ok(self.evidence_after(report_data, |_| ())?.evidence)
+    }
+
+    fn evidence_with_certificates(
+        &self,
+        report_data: &[u8; 64],
+    ) -> Result<(Vec<u8>, Vec<u8>), Error> {
+        let answer = self.evidence_after(report_data, |_| ())?;
+        Ok((answer.evidence, answer.certificates))
     }
 }
 
@@ -196,26 +286,43 @@ mod tests {
     /// from `inblob`.
     struct Kernel {
         root: tempfile::TempDir,
-        writes: u64,
+        /// The number of writes by other programs.
+        foreign_writes: u64,
+        /// The lowest privilege level of an SEV-SNP guest. `None` means TDX.
+        floor: Option<u8>,
+        certificates: Option<Vec<u8>>,
     }
 
     impl Kernel {
         fn new(name: &str) -> Self {
             let root = tempfile::TempDir::with_prefix(name).unwrap();
-            Self { root, writes: 1 }
+            Self {
+                root,
+                foreign_writes: 0,
+                floor: None,
+                certificates: None,
+            }
         }
 
         fn answer(
             &self,
             data: &[u8; 64],
             answer: impl Fn(Vec<u8>) -> Vec<u8> + Send + 'static,
-        ) -> Result<(Platform, Vec<u8>), Error> {
-            let writes = self.writes;
+        ) -> Result<Answer, Error> {
+            let (mut writes, floor) = (self.foreign_writes + 1, self.floor);
             let mut kernel = None;
             let answered = Reader::at(self.root.path()).evidence_after(data, |request| {
                 fs::write(request.join("provider"), "tdx_guest\n").unwrap();
                 fs::write(request.join("generation"), "0\n").unwrap();
                 fs::write(request.join("inblob"), "").unwrap();
+                if let Some(floor) = floor {
+                    fs::write(request.join("provider"), "sev_guest\n").unwrap();
+                    fs::write(request.join("privlevel_floor"), format!("{floor}\n")).unwrap();
+                    fs::write(request.join("privlevel"), "").unwrap();
+                }
+                if let Some(certificates) = &self.certificates {
+                    fs::write(request.join("auxblob"), certificates).unwrap();
+                }
                 let outblob = request.join("outblob");
                 mknodat(CWD, &outblob, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
                 let request = request.to_owned();
@@ -223,6 +330,11 @@ mod tests {
                     // Opening the FIFO blocks until the reader opens it too.
                     let mut pipe = fs::OpenOptions::new().write(true).open(outblob).unwrap();
                     let asked = fs::read(request.join("inblob")).unwrap();
+                    if let Some(floor) = floor {
+                        let level = fs::read_to_string(request.join("privlevel")).unwrap();
+                        assert_eq!(level, floor.to_string());
+                        writes += 1;
+                    }
                     fs::write(request.join("generation"), writes.to_string()).unwrap();
                     // The write fails if the reader reaches its size limit and closes the pipe.
                     let _ = io::Write::write_all(&mut pipe, &answer(asked));
@@ -236,16 +348,69 @@ mod tests {
     #[test]
     fn evidence_requests_follow_the_kernel_interface() {
         let kernel = Kernel::new("good");
-        let (platform, evidence) = kernel.answer(&[7; 64], |asked| asked.repeat(2)).unwrap();
-        assert_eq!((platform, evidence), (Platform::Tdx, vec![7; 128]));
+        let answer = kernel.answer(&[7; 64], |asked| asked.repeat(2)).unwrap();
+        assert_eq!(
+            (answer.platform, answer.evidence),
+            (Platform::Tdx, vec![7; 128])
+        );
+    }
+
+    #[test]
+    fn snp_reports_come_from_the_guests_level_with_the_hosts_certificates() {
+        let mut kernel = Kernel::new("snp");
+        for (floor, certificates) in [(0, None), (1, Some(vec![])), (2, Some(vec![9; 32 << 10]))] {
+            (kernel.floor, kernel.certificates) = (Some(floor), certificates.clone());
+            let answer = kernel.answer(&[7; 64], |asked| asked).unwrap();
+            assert_eq!(
+                (answer.platform, answer.evidence),
+                (Platform::Snp, vec![7; 64])
+            );
+            assert_eq!(answer.certificates, certificates.unwrap_or_default());
+        }
+        kernel.certificates = Some(vec![9; MAX_CERTIFICATES + 1]);
+        let refused = kernel.answer(&[7; 64], |asked| asked).unwrap_err();
+        assert!(matches!(refused, Error::Unreadable(Refusal::TooLarge(_))));
+    }
+
+    #[test]
+    fn a_missing_quote_names_the_hosts_service() {
+        let kernel = Kernel::new("empty");
+        let empty = kernel.answer(&[7; 64], |_| Vec::new()).unwrap_err();
+        assert!(matches!(empty, Error::NoQuote), "{empty}");
+        let failed = Error::Failed {
+            step: "outblob",
+            source: io::ErrorKind::TimedOut.into(),
+        };
+        let unparsed = tdx::Quote::parse(&[]).unwrap_err().into();
+        for why in [empty, failed, unparsed] {
+            assert!(
+                why.to_string().contains("quote generation service"),
+                "{why}"
+            );
+        }
+    }
+
+    #[test]
+    fn requests_left_by_a_process_with_the_same_id_are_no_obstacle() {
+        let kernel = Kernel::new("stale");
+        for number in 0..100 {
+            let name = format!("mosaik-{}-{number}", std::process::id());
+            fs::create_dir(kernel.root.path().join(name)).unwrap();
+        }
+        let reader = Reader::at(kernel.root.path());
+        let [first, second] = [(); 2].map(|()| reader.request(|_| ()).unwrap());
+        assert_ne!(first.0, second.0);
     }
 
     #[test]
     fn answers_to_another_request_are_refused() {
         let mut kernel = Kernel::new("disturbed");
-        kernel.writes = 2;
-        let refused = kernel.answer(&[7; 64], |asked| asked).unwrap_err();
-        assert!(matches!(refused, Error::Disturbed), "{refused}");
+        kernel.foreign_writes = 1;
+        for floor in [None, Some(0)] {
+            kernel.floor = floor;
+            let refused = kernel.answer(&[7; 64], |asked| asked).unwrap_err();
+            assert!(matches!(refused, Error::Disturbed), "{refused}");
+        }
     }
 
     #[test]
@@ -264,6 +429,11 @@ mod tests {
     fn missing_or_unknown_hardware_is_reported() {
         let refused = Reader::at("/nowhere").platform().unwrap_err();
         assert!(matches!(refused, Error::Unsupported(_)), "{refused}");
+        let text = refused.to_string();
+        assert!(
+            text.contains("Linux 6.7") && text.contains("configfs"),
+            "{text}"
+        );
         let kernel = Kernel::new("other");
         let refused = Reader::at(kernel.root.path()).evidence_after(&[0; 64], |request| {
             fs::write(request.join("provider"), "abacus\n").unwrap();

@@ -32,6 +32,10 @@ pub struct Quote {
 impl Quote {
     /// Parses a quote without verifying it.
     pub fn parse(bytes: &[u8]) -> Result<Self, Refusal> {
+        if bytes.is_empty() {
+            let why = format!("the quote is empty; {}", crate::tsm::NEEDS_SERVICE);
+            return Err(Refusal::Malformed(why));
+        }
         if bytes.len() > MAX_EVIDENCE {
             return Err(Refusal::TooLarge(bytes.len()));
         }
