@@ -3,8 +3,10 @@
 use {
     super::Measurement,
     crate::Refusal,
+    mosaik_primitives::text,
     ring::digest::{Context, SHA384},
     serde::{Deserialize, Serialize},
+    serde_json::Value,
 };
 
 /// Maximum event log size in bytes. This leaves a wide margin, because the firmware
@@ -15,8 +17,10 @@ pub const MAX_EVENT_LOG: usize = 1 << 20;
 const NO_ACTION: u32 = 3;
 /// The Trusted Computing Group's algorithm id for SHA-384.
 const SHA_384: u16 = 0x0c;
-/// Filler that marks the unused space after the last event.
+/// Filler that marks the unused space after the last event. Some firmware leaves zeros instead.
 const UNUSED: u32 = u32::MAX;
+/// The type of the events that dstack adds to RTMR3 at run time.
+const DSTACK_EVENT: u32 = 0x0800_0001;
 
 /// One measured boot event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +37,41 @@ pub struct Event {
     /// some event types.
     #[serde(skip)]
     pub data: Vec<u8>,
+}
+
+/// An event in a JSON log, under our field names or dstack's.
+#[derive(Deserialize)]
+struct JsonEvent {
+    imr: u8,
+    #[serde(rename = "type", alias = "event_type")]
+    kind: u32,
+    digest: Option<String>,
+    // Any value is accepted here, because these two matter only if the digest is missing.
+    #[serde(default)]
+    event: Value,
+    #[serde(default, alias = "event_payload")]
+    payload: Value,
+}
+
+impl JsonEvent {
+    fn digest(&self) -> Result<Measurement, &'static str> {
+        if let Some(digest) = self.digest.as_deref().filter(|digest| !digest.is_empty()) {
+            return digest
+                .parse()
+                .map_err(|_| "a digest that is not 96 hex digits");
+        }
+        let (3, DSTACK_EVENT, Some(name), Some(payload)) = (
+            self.imr,
+            self.kind,
+            self.event.as_str(),
+            self.payload.as_str(),
+        ) else {
+            return Err("no digest, and is not a dstack run-time event with a name and a payload");
+        };
+        let payload = hex::decode(payload).map_err(|_| "a payload that is not hexadecimal")?;
+        let parts = [&self.kind.to_le_bytes(), name.as_bytes(), &payload];
+        Ok(Measurement::of(&parts.join(&b':')))
+    }
 }
 
 /// The events that a guest measured during boot.
@@ -83,6 +122,16 @@ fn too_short() -> Refusal {
 }
 
 impl EventLog {
+    /// Parses a log in either format: [JSON](Self::from_json) or [binary](Self::from_ccel).
+    pub fn parse(log: &[u8]) -> Result<Self, Refusal> {
+        let start = text::strip_bom_bytes(log).trim_ascii_start();
+        match start {
+            // The last two are the byte order marks of UTF-16.
+            [b'[' | b'{', ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Self::from_json(log),
+            _ => Self::from_ccel(log),
+        }
+    }
+
     /// Parses the firmware's binary event log, found at `/sys/firmware/acpi/tables/data/CCEL`.
     pub fn from_ccel(table: &[u8]) -> Result<Self, Refusal> {
         if table.len() > MAX_EVENT_LOG {
@@ -91,7 +140,13 @@ impl EventLog {
         let mut cursor = Cursor(table);
         let sizes = read_header(&mut cursor)?;
         let mut events = Vec::new();
-        while !cursor.0.is_empty() {
+        // An event can end in zeros, so padding is recognized only where the next one would start.
+        let is_padding = |rest: &[u8]| {
+            [0, 0xff]
+                .iter()
+                .any(|filler| rest.iter().all(|byte| byte == filler))
+        };
+        while !is_padding(cursor.0) {
             let register = cursor.u32()?;
             if register == UNUSED {
                 break;
@@ -128,16 +183,31 @@ impl EventLog {
 
     /// Parses a JSON array of events with the fields `imr` (0 to 3), `type` and `digest`. Other
     /// fields are ignored.
+    ///
+    /// dstack's logs are accepted too. They write `event_type` for `type`, and may omit the digests
+    /// of run-time events, which are then computed from `event` and `event_payload`.
     pub fn from_json(json: &[u8]) -> Result<Self, Refusal> {
         if json.len() > MAX_EVENT_LOG {
             return Err(malformed("too long"));
         }
-        let events: Vec<Event> =
-            serde_json::from_slice(json).map_err(|why| malformed(&why.to_string()))?;
-        if events.iter().any(|event| event.register >= 4) {
-            return Err(malformed("an event has an invalid register index"));
-        }
-        Ok(Self { events })
+        let json = text::decode(json).map_err(|why| malformed(&why.to_string()))?;
+        let listed: Vec<JsonEvent> = serde_json::from_str(text::strip_bom(&json))
+            .map_err(|why| malformed(&why.to_string()))?;
+        let events = listed.iter().zip(1..).map(|(event, number): (_, usize)| {
+            let invalid = |what| malformed(&format!("event {number} has {what}"));
+            if event.imr >= 4 {
+                return Err(invalid("an invalid register index"));
+            }
+            Ok(Event {
+                register: event.imr,
+                kind: event.kind,
+                digest: event.digest().map_err(invalid)?,
+                data: Vec::new(),
+            })
+        });
+        Ok(Self {
+            events: events.collect::<Result<_, _>>()?,
+        })
     }
 
     /// The events, oldest first.

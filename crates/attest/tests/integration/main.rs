@@ -1,5 +1,6 @@
 //! Verifies evidence from a simulated vendor, and predicts measurements.
 
+mod event_logs;
 mod measured;
 mod tdx_refusals;
 mod tickets;

@@ -23,6 +23,19 @@ fn the_replay_of_a_real_log_gives_the_registers_of_its_quote() {
 }
 
 #[test]
+fn computed_digests_of_run_time_events_equal_the_real_ones() {
+    let json = read(&file(EVENTS));
+    let mut events: Vec<serde_json::Value> = serde_json::from_slice(&json).unwrap();
+    let late = events.iter_mut().filter(|event| event["imr"] == 3);
+    assert_eq!(late.map(|event| event["digest"] = "".into()).count(), 9);
+    let stripped = serde_json::to_vec(&events).unwrap();
+    assert_eq!(
+        EventLog::parse(&stripped).unwrap(),
+        EventLog::parse(&json).unwrap()
+    );
+}
+
+#[test]
 fn a_real_ccel_table_is_parsed_completely() {
     let table = read(&file(CCEL));
     let log = EventLog::from_ccel(&table).unwrap();
