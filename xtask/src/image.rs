@@ -1,5 +1,5 @@
 //! `cargo xtask image`: builds a confidential guest image twice, compares the files, and boots the
-//! image in emulation until its program prints a peer id.
+//! image in emulation, with a data disk, until its program prints a peer id.
 //!
 //! The guest has no network access. Packages come from the host's apt sources or from
 //! `TDX_IMAGE_APT_SOURCES`. Debian 12 kernels cannot run in TDX guests, so a Debian 12 host uses
@@ -85,6 +85,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
         let mut pack = Command::new(target.join("debug/examples/pack"));
         pack.arg(image).arg(&program);
         pack.args(["beacon", "--network", "image", "--preset", "local"]);
+        pack.env("TDX_IMAGE_DATA_DISK", "/data");
         if let Some(sources) = &sources {
             pack.env(SOURCES, sources);
         }
@@ -95,9 +96,14 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
 
     let deadline = testkit::seconds(BOOT_TIMEOUT.as_secs_f64());
     let mut ids = BTreeSet::new();
+    // The first start creates the disk. Later ones find it as a killed guest has left it.
+    let disk = directory.join("data.img");
+    if disk.exists() {
+        fs::remove_file(&disk)?;
+    }
     for run in 1..=runs {
         let started = Instant::now();
-        let id = Guest::start(&images[0])?.peer_id(deadline)?;
+        let id = Guest::start(&images[0], &disk)?.peer_id(deadline)?;
         println!(
             "start {run} of {runs}: {id} after {:.1?}",
             started.elapsed()
@@ -179,11 +185,13 @@ fn compare(images: &[PathBuf; 2]) -> Result<usize> {
 struct Guest(Child);
 
 impl Guest {
-    fn start(image: &Path) -> Result<Self> {
+    fn start(image: &Path, disk: &Path) -> Result<Self> {
         let child = Command::new("sh")
             .arg(image.join("mosaik-launch-tdx.sh"))
             .env("EMULATE", "1")
             .env("RESTRICT", "1")
+            .env("DATA_DISK", disk)
+            .env("DATA_DISK_SIZE", "64M")
             .env("CPUS", "1")
             .env("MEMORY", "1G")
             .stdin(Stdio::null())

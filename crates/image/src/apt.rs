@@ -37,6 +37,8 @@ impl Apt {
             options: vec![
                 "APT::Get::AllowUnauthenticated=false".to_owned(),
                 "Acquire::AllowInsecureRepositories=false".to_owned(),
+                // Otherwise apt prints the strongest digest of the index, on Ubuntu SHA-512.
+                "Acquire::ForceHash=SHA256".to_owned(),
             ],
         };
         if let Some(sources) = sources {
@@ -76,10 +78,14 @@ impl Apt {
         output(command.current_dir(place).env("LC_ALL", "C"))
     }
 
+    pub(crate) fn has(&self, name: &str) -> Result<bool, Error> {
+        let found = self.run("apt-cache", &["pkgnames", name])?;
+        Ok(found.lines().any(|one| one == name))
+    }
+
     pub(crate) fn first_of<'n>(&self, names: &[&'n str]) -> Result<&'n str, Error> {
         for name in names {
-            let found = self.run("apt-cache", &["pkgnames", name])?;
-            if found.lines().any(|one| one == *name) {
+            if self.has(name)? {
                 return Ok(name);
             }
         }

@@ -4,18 +4,18 @@ use {
     super::{
         Error,
         apt::Apt,
-        artifacts::{BuilderOutput, Parts},
+        artifacts::{self, BuilderOutput, Parts, UNKNOWN},
         cargo::{self, Script},
-        compression, cpio,
+        compression, cpio, disk,
         files::{Files, Node},
         guest::{self, BUSYBOX, Call},
-        kernel::Kernel,
-        launch::Machine,
+        kernel::{self, Kernel},
+        launch::{COMMAND_LINE, Machine},
         program,
         root::{Alpine, Debian, Root, Ubuntu},
         settings,
     },
-    mosaik_attest::tdx::{HostProfile, PageOrder},
+    mosaik_attest::tdx::{HostProfile, PageOrder, predict_boot, predict_mrtd},
     std::{
         fs,
         path::{Path, PathBuf},
@@ -62,6 +62,7 @@ pub fn ubuntu() -> ImageBuilder<Ubuntu> {
 /// | `TDX_IMAGE_KERNEL_MODULES_DIR` | [`with_kernel_modules_dir`](Self::with_kernel_modules_dir) |
 /// | `TDX_IMAGE_OVMF`, `TDX_IMAGE_OVMF_VERSION` | [`with_custom_ovmf`](Self::with_custom_ovmf), [`with_ovmf_version`](Self::with_ovmf_version) |
 /// | `TDX_IMAGE_ALPINE_VERSION`, `TDX_IMAGE_ALPINE_MINOR`, `TDX_IMAGE_UBUNTU_VERSION` | the versions of the root file systems |
+/// | `TDX_IMAGE_DATA_DISK` | [`with_data_disk`](Self::with_data_disk) |
 /// | `TDX_IMAGE_DOWNLOADS` | [`with_downloads`](Self::with_downloads) |
 /// | `TDX_IMAGE_APT_SOURCES` | [`with_apt_sources`](Self::with_apt_sources) |
 #[derive(Clone, Debug)]
@@ -83,6 +84,7 @@ pub struct ImageBuilder<R> {
     program: Option<PathBuf>,
     call: Call,
     extra: Vec<(PathBuf, String)>,
+    disk: Option<String>,
     ssh_key: Option<String>,
     machine: Machine,
     is_bundled: bool,
@@ -144,6 +146,7 @@ impl<R: Root> ImageBuilder<R> {
             program: None,
             call: Call::default(),
             extra: Vec::new(),
+            disk: None,
             ssh_key: None,
             machine: Machine::default(),
             is_bundled: true,
@@ -184,7 +187,26 @@ impl<R: Root> ImageBuilder<R> {
         self
     }
 
+    /// Mounts a disk at `mount_point`, such as `/data`, before the program starts. Without the
+    /// disk, the guest stops with a message on its console.
+    ///
+    /// The launch scripts take the disk's file in `DATA_DISK`, and create it if it is missing. It
+    /// holds a plain ext4 file system, mounted with `nodev,nosuid,noexec,nosymfollow`. **The disk is
+    /// not measured, and the host can read and change it**, so the program must encrypt and
+    /// authenticate what it stores.
+    ///
+    /// The mount point must be a new or empty directory outside the system's own, such as `/etc`,
+    /// `/root` and `/usr`.
+    pub fn with_data_disk(mut self, mount_point: impl Into<String>) -> Self {
+        self.disk = Some(mount_point.into());
+        self
+    }
+
     /// Uses this kernel instead of the distribution's. Its modules must be supplied explicitly.
+    ///
+    /// The build fails if the kernel's configuration shows that it cannot attest. The configuration
+    /// is read from `<path>.config`, or from `config-<version>` next to `vmlinuz-<version>`. Without
+    /// one, the build only warns.
     pub fn with_custom_vmlinuz(mut self, path: impl Into<PathBuf>) -> Self {
         self.kernel = Some(path.into());
         self
@@ -317,26 +339,29 @@ impl<R: Root> ImageBuilder<R> {
     /// Builds the image. Returns `None` if `TDX_IMAGE_SKIP` is set, or during the nested cargo
     /// build that compiles the program for the image.
     pub fn try_build(mut self) -> Result<Option<BuilderOutput>, Error> {
-        if cargo::is_inner() || settings::is_on("TDX_IMAGE_SKIP") {
+        // The nested build inherits its variables from the outer one.
+        if cargo::is_inner() {
+            return Ok(None);
+        }
+        let no_paths = [Path::new(""); 2];
+        if settings::is_on("TDX_IMAGE_SKIP") {
+            for (name, value) in artifacts::variables(no_paths, [UNKNOWN; 3]) {
+                cargo::set(name, &value);
+            }
             return Ok(None);
         }
         self.heed_variables()?;
+        self.machine.has_disk = self.disk.is_some();
         let script = Script::current();
-        let program = match (&self.program, &script) {
-            (Some(program), _) => {
-                cargo::watch(program);
-                program.clone()
-            }
-            (None, Some(script)) => script.build()?,
-            (None, None) => return Err(Error::NoProgram("call with_program".to_owned())),
-        };
-        let name = match &script {
-            Some(script) => script.package().to_owned(),
-            None => program
+        let no_program = || Error::NoProgram("call with_program".to_owned());
+        let name = match (&script, &self.program) {
+            (Some(script), _) => script.package().to_owned(),
+            (None, Some(program)) => program
                 .file_stem()
                 .unwrap_or_default()
                 .to_string_lossy()
                 .into(),
+            (None, None) => return Err(no_program()),
         };
         let (output, packages) = match (&self.output, &script) {
             (Some(output), _) => (output.clone(), output.join("packages")),
@@ -354,8 +379,18 @@ impl<R: Root> ImageBuilder<R> {
             sources: self.sources.clone(),
             apt: None,
         };
-        let kernel = self.kernel(&mut packages)?;
         let (firmware, profile) = self.firmware(&mut packages)?;
+        let kernel = self.kernel(&mut packages)?;
+        let program = if let Some(program) = &self.program {
+            cargo::watch(program);
+            program.clone()
+        } else {
+            // RTMR2 measures the program, so it is the only register that the program cannot contain.
+            let mrtd = predict_mrtd(&firmware, self.order)?;
+            let rtmr1 = predict_boot(&kernel.image, COMMAND_LINE, &[], profile)?.rtmr1;
+            let variables = artifacts::variables(no_paths, [mrtd, rtmr1, UNKNOWN]);
+            script.as_ref().ok_or_else(no_program)?.build(&variables)?
+        };
         let files = self.files(&program, &kernel, &mut packages)?;
         let parts = Parts {
             name,
@@ -383,6 +418,7 @@ impl<R: Root> ImageBuilder<R> {
         settings::option("TDX_IMAGE_KERNEL_MODULES_DIR", &mut self.modules_directory);
         settings::option("TDX_IMAGE_OVMF", &mut self.firmware);
         settings::option("TDX_IMAGE_OVMF_VERSION", &mut self.firmware_version);
+        settings::option("TDX_IMAGE_DATA_DISK", &mut self.disk);
         settings::option("TDX_IMAGE_DOWNLOADS", &mut self.downloads);
         settings::option("TDX_IMAGE_APT_SOURCES", &mut self.sources);
         self.extra.extend(settings::files("TDX_IMAGE_EXTRA_FILES")?);
@@ -421,6 +457,14 @@ impl<R: Root> ImageBuilder<R> {
                     apt.take(&name, with, &mut files)?;
                 }
             }
+            // Ubuntu ships the TDX guest driver in a package that the kernel does not depend on.
+            let extra =
+                kernel::version(&files).map(|version| format!("linux-modules-extra-{version}"));
+            if let Some(extra) = extra
+                && apt.has(&extra)?
+            {
+                apt.take(&extra, &[], &mut files)?;
+            }
             Kernel::packaged(&files)?
         };
         let custom = self.modules.iter().filter(|module| module.contains('/'));
@@ -431,6 +475,7 @@ impl<R: Root> ImageBuilder<R> {
             cargo::watch(path);
             kernel.add_modules(path)?;
         }
+        kernel.check_attests()?;
         Ok(kernel)
     }
 
@@ -503,7 +548,12 @@ impl<R: Root> ImageBuilder<R> {
         if files.get("bin/sh").is_none() {
             files.add("bin/sh", 0o777, Node::Link("busybox".to_owned()))?;
         }
-        guest::add(kernel.loaded(&self.modules)?, &self.call, &mut files)?;
+        let mut modules = self.modules.clone();
+        if let Some(mount_point) = &self.disk {
+            disk::add(mount_point, &mut files)?;
+            modules.extend(kernel.modules_for(disk::DRIVERS)?);
+        }
+        guest::add(kernel.loaded(&modules)?, &self.call, &mut files)?;
         Ok(files)
     }
 }

@@ -1,7 +1,7 @@
 //! Build script support: compiles the current package for its image and emits cargo directives.
 
 use {
-    super::{Error, command},
+    super::{Error, command, remap},
     core::fmt::Display,
     serde_json::Value,
     std::{
@@ -28,12 +28,24 @@ pub(crate) fn is_inner() -> bool {
     env::var_os(INNER).is_some()
 }
 
+/// Requires both variables, because `cargo run` also sets some of those that a build script gets.
+fn is_script() -> bool {
+    env::var_os("HOST").is_some() && env::var_os("OUT_DIR").is_some()
+}
+
 /// Prints a cargo directive if running in a build script.
 fn emit(instruction: &str, value: impl Display) {
-    // Print only in a build script. Require both variables, because `cargo run` also sets some
-    // of the variables that a build script gets.
-    if env::var_os("HOST").is_some() && env::var_os("OUT_DIR").is_some() {
+    if is_script() {
         println!("cargo:{instruction}={value}");
+    }
+}
+
+/// Shows a warning through cargo, or on standard error outside a build script.
+pub(crate) fn warn(text: impl Display) {
+    if is_script() {
+        emit("warning", text);
+    } else {
+        eprintln!("warning: {text}");
     }
 }
 
@@ -72,8 +84,10 @@ impl Script {
         self.output.join("tdx-artifacts")
     }
 
-    /// Builds the package's binary with the features and profile of the outer build.
-    pub(crate) fn build(&self) -> Result<PathBuf, Error> {
+    /// Builds the package's binary with the features and profile of the outer build. The
+    /// compiler sees `variables` in its environment.
+    pub(crate) fn build(&self, variables: &[(&str, String)]) -> Result<PathBuf, Error> {
+        let target = self.artifacts().join("target");
         let var = |name: &str| env::var(name).unwrap_or_default();
         let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command
@@ -86,13 +100,14 @@ impl Script {
             .arg(&self.manifest)
             // Use a separate target directory, because the outer build has locked its own.
             .arg("--target-dir")
-            .arg(self.artifacts().join("target"))
+            .arg(&target)
             .args([
                 "--no-default-features",
                 "--features",
                 &var("CARGO_CFG_FEATURE"),
             ])
             .env(INNER, "1")
+            .envs(variables.iter().cloned())
             // Unset clippy's variables, because a build under clippy produces no executable.
             .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .env_remove("CLIPPY_ARGS");
@@ -102,6 +117,7 @@ impl Script {
         if var("PROFILE") == "release" {
             command.arg("--release");
         }
+        remap::apply(&mut command, &self.manifest, &target)?;
         let messages = command::output(&mut command)?;
         let program = self.program(&messages)?;
         self.watch_sources(&program)?;

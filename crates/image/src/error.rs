@@ -80,6 +80,17 @@ pub enum Error {
          with_apt_sources or TDX_IMAGE_APT_SOURCES names a list of sources with another release"
     )]
     KernelWithoutTdx(String),
+    /// The guest could not request evidence with this kernel.
+    #[error(
+        "the kernel {kernel} cannot attest: it lacks {lacks}. Take Linux 6.7 or newer with the TDX guest driver \
+         (with_apt_sources names another release), or supply its modules with with_kernel_modules_dir"
+    )]
+    CannotAttest {
+        /// The kernel's version or path.
+        kernel: String,
+        /// The missing option or module.
+        lacks: &'static str,
+    },
     /// The kernel has no such module.
     #[error("the kernel has no module {0}")]
     NoModule(String),
@@ -101,7 +112,12 @@ pub enum Error {
     #[error("{0:?} is not a valid file path in the guest")]
     Path(String),
     /// Measurements cannot be predicted for this firmware without a host profile.
-    #[error("cannot predict measurements for the firmware {0}; call with_host_profile")]
+    #[error(
+        "cannot predict measurements for the firmware {0}: only the boot events of OVMF 2025.02 and 2026.08 are \
+         known. Take the packages of a release that has one, such as Debian 13, by naming its sources in \
+         with_apt_sources or TDX_IMAGE_APT_SOURCES; or supply such a firmware with with_custom_ovmf and \
+         with_host_profile"
+    )]
     UnknownFirmware(String),
     /// The kernel or the firmware cannot be measured.
     #[error("cannot measure the image: {0}")]

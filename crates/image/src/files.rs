@@ -184,7 +184,7 @@ impl Files {
     }
 
     /// Resolves symlinks and `..` in a path, which need not exist.
-    fn real(&self, path: &str) -> Result<String, Error> {
+    pub(crate) fn real(&self, path: &str) -> Result<String, Error> {
         let invalid = || Error::Path(path.to_owned());
         let mut left = parts(path).ok_or_else(invalid)?;
         let (mut real, mut links) = (String::new(), 0);

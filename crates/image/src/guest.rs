@@ -35,6 +35,7 @@ pub(crate) fn add(
     files.add("dev/console", 0o600, Node::Device(5, 1))?;
     files.add("init", 0o755, script(include_str!("init.sh")))?;
     files.add("image/dhcp", 0o755, script(include_str!("dhcp.sh")))?;
+    files.add("image/host", 0o644, script(include_str!("host.sh")))?;
     files.add("image/run", 0o644, script(&run(call)?))?;
     for (number, (name, module)) in modules.into_iter().enumerate() {
         let path = format!("image/modules/{number:03}-{name}.ko");
@@ -76,7 +77,10 @@ pub(crate) fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, std::process::Command};
+    use {
+        super::*,
+        std::{env, fs, process::Command},
+    };
 
     #[test]
     fn arguments_reach_the_program_verbatim() {
@@ -91,6 +95,46 @@ mod tests {
         let output = Command::new("sh").args(["-c", &script]).output().unwrap();
         let expected = format!("'$(id)'|{}|", texts.join("|"));
         assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
+    }
+
+    #[test]
+    fn the_host_sets_only_its_port_and_peers() {
+        let host = tempfile::tempdir().unwrap();
+        let script =
+            include_str!("host.sh").replace("/sys/firmware/qemu_fw_cfg/by_name/opt/mosaik", ".");
+        let exported = |name: &str, value: &str| {
+            let item = host.path().join(name);
+            fs::create_dir(&item).unwrap();
+            fs::write(item.join("raw"), value).unwrap();
+            let mut shell = Command::new("sh");
+            shell.env_clear().env("PATH", env::var_os("PATH").unwrap());
+            shell.args(["-c", &format!("{{ {script} }} >&2; env")]);
+            let output = shell.current_dir(host.path()).output().unwrap();
+            fs::remove_dir_all(item).unwrap();
+            let all = String::from_utf8(output.stdout).unwrap();
+            let own = ["PATH=", "PWD=", "SHLVL=", "_="];
+            let new = all
+                .lines()
+                .filter(|line| !own.iter().any(|own| line.starts_with(own)));
+            new.collect::<String>()
+        };
+        let peers = "ab12@10.0.2.2:4433,cd@[::1]:1,ef@my-host_1.example:2";
+        assert_eq!(exported("peers", peers), format!("MOSAIK_PEERS={peers}"));
+        assert_eq!(exported("port", "4433"), "MOSAIK_PORT=4433");
+        assert_eq!(exported("LD_PRELOAD", "x"), "");
+        assert_eq!(exported("port", "a"), "");
+        for value in [
+            "",
+            "1 A=b",
+            "1\nA=b",
+            "$(id)",
+            "/1",
+            "--help",
+            "*",
+            &"1".repeat(5000),
+        ] {
+            assert_eq!(exported("peers", value) + &exported("port", value), "");
+        }
     }
 
     #[test]

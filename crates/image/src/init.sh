@@ -15,6 +15,20 @@ for module in /image/modules/*.ko; do
 done
 # Where the kernel answers requests for evidence.
 [ -d /sys/kernel/config ] && $b mount -t configfs config /sys/kernel/config
+disk=
+if [ -e /image/disk ]; then
+    disk=$($b cat /image/disk)
+    stop() {
+        echo "image: the program was not started: $1"
+        $b poweroff -f
+        exit 1
+    }
+    [ -b /dev/vda ] || stop "there is no data disk (a virtio block device) for $disk"
+    # The host can write anything to the disk, including links to the guest's own files.
+    $b mount -t ext4 -o nodev,nosuid,noexec,nosymfollow,errors=remount-ro /dev/vda "$disk" ||
+        stop "the data disk cannot be mounted at $disk; it must hold an ext4 file system"
+fi
+. /image/host
 $b ip link set lo up
 case " $($b cat /proc/cmdline) " in
 *" ip=dhcp "*)
@@ -38,5 +52,6 @@ if [ -e /root/.ssh/authorized_keys ]; then
 fi
 /bin/busybox sh /image/run
 echo "image: the program ended with status $?"
+[ -z "$disk" ] || $b umount -r "$disk"
 $b sync
 $b poweroff -f

@@ -1,7 +1,8 @@
 //! [`Kernel`]: the kernel and the modules that the guest loads.
 
 use {
-    super::{Error, compression, files::Files},
+    super::{Error, cargo, compression, files::Files},
+    mosaik_primitives::text::strip_bom,
     std::{
         collections::{BTreeMap, BTreeSet},
         fs,
@@ -9,24 +10,51 @@ use {
     },
 };
 
-/// Modules for networking and attestation, loaded by default if the kernel ships them as modules.
-const DEFAULT_MODULES: &[&str] = &["virtio_pci", "virtio_net", "tdx_guest"];
+/// Modules for networking, attestation and the host's settings, loaded by default if the kernel
+/// ships them as modules.
+const DEFAULT_MODULES: &[&str] = &["virtio_pci", "virtio_net", "tdx_guest", "qemu_fw_cfg"];
 
 /// A kernel image and its available modules.
 #[derive(Debug, Default)]
 pub(crate) struct Kernel {
     pub(crate) image: Vec<u8>,
+    /// The version of a packaged kernel, or the path of a custom one.
+    name: String,
+    /// The options with which the kernel was built. Those of a custom kernel may be unknown.
+    configuration: Option<String>,
     /// Maps module names to their paths and possibly compressed contents.
     modules: BTreeMap<String, (String, Vec<u8>)>,
     built_in: BTreeSet<String>,
 }
 
 impl Kernel {
+    /// Reads a kernel, and its configuration if that is next to it.
     pub(crate) fn custom(image: &Path) -> Result<Self, Error> {
-        Ok(Self {
+        let mut kernel = Self {
             image: fs::read(image).map_err(Error::file(image))?,
+            name: image.display().to_string(),
             ..Self::default()
-        })
+        };
+        let real = image.canonicalize().map_err(Error::file(image))?;
+        let name = real.file_name().unwrap_or_default().to_string_lossy();
+        let usual = name
+            .strip_prefix("vmlinuz")
+            .map(|rest| real.with_file_name(format!("config{rest}")));
+        for path in usual
+            .into_iter()
+            .chain([image.with_added_extension("config")])
+        {
+            if path.is_file() {
+                cargo::watch(&path);
+                let text = fs::read(&path).map_err(Error::file(&path))?;
+                let text = String::from_utf8_lossy(&text);
+                // A file named `config` may belong to something else.
+                if text.contains("CONFIG_") {
+                    kernel.configuration = Some(strip_bom(&text).to_owned());
+                }
+            }
+        }
+        Ok(kernel)
     }
 
     /// Extracts the kernel and modules from unpacked packages. Fails without TDX guest support.
@@ -36,14 +64,13 @@ impl Kernel {
             return Err(Error::Kernels(images.len()));
         };
         let configuration = files.content(configuration).unwrap_or_default();
-        let mut lines = configuration.split(|byte| *byte == b'\n');
-        if !lines.any(|line| line == b"CONFIG_INTEL_TDX_GUEST=y") {
-            return Err(Error::KernelWithoutTdx((*version).to_owned()));
-        }
         let mut kernel = Self {
             image: image.to_vec(),
+            name: (*version).to_owned(),
+            configuration: Some(String::from_utf8_lossy(configuration).into_owned()),
             ..Self::default()
         };
+        kernel.check_runs_in_tdx()?;
         for root in ["lib", "usr/lib"] {
             let directory = format!("{root}/modules/{version}");
             for (path, module) in files.find(&directory, is_module) {
@@ -54,6 +81,62 @@ impl Kernel {
             kernel.built_in.extend(list.lines().map(module_name));
         }
         Ok(kernel)
+    }
+
+    /// Returns whether the configuration has the line `CONFIG_{option}={value}`, if it is known.
+    fn is_set(&self, option: &str, value: char) -> Option<bool> {
+        let wanted = format!("CONFIG_{option}={value}");
+        let mut lines = self.configuration.as_ref()?.lines();
+        Some(lines.any(|line| line.trim() == wanted))
+    }
+
+    /// Returns whether a driver is known to be neither built in nor available as a module.
+    fn lacks(&self, option: &str, module: &str) -> bool {
+        self.is_set(option, 'y') == Some(false) && !self.modules.contains_key(module)
+    }
+
+    fn check_runs_in_tdx(&self) -> Result<(), Error> {
+        if self.is_set("INTEL_TDX_GUEST", 'y') == Some(false) {
+            return Err(Error::KernelWithoutTdx(self.name.clone()));
+        }
+        Ok(())
+    }
+
+    /// Fails if the guest could not request evidence, and warns if that is unknown.
+    pub(crate) fn check_attests(&self) -> Result<(), Error> {
+        if self.configuration.is_none() {
+            let name = &self.name;
+            cargo::warn(format_args!(
+                "cannot tell whether the kernel {name} can attest; put its configuration into {name}.config"
+            ));
+            return Ok(());
+        }
+        self.check_runs_in_tdx()?;
+        // The module of this option has had several names, but the driver's module depends on it.
+        let reports = ['y', 'm'].map(|value| self.is_set("TSM_REPORTS", value));
+        let lacks = if !reports.contains(&Some(true)) {
+            "CONFIG_TSM_REPORTS"
+        } else if self.lacks("TDX_GUEST_DRIVER", "tdx_guest") {
+            "the driver tdx_guest (CONFIG_TDX_GUEST_DRIVER)"
+        } else {
+            return Ok(());
+        };
+        let kernel = self.name.clone();
+        Err(Error::CannotAttest { kernel, lacks })
+    }
+
+    /// Returns the modules to load for `drivers`, which are pairs of an option and its module.
+    pub(crate) fn modules_for(&self, drivers: &[(&str, &str)]) -> Result<Vec<String>, Error> {
+        let mut modules = Vec::new();
+        for (option, module) in drivers {
+            if self.lacks(option, module) {
+                return Err(Error::NoModule((*module).to_owned()));
+            }
+            if self.modules.contains_key(*module) {
+                modules.push((*module).to_owned());
+            }
+        }
+        Ok(modules)
     }
 
     /// Adds a module file, or all modules in a directory.
@@ -91,6 +174,11 @@ impl Kernel {
         }
         Ok(loading.ordered)
     }
+}
+
+/// Returns the version of the kernel in `files`.
+pub(crate) fn version(files: &Files) -> Option<&str> {
+    images(files).first().map(|(version, ..)| *version)
 }
 
 /// Returns the version, image and configuration path of each kernel in `files`. Older packages put
@@ -131,6 +219,10 @@ impl Loading<'_> {
         let module = compression::unpack(path, module.clone())?;
         for needed in needs(&module) {
             self.load(&needed)?;
+        }
+        // ext4 asks for its checksum algorithm by name when it mounts, not through `depends=`.
+        if name == "ext4" && self.kernel.modules.contains_key("crc32c_generic") {
+            self.load("crc32c_generic")?;
         }
         self.ordered.push((name.to_owned(), module));
         Ok(())

@@ -11,6 +11,7 @@ pub(crate) struct Machine {
     pub(crate) cpus: usize,
     pub(crate) memory: String,
     pub(crate) ssh_port: Option<u16>,
+    pub(crate) has_disk: bool,
 }
 
 impl Default for Machine {
@@ -19,6 +20,7 @@ impl Default for Machine {
             cpus: 4,
             memory: "4G".to_owned(),
             ssh_port: None,
+            has_disk: false,
         }
     }
 }
@@ -42,6 +44,7 @@ pub(crate) fn script(name: &str, machine: &Machine) -> Result<String, Error> {
         .replace("@CPUS@", &machine.cpus.max(1).to_string())
         .replace("@MEMORY@", memory)
         .replace("@SSH@", &port.unwrap_or_default())
+        .replace("@HAS_DISK@", &machine.has_disk.to_string())
         .replace("@COMMAND_LINE@", COMMAND_LINE))
 }
 

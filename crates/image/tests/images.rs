@@ -10,7 +10,7 @@ use {
         collections::BTreeMap,
         env, fs,
         io::Read,
-        os::unix::fs::PermissionsExt,
+        os::unix::{fs::PermissionsExt, net::UnixListener},
         path::{Path, PathBuf},
         process::Command,
     },
@@ -51,6 +51,12 @@ impl Workshop {
             .with_host_profile(HostProfile::Qemu10Ovmf2026)
             .with_program("/bin/ls")
             .with_artifacts_output_path(self.path(output))
+    }
+
+    /// Configures an image that needs no packages.
+    fn local(&self, output: &str) -> ImageBuilder<Debian> {
+        self.fit(debian(), output)
+            .with_extra_file(self.path("busybox"), "bin/busybox")
     }
 
     /// Writes a root file system archive with symlinks, a hard link, and a merged `/usr` layout
@@ -203,11 +209,17 @@ fn downloads_must_match_their_published_digest() {
 }
 
 fn package(path: &str, content: &[u8]) -> Vec<u8> {
+    package_of(&[(path, content)])
+}
+
+fn package_of(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut data = tar::Builder::new(Vec::new());
-    let mut header = tar::Header::new_gnu();
-    header.set_mode(0o755);
-    header.set_size(content.len() as u64);
-    data.append_data(&mut header, path, content).unwrap();
+    for (path, content) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_mode(0o755);
+        header.set_size(content.len() as u64);
+        data.append_data(&mut header, path, *content).unwrap();
+    }
     let members = [
         ("debian-binary", b"2.0\n".to_vec()),
         ("data.tar", data.into_inner().unwrap()),
@@ -267,6 +279,281 @@ fn packages_are_downloaded_once_and_checked() {
     assert!(image().try_build().is_err());
     fs::rename(shop.path("moved.deb"), &busybox).unwrap();
     assert_eq!(files(&built(image().try_build())), first);
+}
+
+/// Writes a repository whose index has SHA-512 digests too, as Ubuntu's does. Takes each package's
+/// name, dependency and content, and returns the list of sources.
+fn repository(shop: &Workshop, packages: &[(&str, &str, Vec<u8>)]) -> PathBuf {
+    let digests = |content: &[u8]| {
+        [&ring::digest::SHA256, &ring::digest::SHA512]
+            .map(|kind| hex::encode(ring::digest::digest(kind, content)))
+    };
+    let entries = packages.iter().map(|(name, needs, content)| {
+        shop.file(&format!("{name}.deb"), content);
+        let ([short, long], size) = (digests(content), content.len());
+        format!(
+            "Package: {name}\nVersion: 2024.02-2\nArchitecture: all\nDepends: {needs}\n\
+             Filename: ./{name}.deb\nSize: {size}\nSHA256: {short}\nSHA512: {long}\n"
+        )
+    });
+    let index = entries.collect::<Vec<_>>().join("\n");
+    shop.file("Packages", index.as_bytes());
+    let ([digest, _], size) = (digests(index.as_bytes()), index.len());
+    let release =
+        format!("Date: Thu, 01 Jan 2026 00:00:00 UTC\nSHA256:\n {digest} {size} Packages\n");
+    shop.file("Release", release.as_bytes());
+    let list = format!("deb [trusted=yes] file:{} ./\n", shop.0.path().display());
+    shop.file("own.list", list.as_bytes())
+}
+
+fn modules(image: &BuilderOutput) -> Vec<String> {
+    let names = files(image).into_keys();
+    let names = names.filter_map(|name| Some(name.strip_prefix("image/modules/")?[4..].to_owned()));
+    names.collect()
+}
+
+#[test]
+fn packages_laid_out_like_ubuntus_give_a_guest_that_attests_or_an_error() {
+    if or_skip("apt", Command::new("apt-get").arg("--version").output()).is_none() {
+        return;
+    }
+    let options = b"CONFIG_INTEL_TDX_GUEST=y\nCONFIG_TSM_REPORTS=m\nCONFIG_TDX_GUEST_DRIVER=m\n";
+    let base = [
+        ("boot/config-6.8-generic", &options[..]),
+        ("lib/modules/6.8-generic/tsm.ko", b"\0depends=\0"),
+    ];
+    let driver = package("lib/modules/6.8-generic/tdx-guest.ko", b"\0depends=tsm\0");
+    let kernel = package("boot/vmlinuz-6.8-generic", &guest::kernel());
+    let packages = [
+        (
+            "ovmf",
+            "other",
+            package("usr/share/ovmf/OVMF.fd", &guest::firmware()),
+        ),
+        (
+            "linux-image-virtual",
+            "linux-image-6.8-generic",
+            package_of(&[]),
+        ),
+        (
+            "linux-image-6.8-generic",
+            "linux-modules-6.8-generic",
+            kernel,
+        ),
+        ("linux-modules-6.8-generic", "other", package_of(&base)),
+        ("linux-modules-extra-6.8-generic", "other", driver),
+    ];
+    let image = |shop: &Workshop, packages| {
+        debian()
+            .with_apt_sources(repository(shop, packages))
+            .with_program("/bin/ls")
+            .with_extra_file(shop.path("busybox"), "bin/busybox")
+            .with_artifacts_output_path(shop.path("out"))
+    };
+    let profile = HostProfile::Qemu10Ovmf2025;
+    let shop = Workshop::open("ubuntu");
+    let whole = image(&shop, &packages[..]);
+    let refused = whole.clone().try_build().unwrap_err();
+    assert!(matches!(refused, Error::UnknownFirmware(_)), "{refused}");
+    assert!(refused.to_string().contains("TDX_IMAGE_APT_SOURCES"));
+    let whole = built(whole.with_host_profile(profile).try_build());
+    assert_eq!(modules(&whole), ["tsm.ko", "tdx_guest.ko"]);
+
+    let shop = Workshop::open("driverless");
+    let refused = image(&shop, &packages[..4])
+        .with_host_profile(profile)
+        .try_build();
+    assert!(
+        matches!(refused, Err(Error::CannotAttest { .. })),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn a_kernel_whose_configuration_shows_that_it_cannot_attest_is_refused() {
+    let shop = Workshop::open("kernels");
+    let module = shop.file("tdx-guest.ko", b"\0depends=\0");
+    for (file, [runs, reports, driver], has_module, cause) in [
+        ("config", ["y", "y", "y"], false, None),
+        ("config", ["y", "m", "m"], true, None),
+        ("config", ["y", "m", "m"], false, Some("tdx_guest")),
+        ("config", ["y", "y", "n"], false, Some("tdx_guest")),
+        ("config", ["y", "n", "y"], false, Some("TSM_REPORTS")),
+        ("vmlinuz.config", ["y", "n", "m"], true, Some("TSM_REPORTS")),
+        (
+            "vmlinuz.config",
+            ["n", "y", "y"],
+            false,
+            Some("INTEL_TDX_GUEST"),
+        ),
+    ] {
+        let options = format!(
+            "\u{feff}CONFIG_INTEL_TDX_GUEST={runs}\r\nCONFIG_TSM_REPORTS={reports}\r\nCONFIG_TDX_GUEST_DRIVER={driver}"
+        );
+        let file = shop.file(file, options.as_bytes());
+        let mut image = shop.local("out");
+        if has_module {
+            image = image.with_kernel_module(module.to_str().unwrap());
+        }
+        match (image.try_build(), cause) {
+            (Ok(_), None) => {}
+            (Err(why), Some(cause)) if why.to_string().contains(cause) => {}
+            other => panic!("{options}: {other:?}"),
+        }
+        fs::remove_file(file).unwrap();
+    }
+}
+
+#[test]
+fn a_data_disk_gets_its_drivers_and_hides_no_measured_file() {
+    let shop = Workshop::open("disk");
+    let options = b"CONFIG_INTEL_TDX_GUEST=y\nCONFIG_TSM_REPORTS=y\nCONFIG_TDX_GUEST_DRIVER=y\nCONFIG_VIRTIO_BLK=y";
+    shop.file("config", options);
+    let refused = shop.local("out").with_data_disk("/data").try_build();
+    assert!(matches!(refused, Err(Error::NoModule(name)) if name == "ext4"));
+    fs::create_dir(shop.path("modules")).unwrap();
+    for name in ["ext4", "crc32c_generic"] {
+        shop.file(&format!("modules/{name}.ko"), b"\0depends=\0");
+    }
+    let image = |mount_point: &str| {
+        shop.local("out")
+            .with_kernel_modules_dir(shop.path("modules"))
+            .with_extra_file(shop.path("config"), "/opt/own/settings")
+            .with_data_disk(mount_point)
+            .try_build()
+    };
+    let good = built(image("/var/my data/"));
+    assert_eq!(modules(&good), ["crc32c_generic.ko", "ext4.ko"]);
+    assert_eq!(files(&good)["image/disk"].1, b"/var/my data");
+    for bad in [
+        "",
+        "data",
+        "/",
+        "/etc",
+        "/root/.ssh",
+        "/data/../lib",
+        "/tmp/a",
+        "/opt",
+        "/opt/own/settings",
+        "/a\n",
+    ] {
+        let refused = image(bad);
+        assert!(
+            matches!(refused, Err(Error::Setting { .. })),
+            "{bad:?}: {refused:?}"
+        );
+    }
+}
+
+/// Runs an image's script with a QEMU that prints its arguments. Returns them, or the script's error.
+fn launch(
+    shop: &Workshop,
+    image: &BuilderOutput,
+    variables: &[(&str, &str)],
+) -> Result<String, String> {
+    let mut command = Command::new("sh");
+    command.arg(&image.bundle_path).current_dir(shop.0.path());
+    command
+        .env("QEMU", shop.path("qemu"))
+        .envs(variables.iter().copied());
+    let output = command.output().unwrap();
+    if output.status.success() {
+        Ok(String::from_utf8(output.stdout).unwrap())
+    } else {
+        Err(String::from_utf8(output.stderr).unwrap())
+    }
+}
+
+const QEMU: &[u8] = b"#!/bin/sh\necho \"QEMU emulator version ${VERSION:-10.2.0} (Debian 1:11.0)\"\nprintf '%s\\n' \"$@\"\n";
+
+#[test]
+fn launch_variables_reach_qemu_or_are_named_in_the_error() {
+    let shop = Workshop::open("launch");
+    shop.file("qemu", QEMU);
+    let image = built(shop.local("out").try_build());
+    let _service = UnixListener::bind(shop.path("q\"s,1")).unwrap();
+    let accepted: [(&[_], _); 8] = [
+        (&[], r#":{"type":"vsock","cid":"2","port":"4050"}}"#),
+        (
+            &[("QGS", "vsock:3:7")],
+            r#":{"type":"vsock","cid":"3","port":"7"}}"#,
+        ),
+        (
+            &[("QGS", "unix:q\"s,1")],
+            r#":{"type":"unix","path":"q\"s,1"}}"#,
+        ),
+        (&[("VERSION", "11.0.1")], "tdx-guest"),
+        (&[("VERSION", "8.2.2"), ("ANY_QEMU", "1")], "tdx-guest"),
+        (&[("VERSION", "7.2.0"), ("EMULATE", "1")], "tcg"),
+        (
+            &[("UDP_PORT", "4433")],
+            ",hostfwd=udp:127.0.0.1:4433-:4433\n",
+        ),
+        (
+            &[("PEERS", " a1@10.0.2.2:1, b2@[::1]:2\r\n")],
+            "/peers,string=a1@10.0.2.2:1,,b2@[::1]:2\n",
+        ),
+    ];
+    for (variables, expected) in accepted {
+        let said = launch(&shop, &image, variables).unwrap();
+        assert!(said.contains(expected), "{expected}: {said}");
+    }
+    for (name, value, cause) in [
+        ("VERSION", "10.1.3", "QEMU 10.1 is too old"),
+        ("VERSION", "9.2.0", "QEMU 9.2 is too old"),
+        ("QEMU", "/nowhere", "not installed"),
+        ("QGS", "4050", "vsock:CID:PORT"),
+        ("QGS", "/nowhere", "not a socket"),
+        ("UDP_PORT", "65536", "UDP_PORT"),
+        ("UDP_PORT", "1,restrict=off", "UDP_PORT"),
+        ("PEERS", "10.0.2.2:1", "ID@HOST:PORT"),
+        ("DATA_DISK", "disk", "with_data_disk"),
+    ] {
+        let said = launch(&shop, &image, &[(name, value)]).unwrap_err();
+        assert!(said.contains(cause), "{cause}: {said}");
+    }
+}
+
+#[test]
+fn a_data_disk_is_formatted_once() {
+    let formatter =
+        ["/sbin", "/usr/sbin", "/usr/bin"].map(|at| fs::metadata(format!("{at}/mkfs.ext4")));
+    if or_skip(
+        "mkfs.ext4",
+        formatter.into_iter().reduce(Result::or).unwrap(),
+    )
+    .is_none()
+    {
+        return;
+    }
+    let shop = Workshop::open("format");
+    shop.file("qemu", QEMU);
+    let image = built(shop.local("out").with_data_disk("/data").try_build());
+    let start = |disk, size| {
+        launch(
+            &shop,
+            &image,
+            &[("DATA_DISK", disk), ("DATA_DISK_SIZE", size)],
+        )
+    };
+    assert!(start("", "4M").unwrap_err().contains("set DATA_DISK"));
+    let count = || fs::read_dir(shop.0.path()).unwrap().count();
+    let before = count();
+    for size in ["much", "1K"] {
+        assert!(start("a:b,c", size).unwrap_err().contains("DATA_DISK_SIZE"));
+        assert_eq!(count(), before);
+    }
+    assert!(start("a:b,c", "4M").unwrap().contains("/a:b,,c,format=raw"));
+    let disk = fs::read(shop.path("a:b,c")).unwrap();
+    assert_eq!(disk[0x438..0x43a], [0x53, 0xef], "the magic number of ext4");
+    start("a:b,c", "8M").unwrap();
+    assert!(fs::read(shop.path("a:b,c")).unwrap() == disk);
+    shop.file("empty", b"");
+    assert!(
+        start("empty", "4M")
+            .unwrap_err()
+            .contains("empty or not a file")
+    );
 }
 
 #[test]
@@ -404,4 +691,84 @@ fn a_build_script_builds_its_own_package() {
     for skipped in [("TDX_IMAGE_SKIP", "1"), ("__TDX_IMAGE_INNER_BUILD", "1")] {
         assert!(run(&[skipped]).contains("built: false"));
     }
+}
+
+/// Writes a package that prints the documented variables, with a dependency under cargo's home
+/// directory. Returns a command that builds and runs it.
+fn documented_package(shop: &Workshop, place: &str) -> Command {
+    let manifest =
+        |name| format!("[package]\nname = '{name}'\nversion = '1.0.0'\nedition = '2024'\n");
+    let script = format!(
+        "fn main() {{ assert!(std::process::Command::new({:?})
+            .args([\"--exact\", \"the_build_script\", \"--nocapture\"]).status().unwrap().success()) }}",
+        env::current_exe().unwrap().to_str().unwrap()
+    );
+    let program = r#"fn main() {
+        let rtmr2 = option_env!("TDX_IMAGE_BUILT").and(option_env!("TDX_EXPECTED_RTMR2"));
+        println!("{} {} {} {}", env!("TDX_EXPECTED_MRTD"), env!("TDX_EXPECTED_RTMR1"),
+            env!("TDX_EXPECTED_RTMR2"), rtmr2.is_some());
+        std::hint::black_box((env!("TDX_INITRAMFS_PATH"), env!("TDX_KERNEL_PATH"), other::FILE));
+    }"#;
+    let sources =
+        "[source.crates-io]\nreplace-with = 'own'\n[source.own]\ndirectory = 'home/crates'";
+    for (path, content) in [
+        (
+            "guest/Cargo.toml",
+            manifest("guest") + "[dependencies]\nother = '1'\n[workspace]",
+        ),
+        ("guest/build.rs", script),
+        ("guest/src/main.rs", program.to_owned()),
+        ("home/config.toml", sources.to_owned()),
+        ("home/crates/other/Cargo.toml", manifest("other")),
+        (
+            "home/crates/other/.cargo-checksum.json",
+            r#"{"files":{}}"#.to_owned(),
+        ),
+        (
+            "home/crates/other/src/lib.rs",
+            "pub const FILE: &str = file!();".to_owned(),
+        ),
+    ] {
+        let path = shop.path(place).join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo
+        .args(["run", "--offline", "--quiet"])
+        .current_dir(shop.path(place).join("guest"))
+        .env("CARGO_HOME", shop.path(place).join("home"))
+        .env("CARGO_TARGET_DIR", shop.path(place).join("target"))
+        .env("CARGO_PROFILE_DEV_DEBUG", "true")
+        .env_remove("CARGO_INCREMENTAL")
+        .env("TEST_WORKSHOP", shop.0.path());
+    cargo
+}
+
+#[test]
+fn the_documented_variables_compile_and_do_not_depend_on_the_builders_directories() {
+    let shop = Workshop::open("variables");
+    let run = |command: &mut Command| {
+        let output = command.output().unwrap();
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let mut cargo = documented_package(&shop, "one");
+    let outer = run(&mut cargo);
+    let artifacts = shop.path("one/target/debug/tdx-artifacts");
+    let [mrtd, rtmr1, rtmr2] = ["mrtd", "rtmr1", "rtmr2"].map(|name| {
+        let file = artifacts.join(format!("guest/debian/guest-{name}.hex"));
+        fs::read_to_string(file).unwrap().trim_end().to_owned()
+    });
+    assert_eq!(outer, format!("{mrtd} {rtmr1} {rtmr2} true\n"));
+    let unknown = "f".repeat(96);
+    let inner = run(&mut Command::new(artifacts.join("target/debug/guest")));
+    assert_eq!(inner, format!("{mrtd} {rtmr1} {unknown} false\n"));
+    let skipped = run(cargo.env("TDX_IMAGE_SKIP", "1"));
+    assert_eq!(skipped, format!("{unknown} {unknown} {unknown} false\n"));
+    assert_eq!(run(&mut documented_package(&shop, "another place")), outer);
 }
