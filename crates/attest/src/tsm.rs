@@ -24,7 +24,8 @@ const SYSTEM: &str = "/sys/kernel/config/tsm/report";
 const MAX_CERTIFICATES: usize = 64 << 10;
 
 /// The usual cause when a TDX guest gets no quote.
-pub(crate) const NEEDS_SERVICE: &str = "a TDX guest gets quotes only if its host connects it to a running quote generation service (QGS)";
+pub(crate) const NEEDS_SERVICE: &str = "a TDX guest gets quotes only if its host connects it \
+     to a running quote generation service (QGS)";
 
 /// An error while requesting evidence.
 #[derive(Debug, thiserror::Error)]

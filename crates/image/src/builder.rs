@@ -385,7 +385,7 @@ impl<R: Root> ImageBuilder<R> {
             cargo::watch(program);
             program.clone()
         } else {
-            // RTMR2 measures the program, so it is the only register that the program cannot contain.
+            // The program cannot contain RTMR2, which measures it.
             let mrtd = predict_mrtd(&firmware, self.order)?;
             let rtmr1 = predict_boot(&kernel.image, COMMAND_LINE, &[], profile)?.rtmr1;
             let variables = artifacts::variables(no_paths, [mrtd, rtmr1, UNKNOWN]);

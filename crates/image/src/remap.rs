@@ -37,10 +37,17 @@ pub(crate) fn apply(build: &mut Command, manifest: &Path, target: &Path) -> Resu
         (Some(target.to_owned()), "/target"),
     ]
     .into_iter()
-    .filter_map(|(from, to)| Some((from?.display().to_string(), to)))
+    // Compilers also record their working directory, in which symlinks are resolved.
+    .flat_map(|(from, to)| {
+        let real = from.as_ref().and_then(|from| from.canonicalize().ok());
+        from.into_iter()
+            .chain(real)
+            .map(move |from| (from.display().to_string(), to))
+    })
     .collect();
     // The directories can contain each other, and the last match wins.
     names.sort_by_key(|(from, _)| from.len());
+    names.dedup();
 
     let inherited = |name| Vec::from_iter(env::var(name).ok().filter(|flags| !flags.is_empty()));
     let (mut rust, mut c) = (inherited("CARGO_ENCODED_RUSTFLAGS"), inherited("CFLAGS"));

@@ -10,7 +10,10 @@ use {
         collections::BTreeMap,
         env, fs,
         io::Read,
-        os::unix::{fs::PermissionsExt, net::UnixListener},
+        os::unix::{
+            fs::{PermissionsExt, symlink},
+            net::UnixListener,
+        },
         path::{Path, PathBuf},
         process::Command,
     },
@@ -694,7 +697,7 @@ fn a_build_script_builds_its_own_package() {
 }
 
 /// Writes a package that prints the documented variables, with a dependency under cargo's home
-/// directory. Returns a command that builds and runs it.
+/// directory, which is a symlink. Returns a command that builds and runs it.
 fn documented_package(shop: &Workshop, place: &str) -> Command {
     let manifest =
         |name| format!("[package]\nname = '{name}'\nversion = '1.0.0'\nedition = '2024'\n");
@@ -707,10 +710,10 @@ fn documented_package(shop: &Workshop, place: &str) -> Command {
         let rtmr2 = option_env!("TDX_IMAGE_BUILT").and(option_env!("TDX_EXPECTED_RTMR2"));
         println!("{} {} {} {}", env!("TDX_EXPECTED_MRTD"), env!("TDX_EXPECTED_RTMR1"),
             env!("TDX_EXPECTED_RTMR2"), rtmr2.is_some());
-        std::hint::black_box((env!("TDX_INITRAMFS_PATH"), env!("TDX_KERNEL_PATH"), other::FILE));
+        std::hint::black_box((env!("TDX_INITRAMFS_PATH"), env!("TDX_KERNEL_PATH"), other::file()));
     }"#;
     let sources =
-        "[source.crates-io]\nreplace-with = 'own'\n[source.own]\ndirectory = 'home/crates'";
+        "[source.crates-io]\nreplace-with = 'own'\n[source.own]\ndirectory = 'link/crates'";
     for (path, content) in [
         (
             "guest/Cargo.toml",
@@ -726,18 +729,19 @@ fn documented_package(shop: &Workshop, place: &str) -> Command {
         ),
         (
             "home/crates/other/src/lib.rs",
-            "pub const FILE: &str = file!();".to_owned(),
+            "#[inline(never)] pub fn file() -> &'static str { file!() }".to_owned(),
         ),
     ] {
         let path = shop.path(place).join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
     }
+    symlink("home", shop.path(place).join("link")).unwrap();
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         .args(["run", "--offline", "--quiet"])
         .current_dir(shop.path(place).join("guest"))
-        .env("CARGO_HOME", shop.path(place).join("home"))
+        .env("CARGO_HOME", shop.path(place).join("link"))
         .env("CARGO_TARGET_DIR", shop.path(place).join("target"))
         .env("CARGO_PROFILE_DEV_DEBUG", "true")
         .env_remove("CARGO_INCREMENTAL")
