@@ -19,10 +19,19 @@ use {
             QEReportCertificationData, Quote, Report, TDReport10,
         },
     },
+    core::time::Duration,
     mosaik_primitives::Digest,
     parity_scale_codec::Encode,
+    parking_lot::Mutex,
     rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256},
     ring::digest::{SHA256, digest},
+    std::{
+        sync::{
+            Arc,
+            atomic::{AtomicUsize, Ordering},
+        },
+        thread,
+    },
 };
 
 /// Default guest attributes: only `SEPT_VE_DISABLE` is set.
@@ -31,18 +40,25 @@ const ATTRIBUTES: u64 = 1 << 28;
 const FEATURES: [u8; 8] = [0xe7, 0x02, 0x06, 0, 0, 0, 0, 0];
 
 /// A simulated processor with one guest, whose measurements can be set freely.
+///
+/// Clones are the same processor: they take turns to make quotes, and count them together.
+#[derive(Clone)]
 pub struct Device {
     vendor: Vendor,
     serial: u64,
     /// The processor's own key, which signs the quoting enclave's report.
-    key: KeyPair,
+    key: Arc<KeyPair>,
     /// The quoting enclave's key, which signs quotes.
-    enclave_key: KeyPair,
+    enclave_key: Arc<KeyPair>,
     certificates: String,
     measurements: [Measurement; 5],
     attributes: u64,
     enclave_signer: [u8; 32],
     enclave_version: u16,
+    quote_time: Duration,
+    /// Held while a quote is made.
+    driver: Arc<Mutex<()>>,
+    quotes_made: Arc<AtomicUsize>,
 }
 
 impl Device {
@@ -62,12 +78,15 @@ impl Device {
             certificates: vendor.certify(serial, &processor, &key),
             vendor,
             serial,
-            key,
-            enclave_key,
+            key: Arc::new(key),
+            enclave_key: Arc::new(enclave_key),
             measurements: [Measurement::new([0; 48]); 5],
             attributes: ATTRIBUTES,
             enclave_signer: ENCLAVE_SIGNER,
             enclave_version: 4,
+            quote_time: Duration::ZERO,
+            driver: Arc::default(),
+            quotes_made: Arc::default(),
         }
     }
 
@@ -119,6 +138,19 @@ impl Device {
         self
     }
 
+    /// Makes each quote block for `time`. Quotes are made one at a time, as in Linux's driver,
+    /// where each takes about a second. By default they take no time.
+    #[must_use]
+    pub const fn with_quote_time(mut self, time: Duration) -> Self {
+        self.quote_time = time;
+        self
+    }
+
+    /// Returns how many quotes this device and its clones have made.
+    pub fn quotes_made(&self) -> usize {
+        self.quotes_made.load(Ordering::Acquire)
+    }
+
     /// Returns the default signer and version of the quoting enclave.
     pub const fn genuine_enclave() -> ([u8; 32], u16) {
         (ENCLAVE_SIGNER, 4)
@@ -126,6 +158,9 @@ impl Device {
 
     /// Produces a quote that carries `report_data`.
     pub fn quote(&self, report_data: &[u8; 64]) -> Vec<u8> {
+        let _turn = self.driver.lock();
+        thread::sleep(self.quote_time);
+        self.quotes_made.fetch_add(1, Ordering::AcqRel);
         let header = Header {
             version: 4,
             attestation_key_type: 2,
