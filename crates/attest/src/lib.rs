@@ -35,7 +35,7 @@ pub mod tsm;
 mod validity;
 
 pub use {
-    channel::Channel,
+    channel::{Channel, ChannelTree},
     refusal::Refusal,
     statement::{KeyOrigin, Statement},
     ticket::{MAX_EVIDENCE, Platform, Ticket},

@@ -4,6 +4,8 @@
 
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
 mod attestation;
+#[cfg(all(feature = "tdx", feature = "tee-testing"))]
+mod challenges;
 mod collections;
 mod compaction;
 mod contract;

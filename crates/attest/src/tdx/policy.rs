@@ -5,10 +5,7 @@ use {
         Claims, CollateralStore, IntoMeasurement, Measurements, MeasurementsCriteria, Quote,
         Requirements,
     },
-    crate::{
-        Channel, KeyOrigin, MAX_EVIDENCE, Platform, Refusal, Statement, Ticket, tsm,
-        validity::Validity,
-    },
+    crate::{Channel, KeyOrigin, Platform, Refusal, Statement, Ticket, tsm, validity::Validity},
     chrono::{DateTime, TimeDelta, Utc},
     mosaik_primitives::{Digest, UniqueId},
     std::{collections::BTreeSet, sync::Once},
@@ -278,17 +275,16 @@ impl Tdx {
     }
 
     /// Checks that `quote` is bound to `channel` and comes from a guest that this policy admits.
+    /// It may also be the channel's evidence from a [`ChannelTree`](crate::ChannelTree).
     pub fn check_channel(
         &self,
         quote: &[u8],
         channel: &Channel,
         now: DateTime<Utc>,
     ) -> Result<Claims, Refusal> {
-        if quote.len() > MAX_EVIDENCE {
-            return Err(Refusal::TooLarge(quote.len()));
-        }
+        let (path, quote) = Channel::split(quote)?;
         let quote = Quote::parse(quote)?;
-        if !channel.is_covered_by(Platform::Tdx, &quote.report_input_data()) {
+        if !channel.is_covered_by(Platform::Tdx, path, &quote.report_input_data()) {
             return Err(Refusal::ReportData);
         }
         self.check_quote(&quote, now)

@@ -12,6 +12,7 @@ use {
         tsm::{Error, Source},
     },
     chrono::{DateTime, TimeDelta, Utc},
+    core::time::Duration,
     dcap_qvl::{
         INTEL_QE_VENDOR_ID,
         quote::{
@@ -19,7 +20,6 @@ use {
             QEReportCertificationData, Quote, Report, TDReport10,
         },
     },
-    core::time::Duration,
     mosaik_primitives::Digest,
     parity_scale_codec::Encode,
     parking_lot::Mutex,

@@ -1,6 +1,7 @@
 //! Verifies evidence from a simulated vendor, and predicts measurements.
 
 mod event_logs;
+mod channels;
 mod measured;
 mod tdx_refusals;
 mod tickets;

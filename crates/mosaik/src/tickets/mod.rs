@@ -15,6 +15,7 @@ mod denial;
 mod expiration;
 mod guard;
 mod jwt;
+mod pending;
 mod policy;
 mod pool;
 mod revoked;

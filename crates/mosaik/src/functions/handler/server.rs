@@ -21,6 +21,7 @@ use {
         },
         peer::PeerInfo,
         tickets,
+        tickets::Denial,
         transport::{
             close::{
                 Cancelled, HandshakeTimeout, ProtocolViolation, Reason, UnknownPeer,
@@ -225,8 +226,8 @@ async fn admit(
         return Err(NotAllowed::REASON);
     }
     let verdict = match serving.policy.known(&caller) {
-        Some(verdict) => verdict,
-        None => serving.policy.admit(&caller).await,
+        Some(verdict) if verdict != Err(Denial::PENDING) => verdict,
+        _ => serving.policy.admit_when_decided(&caller, limits).await,
     };
     verdict.map_err(|_| NotAllowed::REASON)?;
     let reading = reading(&serving, peer, &ask)?;

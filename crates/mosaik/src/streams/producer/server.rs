@@ -97,7 +97,7 @@ async fn admit(
     if !streams.0.discovery.is_eligible(&peer) {
         return Err(refuse(NotAllowed::REASON));
     }
-    let admitted = shared.policy.admit(&peer).await;
+    let admitted = shared.policy.admit_when_decided(&peer, limits).await;
     let expiration = admitted.map_err(|_| refuse(NotAllowed::REASON))?;
     // A validator that checks connections sees only the peer's open ones. If this connection
     // closed during validation, it may have escaped that check, so refuse the subscription.

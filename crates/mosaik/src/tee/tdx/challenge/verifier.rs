@@ -1,80 +1,56 @@
 //! [`Challenged`]: requires a fresh attestation on every connection.
 //!
-//! A ticket is bound only to a peer's key, so anyone who steals the key can use the ticket
-//! from any machine. To prevent that, both ends export a secret from the TLS session, and
-//! the peer returns a quote (a hardware-signed attestation) that covers the secret. A guest
-//! creates quotes only for its own connections, so the quote proves that the guest is the
-//! remote end. The challenge is an empty request on the connection being attested.
-//!
 //! Peers are admitted by key, so one unattested connection makes its peer inadmissible.
 //! A key thief could use that to lock the real guest out. Therefore, once a peer has an
 //! attested connection, its new connections are paused until they are attested too, and are
 //! closed if that fails.
 
 use {
-    super::{Claims, Tdx},
+    super::{Secret, channel, exchange, secret},
     crate::{
         peer::{PeerEntry, TicketClass},
-        tee::{Attests, Machine},
+        tee::{
+            Attests, Machine,
+            tdx::{Claims, Tdx},
+        },
         tickets::{Changes, Denial, Expiration, InvalidTicket, TicketValidator},
         transport::{
-            close::{Cancelled, NotAllowed},
-            links::{Hold, Incoming, LinkUse, Links, Protocol, Watcher},
+            close::NotAllowed,
+            links::{Hold, LinkUse, Links, Watcher},
         },
-        util::{BlockingCalls, NetworkId, PeerId},
+        util::PeerId,
     },
     bytes::Bytes,
     chrono::Utc,
     core::{fmt, mem},
-    mosaik_attest::{Channel, Platform, Refusal, tsm::Source},
+    mosaik_attest::Refusal,
     mosaik_primitives::UniqueId,
     parking_lot::Mutex,
     std::{
-        collections::{HashMap, VecDeque},
+        collections::HashMap,
         sync::{Arc, Weak},
         time::{Duration, Instant},
     },
 };
 
-/// Label of the secret that both ends of a connection derive (RFC 5705, section 4).
-const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik attestation";
 /// Retry delay after a missing or invalid response.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How often to check whether the collateral (Intel's data for verifying quotes) changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings that a peer's key may be stolen.
 const WARN_INTERVAL: Duration = Duration::from_mins(1);
-/// Time limit for generating a quote, which normally takes about a second.
-pub(super) const QUOTE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Number of quotes cached for repeated challenges on the same connection.
-const CACHED_QUOTES: usize = 256;
 /// Table size above which disconnected peers are evicted.
 const EVICTION_THRESHOLD: usize = 1024;
 
-const PENDING: Denial = Denial::fixed(
-    "unproven",
-    "the peer's attestation of this connection is pending",
-);
 const UNPROVEN: Denial = Denial::fixed("unproven", "the peer has not attested this connection");
 const OTHER_PROCESSOR: Denial = Denial::fixed(
     "other_processor",
     "the peer's ticket and this connection were attested by different processors",
 );
 
-type Secret = [u8; 32];
-
-/// Exports a secret from the connection's TLS session.
-fn secret(link: &LinkUse) -> Secret {
-    let mut secret = Secret::default();
-    link.connection()
-        .export_keying_material(&mut secret, EXPORTER_LABEL, b"")
-        .expect("a 32-byte export of an established session cannot fail");
-    secret
-}
-
 /// Wraps a policy to also require a valid attestation on every connection with the peer.
 ///
-/// See [`challenge`](super::NetworkTdxOps::challenge).
+/// See [`challenge`](crate::tdx::NetworkTdxOps::challenge).
 #[derive(Clone)]
 pub struct Challenged(Arc<Inner>);
 
@@ -129,7 +105,7 @@ impl fmt::Debug for Challenged {
 }
 
 impl Challenged {
-    pub(super) fn new(policy: Tdx, links: &Links) -> Self {
+    pub(in crate::tee::tdx) fn new(policy: Tdx, links: &Links) -> Self {
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let inner = inner.clone();
             Inner {
@@ -198,7 +174,7 @@ impl Inner {
     async fn attest_held(self: Arc<Self>, hold: Hold, signer: String) {
         let link = hold.link();
         let (peer, secret) = (link.peer(), secret(&link));
-        let quote = self.request_quote(link.clone()).await;
+        let quote = exchange::ask(&self.links, link.clone()).await;
         let inner = Arc::clone(&self);
         let check = move || {
             let quote = quote?;
@@ -284,10 +260,10 @@ impl Inner {
                 Some(Proof::Missing(since)) if since.elapsed() < RETRY_DELAY => {
                     denial = Some(UNPROVEN);
                 }
-                Some(Proof::Pending) => denial = Some(PENDING),
+                Some(Proof::Pending) => denial = Some(Denial::PENDING),
                 _ => {
                     self.start_challenge(peer, secret, link);
-                    denial = Some(PENDING);
+                    denial = Some(Denial::PENDING);
                 }
             }
         }
@@ -340,7 +316,7 @@ impl Inner {
         drop(peers);
         let (inner, peer) = (Arc::clone(self), *peer);
         self.links.tasks().spawn(async move {
-            let proof = match inner.request_quote(link).await {
+            let proof = match exchange::ask(&inner.links, link).await {
                 Some(quote) => Proof::Received(Evidence {
                     quote,
                     signer: None,
@@ -353,20 +329,6 @@ impl Inner {
             inner.changes.tell();
         });
     }
-
-    async fn request_quote(&self, link: LinkUse) -> Option<Bytes> {
-        let peer = link.peer();
-        let answer = self
-            .links
-            .open_over(link, Protocol::Attestation, Tdx::CLASS);
-        match answer.await {
-            Ok(opened) => Some(opened.reply),
-            Err(why) => {
-                tracing::debug!(peer = %peer.fmt_short(), %why, "attestation challenge failed");
-                None
-            }
-        }
-    }
 }
 
 impl Proof {
@@ -375,15 +337,6 @@ impl Proof {
             Self::Received(evidence) => evidence.signer.as_deref(),
             Self::Pending | Self::Missing(_) => None,
         }
-    }
-}
-
-fn channel(network: NetworkId, prover: PeerId, verifier: PeerId, secret: Secret) -> Channel {
-    Channel {
-        prover: *prover.as_bytes(),
-        verifier: *verifier.as_bytes(),
-        network,
-        secret,
     }
 }
 
@@ -413,64 +366,5 @@ impl Attests for Challenged {
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial> {
         let machine = self.0.policy.machine(ticket, peer)?;
         self.0.judge(peer.id(), machine)
-    }
-}
-
-pub(super) fn answer(links: &Links, source: Arc<dyn Source>) {
-    let quotes = Arc::new(Quotes {
-        me: links.local_id(),
-        network: *links.network_id(),
-        source,
-        calls: BlockingCalls::new(QUOTE_TIMEOUT),
-        cache: tokio::sync::Mutex::default(),
-    });
-    links.serve(Protocol::Attestation, move |incoming| {
-        let quotes = Arc::clone(&quotes);
-        async move {
-            match quotes.of(&incoming).await {
-                // Ignore the error: the peer may have disconnected.
-                Some(quote) => drop(incoming.accept(quote).await),
-                None => incoming.refuse(Cancelled).await,
-            }
-        }
-    });
-}
-
-struct Quotes {
-    me: PeerId,
-    network: NetworkId,
-    source: Arc<dyn Source>,
-    calls: BlockingCalls,
-    /// Cached quotes. The lock serializes quote generation, which can take a second.
-    cache: tokio::sync::Mutex<VecDeque<(Secret, Bytes)>>,
-}
-
-impl Quotes {
-    /// Returns the quote for the connection on which the challenge arrived.
-    async fn of(&self, incoming: &Incoming) -> Option<Bytes> {
-        let secret = secret(incoming.link());
-        let mut cache = self.cache.lock().await;
-        if let Some((_, quote)) = cache.iter().find(|(known, _)| *known == secret) {
-            return Some(quote.clone());
-        }
-        let channel = channel(self.network, self.me, incoming.peer, secret);
-        let source = Arc::clone(&self.source);
-        let made = self
-            .calls
-            .run(move || source.evidence(&channel.report_data(Platform::Tdx)));
-        let quote: Bytes = match made.await {
-            Ok(Ok(quote)) => quote.into(),
-            Ok(Err(why)) => {
-                tracing::warn!(%why, "failed to generate a quote for a connection");
-                return None;
-            }
-            Err(why) => {
-                tracing::warn!(%why, "the quote generation task failed");
-                return None;
-            }
-        };
-        cache.truncate(CACHED_QUOTES - 1);
-        cache.push_front((secret, quote.clone()));
-        Some(quote)
     }
 }

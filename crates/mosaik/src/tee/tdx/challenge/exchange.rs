@@ -1,0 +1,94 @@
+//! The messages of a challenge.
+//!
+//! The challenger opens a sub-stream without a greeting. Its resource selects the exchange:
+//!
+//! | resource | the guest's reply | afterwards |
+//! |---|---|---|
+//! | `Tdx::CLASS` | a quote for this connection alone | nothing |
+//! | [`shared`] | [`WORKING`], at once | evidence that other connections may share, with a `u32` length |
+//!
+//! Older nodes know only the first exchange. As guests they ignore the resource, so a challenger
+//! takes any reply other than [`WORKING`] for a quote.
+
+use {
+    super::{
+        QUOTE_TIMEOUT, Tdx,
+        quotes::{Form, Quotes},
+    },
+    crate::transport::{
+        close::{Cancelled, TooManyConnections},
+        links::{Incoming, LinkUse, Links, Protocol, header::read_body},
+    },
+    bytes::Bytes,
+    mosaik_attest::{Channel, tsm::Source},
+    mosaik_primitives::Digest,
+    std::{sync::Arc, time::Duration},
+    tokio::time::timeout,
+};
+
+const WORKING: &[u8] = b"working";
+/// How long a challenger waits for a guest that is working. The guest may have to finish another
+/// quote first.
+const ANSWER_TIMEOUT: Duration = QUOTE_TIMEOUT.saturating_mul(2);
+
+fn shared() -> Digest {
+    Tdx::CLASS.derive("shared quote")
+}
+
+/// Challenges the remote end of `link`, and returns its unverified evidence.
+pub(super) async fn ask(links: &Links, link: LinkUse) -> Option<Bytes> {
+    let peer = link.peer();
+    let exchange = async {
+        let opened = links.open_over(link, Protocol::Attestation, shared()).await;
+        let mut opened = opened.map_err(|why| why.to_string())?;
+        if opened.reply != WORKING {
+            return Ok(opened.reply);
+        }
+        let evidence = read_body(&mut opened.recv, Channel::MAX_EVIDENCE);
+        match timeout(ANSWER_TIMEOUT, evidence).await {
+            Ok(evidence) => evidence.map_err(|why| why.to_string()),
+            Err(_) => Err(format!("no quote within {ANSWER_TIMEOUT:?}")),
+        }
+    };
+    let failed = |why: &String| {
+        tracing::debug!(peer = %peer.fmt_short(), %why, "attestation challenge failed");
+    };
+    exchange.await.inspect_err(failed).ok()
+}
+
+/// Answers all challenges with quotes from `source`.
+pub(in crate::tee::tdx) fn answer(links: &Links, source: Arc<dyn Source>) {
+    let quotes = Quotes::new(links, source);
+    let max_wait = links.limits().handshake_timeout;
+    links.serve(Protocol::Attestation, move |incoming| {
+        respond(Arc::clone(&quotes), incoming, max_wait)
+    });
+}
+
+async fn respond(quotes: Arc<Quotes>, incoming: Incoming, max_wait: Duration) {
+    let form = if incoming.resource == shared() {
+        Form::Shared
+    } else {
+        Form::Alone
+    };
+    let Some(order) = quotes.order(incoming.link(), form) else {
+        return incoming.refuse(TooManyConnections).await;
+    };
+    if form == Form::Alone {
+        return match order.evidence().await {
+            // Ignore the error: the peer may have disconnected.
+            Some(quote) => drop(incoming.accept(quote).await),
+            None => incoming.refuse(Cancelled).await,
+        };
+    }
+    let Some((mut send, _recv, _link)) = incoming.accept(Bytes::from_static(WORKING)).await else {
+        return;
+    };
+    // A sub-stream that ends without evidence tells the challenger to stop waiting.
+    let Some(evidence) = order.evidence().await else {
+        return;
+    };
+    let message = [&(evidence.len() as u32).to_be_bytes()[..], &evidence].concat();
+    // Ignore the error: a challenger that misses the answer asks again.
+    drop(timeout(max_wait, send.write_chunk(message.into())).await);
+}

@@ -1,0 +1,168 @@
+//! [`Quotes`]: answers the challenges of many connections with few quotes.
+//!
+//! The kernel makes one quote at a time, and takes about a second for each. All connections that
+//! are challenged meanwhile share the next quote.
+
+use {
+    super::{QUOTE_TIMEOUT, Secret, channel, secret},
+    crate::{
+        transport::{
+            links::{LinkUse, Links},
+            tasks::Tasks,
+        },
+        util::{BlockingCalls, NetworkId, PeerId},
+    },
+    bytes::Bytes,
+    mosaik_attest::{Channel, ChannelTree, Platform, tsm::Source},
+    parking_lot::Mutex,
+    std::{
+        collections::{HashMap, VecDeque},
+        sync::Arc,
+        time::Instant,
+    },
+    tokio::sync::watch,
+};
+
+/// Maximum number of connections that wait for a quote. One quote can cover them all.
+const MAX_WAITING: usize = ChannelTree::MAX_CHANNELS;
+/// Number of answers cached for repeated challenges on the same connection.
+const CACHED_ANSWERS: usize = 256;
+
+/// The evidence that a challenger can verify.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Form {
+    /// A quote that may cover other connections too.
+    Shared,
+    /// A quote for its connection alone.
+    Alone,
+}
+
+type Key = (Secret, Form);
+
+pub(super) struct Quotes {
+    me: PeerId,
+    network: NetworkId,
+    source: Arc<dyn Source>,
+    calls: BlockingCalls,
+    tasks: Tasks,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Includes the connections whose quote is being made.
+    waiting: HashMap<Key, Waiting>,
+    answered: VecDeque<(Key, Bytes)>,
+    has_worker: bool,
+}
+
+struct Waiting {
+    link: LinkUse,
+    since: Instant,
+    evidence: watch::Sender<Option<Bytes>>,
+}
+
+/// Evidence that has been ordered for one connection.
+pub(super) struct Order(watch::Receiver<Option<Bytes>>);
+
+impl Order {
+    /// Waits for the evidence. Returns `None` if the quote failed or the connection closed.
+    pub(super) async fn evidence(mut self) -> Option<Bytes> {
+        self.0.wait_for(Option::is_some).await.ok()?.clone()
+    }
+}
+
+impl Quotes {
+    pub(super) fn new(links: &Links, source: Arc<dyn Source>) -> Arc<Self> {
+        Arc::new(Self {
+            me: links.local_id(),
+            network: *links.network_id(),
+            source,
+            calls: BlockingCalls::new(QUOTE_TIMEOUT),
+            tasks: links.tasks().clone(),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Orders evidence for a connection. Returns `None` if too many connections are waiting.
+    pub(super) fn order(self: &Arc<Self>, link: &LinkUse, form: Form) -> Option<Order> {
+        let key = (secret(link), form);
+        let mut state = self.state.lock();
+        if let Some((_, evidence)) = state.answered.iter().find(|(known, _)| *known == key) {
+            return Some(Order(watch::channel(Some(evidence.clone())).1));
+        }
+        if state.waiting.len() >= MAX_WAITING && !state.waiting.contains_key(&key) {
+            return None;
+        }
+        let waiting = state.waiting.entry(key).or_insert_with(|| Waiting {
+            link: link.clone(),
+            since: Instant::now(),
+            evidence: watch::Sender::new(None),
+        });
+        let order = Order(waiting.evidence.subscribe());
+        let has_worker = core::mem::replace(&mut state.has_worker, true);
+        drop(state);
+        if !has_worker {
+            self.tasks.spawn(Arc::clone(self).work());
+        }
+        Some(order)
+    }
+
+    /// Makes quotes until no connection waits. The forms take turns, so that any number of
+    /// challengers that need their own quote delay the others by only one.
+    async fn work(self: Arc<Self>) {
+        for form in [Form::Shared, Form::Alone].into_iter().cycle() {
+            let Some(channels) = self.next(form) else {
+                return;
+            };
+            // There is no tree if no connection waits for this form.
+            if let Some(tree) = ChannelTree::new(Platform::Tdx, &channels) {
+                let quote = self.quote(tree.report_data()).await;
+                let evidence = quote.iter().flat_map(|quote| tree.evidence(quote));
+                self.deliver(form, &channels, evidence);
+            }
+        }
+    }
+
+    /// Returns the channels for the next quote of `form`, or `None` if the worker must stop.
+    fn next(&self, form: Form) -> Option<Vec<Channel>> {
+        let mut state = self.state.lock();
+        let is_open = |one: &Waiting| one.link.connection().close_reason().is_none();
+        state.waiting.retain(|_, one| is_open(one));
+        if state.waiting.is_empty() {
+            state.has_worker = false;
+            return None;
+        }
+        let waiting = state.waiting.iter().filter(|((_, its), _)| *its == form);
+        let channel = |((secret, _), one): (&Key, &Waiting)| {
+            channel(self.network, self.me, one.link.peer(), *secret)
+        };
+        Some(match form {
+            Form::Shared => waiting.map(channel).collect(),
+            Form::Alone => Vec::from_iter(waiting.min_by_key(|(_, one)| one.since).map(channel)),
+        })
+    }
+
+    async fn quote(&self, report_data: [u8; 64]) -> Option<Vec<u8>> {
+        let source = Arc::clone(&self.source);
+        match self.calls.run(move || source.evidence(&report_data)).await {
+            Ok(Ok(quote)) => return Some(quote),
+            Ok(Err(why)) => tracing::warn!(%why, "failed to generate a quote for a connection"),
+            Err(why) => tracing::warn!(%why, "the quote generation task failed"),
+        }
+        None
+    }
+
+    /// Ends the wait of `channels`, without evidence if there is none.
+    fn deliver(&self, form: Form, channels: &[Channel], mut all: impl Iterator<Item = Vec<u8>>) {
+        for channel in channels {
+            let (key, evidence) = ((channel.secret, form), all.next().map(Bytes::from));
+            let mut state = self.state.lock();
+            if let (Some(waiting), Some(evidence)) = (state.waiting.remove(&key), evidence) {
+                waiting.evidence.send_replace(Some(evidence.clone()));
+                state.answered.truncate(CACHED_ANSWERS - 1);
+                state.answered.push_front((key, evidence));
+            }
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! Many peers challenge a guest whose quotes are slow, and older nodes take part.
+
+use {
+    crate::support::{
+        isolated, named_consumer, network_id, node, node_knowing,
+        raw::{self, MOSAIK},
+        start_node, succeeds, until, within,
+    },
+    chrono::{TimeDelta, Utc},
+    futures::{FutureExt, StreamExt, future::join_all},
+    mosaik::{
+        Digest, Network, SecretKey,
+        iroh::{
+            Endpoint,
+            endpoint::{Connection, RecvStream},
+        },
+        primitives::Limits,
+        streams::consumer::ConsumerEvent,
+        tdx::{CollateralStore, NetworkTdxExt, Quote, QuoteGenerationError, TICKET_CLASS, Tdx},
+        tee::{
+            Attests, Platform,
+            testing::{Device, Publication, Vendor},
+            tsm::Source,
+        },
+    },
+    mosaik_attest::Channel,
+    std::{
+        sync::{Mutex, mpsc},
+        time::Instant,
+    },
+    testkit::seconds,
+};
+
+const ATTESTATION: u8 = 5;
+const PEERS: usize = 20;
+
+fn hardware() -> (Device, Tdx) {
+    let (vendor, now) = (Vendor::new(), Utc::now());
+    let store = CollateralStore::new(vendor.anchor());
+    store
+        .add(vendor.publish(&Publication::at(now)), now)
+        .unwrap();
+    (vendor.device(), Tdx::any_genuine().with_collateral(store))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn twenty_peers_admit_a_guest_within_five_quotes() {
+    let (device, policy) = hardware();
+    let device = device.with_quote_time(seconds(1));
+    let guest = node(network_id()).await;
+    let tdx = guest.tdx().with_source(device.clone());
+    tdx.install_own_ticket().unwrap();
+    let mut vaults = Vec::new();
+    for _ in 0..PEERS {
+        let vault = node_knowing(*guest.network_id(), &guest).await;
+        let producer = vault.streams().producer::<u32>().with_stream_id("secrets");
+        let producer = producer.require_ticket(vault.tdx().challenge(policy.clone()));
+        let producer = producer.build().unwrap();
+        guest.discovery().feed(vault.discovery().me());
+        vaults.push((vault, producer));
+    }
+    let (before, begun) = (device.quotes_made(), Instant::now());
+    let consumer = named_consumer::<u32>(&guest, "secrets");
+    within(
+        "all admit it",
+        consumer.when().subscribed().minimum_of(PEERS),
+    )
+    .await;
+    let quotes = device.quotes_made() - before;
+    assert!(quotes <= 5, "{quotes} quotes in {:?}", begun.elapsed());
+}
+
+/// A source whose quotes the test lets succeed or fail, one by one.
+struct Gated {
+    device: Device,
+    begun: tokio::sync::mpsc::UnboundedSender<()>,
+    outcomes: Mutex<mpsc::Receiver<bool>>,
+}
+
+impl Source for Gated {
+    fn platform(&self) -> Result<Platform, QuoteGenerationError> {
+        Ok(Platform::Tdx)
+    }
+
+    fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, QuoteGenerationError> {
+        let outcomes = self.outcomes.lock().unwrap();
+        if self.begun.send(()).is_ok() && outcomes.recv() == Ok(true) {
+            return Ok(self.device.quote(report_data));
+        }
+        Err(QuoteGenerationError::Disturbed)
+    }
+}
+
+struct Guest {
+    network: Network,
+    device: Device,
+    policy: Tdx,
+    begun: tokio::sync::mpsc::UnboundedReceiver<()>,
+    outcomes: mpsc::Sender<bool>,
+}
+
+impl Guest {
+    async fn start() -> Self {
+        let (device, policy) = hardware();
+        let network = node(network_id()).await;
+        let (outcomes, gate) = mpsc::channel();
+        let (begins, mut begun) = tokio::sync::mpsc::unbounded_channel();
+        let source = Gated {
+            device: device.clone(),
+            begun: begins,
+            outcomes: Mutex::new(gate),
+        };
+        outcomes.send(true).unwrap();
+        network
+            .tdx()
+            .with_source(source)
+            .install_own_ticket()
+            .unwrap();
+        begun.recv().await;
+        Self {
+            network,
+            device,
+            policy,
+            begun,
+            outcomes,
+        }
+    }
+
+    async fn is_quoting(&mut self) {
+        within("a quote is begun", self.begun.recv()).await;
+    }
+
+    fn finish_quotes(&self, count: usize) {
+        (0..count).for_each(|_| self.outcomes.send(true).unwrap());
+    }
+
+    async fn challenger(&self) -> Challenger {
+        let endpoint = raw::stranger().await;
+        let connection = raw::connect(&endpoint, self.network.local().addr(), MOSAIK).await;
+        let channel = Channel {
+            prover: *self.network.local().id().as_bytes(),
+            verifier: *endpoint.id().as_bytes(),
+            network: *self.network.network_id(),
+            secret: secret(&connection),
+        };
+        Challenger {
+            _endpoint: endpoint,
+            connection,
+            channel,
+        }
+    }
+
+    async fn proves(&self, challenger: &Challenger, answer: &mut RecvStream) {
+        let evidence = message(answer).await;
+        let verdict = self
+            .policy
+            .check_channel(&evidence, &challenger.channel, Utc::now());
+        verdict.unwrap();
+    }
+}
+
+fn secret(connection: &Connection) -> [u8; 32] {
+    let (mut secret, label) = ([0; 32], b"EXPERIMENTAL mosaik attestation");
+    connection
+        .export_keying_material(&mut secret, label, b"")
+        .unwrap();
+    secret
+}
+
+async fn message(stream: &mut RecvStream) -> Vec<u8> {
+    let mut length = [0; 4];
+    succeeds("a length", stream.read_exact(&mut length)).await;
+    let mut body = vec![0; u32::from_be_bytes(length) as usize];
+    succeeds("a message", stream.read_exact(&mut body)).await;
+    body
+}
+
+struct Challenger {
+    _endpoint: Endpoint,
+    connection: Connection,
+    channel: Channel,
+}
+
+impl Challenger {
+    async fn open(&self, resource: Digest) -> RecvStream {
+        let header = raw::header(ATTESTATION, self.channel.network, resource, b"");
+        raw::say(&self.connection, &header).await
+    }
+
+    /// Returns when the guest has noted the challenge.
+    async fn ask(&self) -> RecvStream {
+        let mut answer = self.open(TICKET_CLASS.derive("shared quote")).await;
+        assert_eq!(message(&mut answer).await, b"\0working");
+        answer
+    }
+}
+
+#[tokio::test]
+async fn waiting_connections_share_a_quote_and_older_challengers_get_their_own() {
+    let mut guest = Guest::start().await;
+    let challengers = join_all((0..PEERS).map(|_| guest.challenger())).await;
+    let older = join_all((0..3).map(|_| guest.challenger())).await;
+    let mut answers = vec![challengers[0].ask().await];
+    guest.is_quoting().await;
+    let old_answers = join_all(older.iter().map(|one| one.open(TICKET_CLASS))).await;
+    answers.extend(join_all(challengers[1..].iter().map(Challenger::ask)).await);
+    // The first quote, at most one for an older node, and one for all others.
+    guest.finish_quotes(3);
+    for (challenger, answer) in challengers.iter().zip(&mut answers) {
+        guest.proves(challenger, answer).await;
+    }
+    guest.finish_quotes(2);
+    for (challenger, mut answer) in older.iter().zip(old_answers) {
+        let quote = Quote::parse(&message(&mut answer).await[1..]).unwrap();
+        let expected = challenger.channel.report_data(Platform::Tdx);
+        assert_eq!(quote.report_input_data(), expected);
+    }
+    // A repeated challenge needs no further quote.
+    let again = &challengers[7];
+    guest.proves(again, &mut again.ask().await).await;
+    assert_eq!(guest.device.quotes_made(), 1 + 5);
+}
+
+#[tokio::test]
+async fn a_failed_quote_ends_the_wait_and_is_not_cached() {
+    let guest = Guest::start().await;
+    let challenger = guest.challenger().await;
+    let mut answer = challenger.ask().await;
+    guest.outcomes.send(false).unwrap();
+    assert!(succeeds("the end", answer.read_to_end(64)).await.is_empty());
+    guest.finish_quotes(1);
+    guest.proves(&challenger, &mut challenger.ask().await).await;
+}
+
+#[tokio::test]
+async fn a_subscription_waits_for_the_quote_instead_of_being_refused() {
+    let mut guest = Guest::start().await;
+    // The producer waits for half of this.
+    let mut limits = Limits::default();
+    limits.handshake_timeout = seconds(60);
+    let vault = start_node(isolated(*guest.network.network_id()).with_limits(limits)).await;
+    let producer = vault.streams().producer::<u32>().with_stream_id("secrets");
+    let producer = producer.require_ticket(vault.tdx().challenge(guest.policy.clone()));
+    let _producer = producer.build().unwrap();
+    let consumer = named_consumer::<u32>(&guest.network, "secrets");
+    let mut events = consumer.events();
+    vault.discovery().feed(guest.network.discovery().me());
+    guest.network.discovery().feed(vault.discovery().me());
+    guest.is_quoting().await;
+    guest.finish_quotes(8);
+    within("it is admitted", consumer.when().subscribed().minimum_of(1)).await;
+    while let Some(Some(event)) = events.next().now_or_never() {
+        assert!(!matches!(event, ConsumerEvent::Refused { .. }), "{event:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_older_guest_answers_with_a_bare_quote() {
+    let (device, policy) = hardware();
+    let (id, key) = (network_id(), SecretKey::generate());
+    // This node only supplies the entry and the ticket of the guest that the test plays.
+    let twin = start_node(isolated(id).with_secret_key(key.clone())).await;
+    let ticket = twin.tdx().with_source(device.clone()).ticket().unwrap();
+    let entry = twin.discovery().me();
+    let vault = node(id).await;
+    let challenged = vault.tdx().challenge(policy);
+    let endpoint = raw::stranger_with(|builder| builder.secret_key(key)).await;
+    let connection = raw::connect(&endpoint, vault.local().addr(), MOSAIK).await;
+    let _greeted = raw::say(&connection, &raw::bare_header(raw::STREAM, id, b"")).await;
+    let is_admitted = || challenged.machine(ticket.data(), &entry).is_ok();
+    until("the connection is challenged", || !is_admitted()).await;
+    let mut send = loop {
+        let (send, mut recv) = succeeds("a sub-stream", connection.accept_bi()).await;
+        if message(&mut recv).await[3] == ATTESTATION {
+            break send;
+        }
+    };
+    let channel = Channel {
+        prover: *endpoint.id().as_bytes(),
+        verifier: *vault.local().id().as_bytes(),
+        network: id,
+        secret: secret(&connection),
+    };
+    let quote = device.quote(&channel.report_data(Platform::Tdx));
+    let reply = [&(1 + quote.len() as u32).to_be_bytes()[..], &[0], &quote].concat();
+    succeeds("the reply", send.write_all(&reply)).await;
+    until("the guest is admitted", is_admitted).await;
+    assert!(connection.close_reason().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ticket_is_renewed_while_challenges_keep_the_processor_busy() {
+    let mut guest = Guest::start().await;
+    guest.network = node(network_id()).await;
+    guest.device = guest.device.with_quote_time(seconds(1) / 20);
+    let tdx = guest.network.tdx().with_source(guest.device.clone());
+    tdx.with_lifetime(TimeDelta::seconds(2))
+        .install_own_ticket()
+        .unwrap();
+    let ticket = || {
+        guest
+            .network
+            .discovery()
+            .me()
+            .tickets_of(TICKET_CLASS)
+            .next()
+            .cloned()
+    };
+    let first = ticket();
+    let challenge = || async {
+        while ticket() == first {
+            let challenger = guest.challenger().await;
+            guest.proves(&challenger, &mut challenger.ask().await).await;
+        }
+    };
+    within("a renewal", join_all((0..3).map(|_| challenge()))).await;
+}
