@@ -108,6 +108,22 @@ pub enum Refusal {
     #[error("the certificate and the evidence name different processors ({0})")]
     OtherProcessor(&'static str),
 
+    /// None of the supplied certificates is for the key that signed the report.
+    #[error(
+        "the report was not signed with the certificate's key; the certificate is for another \
+         processor or firmware, or the report was altered"
+    )]
+    OtherKey,
+    /// The report is signed with a cloud provider's key (VLEK), whose authority is not trusted.
+    #[error(
+        "the report is signed with a cloud provider's key (VLEK), and its authority is not \
+         configured; see Authorities::allow_vlek"
+    )]
+    NoVlekAuthority,
+    /// The host hides the processor's id, so it may be on the policy's deny list.
+    #[error("the host hides the processor's id, so the policy's deny list cannot be applied")]
+    HiddenProcessor,
+
     /// The processor's firmware is older than every version that the vendor lists.
     #[error("the processor's firmware is below every level that the vendor lists")]
     BelowAllLevels,
@@ -203,6 +219,9 @@ impl Refusal {
             Self::MemoryFaults => "memory_faults",
             Self::PrivilegeLevel(_) => "privilege_level",
             Self::OtherProcessor(_) => "other_processor",
+            Self::OtherKey => "other_key",
+            Self::NoVlekAuthority => "no_vlek_authority",
+            Self::HiddenProcessor => "hidden_processor",
             Self::Attributes(_) => "attributes",
             Self::NoCriteria => "no_criteria",
             Self::Measurement(..) => "measurement",

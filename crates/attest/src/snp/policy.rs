@@ -1,7 +1,7 @@
 //! [`Snp`]: the admission policy for SEV-SNP tickets.
 
 use {
-    super::{Claims, Report, Requirements, RevocationLists, verify},
+    super::{Authorities, Claims, Report, Requirements, RevocationLists},
     crate::{
         Platform, Refusal, Statement, Ticket,
         tdx::{IntoMeasurement, Measurement},
@@ -19,12 +19,21 @@ use {
 /// use [`Snp::any_genuine`] to admit every guest on genuine hardware.
 #[derive(Clone, Debug, Default)]
 pub struct Snp {
+    identity: Option<Identity>,
+    authorities: Authorities,
     measurements: BTreeSet<Measurement>,
     is_anything_admitted: bool,
     requirements: Requirements,
     denied: BTreeSet<String>,
     revocations: Option<RevocationLists>,
     validity: Validity,
+}
+
+/// What a policy's signature is derived from, in place of its own rules.
+#[derive(Clone, Debug)]
+enum Identity {
+    Name(String),
+    Earlier(Box<Snp>),
 }
 
 /// The result of a successful ticket check.
@@ -50,6 +59,8 @@ impl Snp {
     /// Creates a policy that rejects every peer until a measurement is allowed.
     pub const fn new() -> Self {
         Self {
+            identity: None,
+            authorities: Authorities::AMD,
             measurements: BTreeSet::new(),
             is_anything_admitted: false,
             requirements: Requirements::DEFAULT,
@@ -80,14 +91,43 @@ impl Snp {
         self
     }
 
+    /// Sets the trusted certificate authorities, which are part of the policy's identity.
+    #[must_use]
+    pub fn with_authorities(mut self, authorities: Authorities) -> Self {
+        self.authorities = authorities;
+        self
+    }
+
     /// Rejects a processor by its id ([`Claims::processor`]), for example because its keys have
-    /// leaked.
+    /// leaked. Processors whose host hides their id are then rejected too.
     ///
-    /// All nodes need the same deny list, because the id of a protected resource, such as a
-    /// group, is derived from its policy, including this list.
+    /// Unless the policy is [named](Self::named), all nodes need the same deny list, because the id
+    /// of a protected resource, such as a group, is derived from its policy, including this list.
     #[must_use]
     pub fn deny_processor(mut self, processor: impl Into<String>) -> Self {
         self.denied.insert(processor.into().to_ascii_lowercase());
+        self
+    }
+
+    /// Gives the policy a name, so that its rules can change while groups, collections and
+    /// functions keep their ids and their data.
+    ///
+    /// The [signature](Self::signature) then depends only on the name and the
+    /// [authorities](Self::with_authorities). Each node enforces its own rules, and two members
+    /// work together only if each admits the other.
+    #[must_use]
+    pub fn named(mut self, name: impl Into<String>) -> Self {
+        self.identity = Some(Identity::Name(name.into()));
+        self
+    }
+
+    /// Keeps the ids, and so the data, of an `earlier` policy that had no name. Use it in place of
+    /// [`named`](Self::named), and keep `earlier` unchanged from then on.
+    ///
+    /// The rules of `earlier` are not enforced. The authorities are still those of this policy.
+    #[must_use]
+    pub fn succeeding(mut self, earlier: Self) -> Self {
+        self.identity = Some(Identity::Earlier(Box::new(earlier)));
         self
     }
 
@@ -122,8 +162,18 @@ impl Snp {
         self
     }
 
-    /// Returns a fingerprint that is equal for policies with the same rules.
+    /// Returns a fingerprint that is equal for policies with the same authorities and the same rules
+    /// or [name](Self::named).
     pub fn signature(&self) -> UniqueId {
+        self.authorities.sign(self.rules_signature())
+    }
+
+    fn rules_signature(&self) -> UniqueId {
+        match &self.identity {
+            Some(Identity::Name(name)) => return Self::CLASS.derive("named").derive(name),
+            Some(Identity::Earlier(earlier)) => return earlier.rules_signature(),
+            None => {}
+        }
         let mut signature = Self::CLASS
             .derive([u8::from(self.is_anything_admitted)])
             .derive(self.requirements.signature().as_bytes());
@@ -163,12 +213,17 @@ impl Snp {
                 measurement.to_string(),
             ));
         }
-        let claims = verify(&report, now, &self.requirements)?;
+        let (claims, issuer) =
+            self.authorities
+                .verify_with_issuer(&report, now, &self.requirements)?;
+        if report.is_processor_hidden() && !self.denied.is_empty() {
+            return Err(Refusal::HiddenProcessor);
+        }
         if self.denied.contains(&claims.processor) {
             return Err(Refusal::DeniedProcessor(claims.processor));
         }
         if let Some(lists) = &self.revocations {
-            until = until.min(lists.validate(claims.product, now)?);
+            until = until.min(lists.validate(claims.product, issuer, now)?);
         }
         Ok(Admission {
             claims,

@@ -16,6 +16,7 @@ const DEBUG: u64 = 1 << 19;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requirements {
     firmware: Firmware,
+    fmc: u8,
     privilege_level: u32,
 }
 
@@ -28,6 +29,7 @@ impl Requirements {
             snp: 0,
             microcode: 0,
         },
+        fmc: 0,
         privilege_level: 0,
     };
 
@@ -35,6 +37,14 @@ impl Requirements {
     #[must_use]
     pub const fn require_firmware(mut self, firmware: Firmware) -> Self {
         self.firmware = firmware;
+        self
+    }
+
+    /// Sets the minimum version of the first mutable code (FMC). It does not apply to processors
+    /// before Turin, which have no such component.
+    #[must_use]
+    pub const fn require_fmc(mut self, version: u8) -> Self {
+        self.fmc = version;
         self
     }
 
@@ -54,12 +64,22 @@ impl Requirements {
             snp,
             microcode,
         } = self.firmware;
-        Digest::from("mosaik.snp.requirements.v1")
+        let signature = Digest::from("mosaik.snp.requirements.v1")
             .derive([bootloader, tee, snp, microcode])
-            .derive(self.privilege_level.to_le_bytes())
+            .derive(self.privilege_level.to_le_bytes());
+        // Ids derive from the fingerprint, so it must not change for policies without this minimum.
+        match self.fmc {
+            0 => signature,
+            fmc => signature.derive("fmc").derive([fmc]),
+        }
     }
 
-    pub(super) fn check(&self, report: &Report, firmware: Firmware) -> Result<(), Refusal> {
+    pub(super) fn check(
+        &self,
+        report: &Report,
+        firmware: Firmware,
+        fmc: Option<u8>,
+    ) -> Result<(), Refusal> {
         if report.policy() & DEBUG != 0 {
             return Err(Refusal::Debug);
         }
@@ -71,6 +91,9 @@ impl Requirements {
         }
         if !firmware.meets(&self.firmware) {
             return Err(Refusal::OutOfDate(vec![format!("{firmware:?}")]));
+        }
+        if let Some(fmc) = fmc.filter(|fmc| *fmc < self.fmc) {
+            return Err(Refusal::OutOfDate(vec![format!("FMC {fmc}")]));
         }
         Ok(())
     }

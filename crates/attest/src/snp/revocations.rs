@@ -75,17 +75,17 @@ impl RevocationLists {
         Ok(true)
     }
 
-    /// Checks that AMD has not revoked the certificate authority for `product`. Returns the expiry
+    /// Checks that AMD has not revoked `authority`, one of those for `product`. Returns the expiry
     /// time of the revocation list that was used.
     pub(super) fn validate(
         &self,
         product: Product,
+        authority: &Certificate,
         now: DateTime<Utc>,
     ) -> Result<DateTime<Utc>, Refusal> {
         let lists = self.0.read();
         let missing = || Refusal::NoCollateral(product.name().to_owned());
         let list = lists.get(product.name()).ok_or_else(missing)?;
-        let authority = product.authority().ok_or(Refusal::QuoteIssuer)?;
         list.validate(authority, now)
     }
 }
@@ -190,7 +190,8 @@ mod tests {
             lists.add(b"", Utc::now()),
             Err(Refusal::Malformed(_))
         ));
-        let missing = lists.validate(Product::Milan, Utc::now());
+        let authority = Product::Milan.authority().unwrap();
+        let missing = lists.validate(Product::Milan, authority, Utc::now());
         assert_eq!(missing, Err(Refusal::NoCollateral("Milan".into())));
     }
 }

@@ -21,7 +21,7 @@ impl Product {
     pub(super) const ALL: [Self; 3] = [Self::Milan, Self::Genoa, Self::Turin];
 
     /// Returns the product name that AMD's key service uses.
-    pub(super) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Milan => "Milan",
             Self::Genoa => "Genoa",
@@ -65,6 +65,14 @@ impl Product {
             is_genuine.then_some((root, authority))
         };
         CHECKED[self as usize].get_or_init(check).as_ref()
+    }
+
+    /// Returns the length of a processor's id in bytes. Reports pad it with zeros.
+    pub(crate) const fn id_bytes(self) -> usize {
+        match self {
+            Self::Milan | Self::Genoa => 64,
+            Self::Turin => 8,
+        }
     }
 
     /// Unpacks a report's TCB version field, whose layout depends on the product line.

@@ -1,17 +1,18 @@
 //! [`verify`]: checks a report's certificate chain, signature and security requirements.
 
 use {
-    super::{Firmware, Product, Report, Requirements},
+    super::{Authorities, Firmware, Product, Report, Requirements, SigningKey},
     crate::{Refusal, chain::Certificate},
     chrono::{DateTime, Utc},
-    ring::signature::{ECDSA_P384_SHA384_FIXED, RSA_PSS_2048_8192_SHA384, UnparsedPublicKey},
-    x509_cert::der::Decode,
+    x509_cert::der::{Decode, asn1::AnyRef},
 };
 
 /// OID prefix of the certificate extensions that hold the firmware versions.
 const FIRMWARE: &str = "1.3.6.1.4.1.3704.1.3";
 /// OID of the certificate extension that holds the processor id.
 const PROCESSOR: &str = "1.3.6.1.4.1.3704.1.4";
+/// OID of the certificate extension that names the cloud provider of a VLEK.
+const PROVIDER: &str = "1.3.6.1.4.1.3704.1.5";
 
 /// The verified claims of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,10 +26,17 @@ pub struct Claims {
     pub report_data: [u8; 64],
     /// The processor's product line.
     pub product: Product,
-    /// The processor's unique id, in hexadecimal.
+    /// The processor's unique id, in hexadecimal. With a VLEK, the host may hide it; it is then
+    /// all zeros.
     pub processor: String,
     /// The processor's attested firmware versions.
     pub firmware: Firmware,
+    /// The attested version of the first mutable code, on processors that have it.
+    pub fmc: Option<u8>,
+    /// The kind of key that signed the report.
+    pub signing_key: SigningKey,
+    /// The cloud provider that the certificate of a VLEK names.
+    pub provider: Option<String>,
 }
 
 /// Verifies that a report comes from a genuine processor and meets `requirements`.
@@ -39,63 +47,89 @@ pub fn verify(
     now: DateTime<Utc>,
     requirements: &Requirements,
 ) -> Result<Claims, Refusal> {
-    let certificate = Certificate::read(report.certificate())
-        .ok_or_else(|| Refusal::Malformed("the processor's certificate cannot be read".into()))?;
-    let product = product_of(&certificate)?;
-    if !certificate.is_valid_at(now) {
-        return Err(Refusal::CertificateExpired);
-    }
-    let signature = report.signature().ok_or(Refusal::Signature)?;
-    let key = UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, certificate.key());
-    let verdict = key.verify(report.signed(), &signature);
-    verdict.map_err(|_| Refusal::Signature)?;
-    // The certificate names one processor and firmware version. Check both against the report.
-    let firmware = report.firmware(product);
-    if firmware_of(&certificate) != Some(firmware) {
-        return Err(Refusal::OtherProcessor("firmware"));
-    }
-    let processor = certificate.extension(PROCESSOR).unwrap_or_default();
-    // Newer processors have a shorter id, which the report pads with zeros.
-    let (id, rest) = report
-        .processor()
-        .split_at_checked(processor.len())
-        .map_or_else(
-            || (Vec::new(), vec![1]),
-            |(id, rest)| (id.to_vec(), rest.to_vec()),
-        );
-    if id.is_empty() || id != processor || rest.iter().any(|byte| *byte != 0) {
-        return Err(Refusal::OtherProcessor("id"));
-    }
-    requirements.check(report, firmware)?;
-    Ok(Claims {
-        measurement: report.measurement(),
-        host_data: report.host_data(),
-        report_data: report.report_data(),
-        product,
-        processor: hex::encode(id),
-        firmware,
-    })
+    Authorities::AMD.verify(report, now, requirements)
 }
 
-/// Finds the product line whose authority signed the certificate.
-fn product_of(certificate: &Certificate) -> Result<Product, Refusal> {
-    let has_certified = |product: &Product| {
-        let authority = product.authority();
-        authority.is_some_and(|one| certificate.is_signed_by(one, &RSA_PSS_2048_8192_SHA384))
-    };
-    let found = Product::ALL.into_iter().find(has_certified);
-    found.ok_or(Refusal::QuoteIssuer)
+impl Authorities {
+    /// Like [`verify`], but trusts these authorities.
+    pub fn verify(
+        &self,
+        report: &Report,
+        now: DateTime<Utc>,
+        requirements: &Requirements,
+    ) -> Result<Claims, Refusal> {
+        Ok(self.verify_with_issuer(report, now, requirements)?.0)
+    }
+
+    /// Also returns the authority that certified the signing key.
+    pub(super) fn verify_with_issuer(
+        &self,
+        report: &Report,
+        now: DateTime<Utc>,
+        requirements: &Requirements,
+    ) -> Result<(Claims, &Certificate), Refusal> {
+        let certificate = Certificate::read(report.certificate()).ok_or_else(|| {
+            Refusal::Malformed("the processor's certificate cannot be read".into())
+        })?;
+        let (product, issuer) = self.issuer(&certificate, report.signing_key(), now)?;
+        if !certificate.is_valid_at(now) {
+            return Err(Refusal::CertificateExpired);
+        }
+        if !report.is_signed_with(&certificate) {
+            return Err(Refusal::Signature);
+        }
+        // The certificate names a firmware version, and a processor or a provider.
+        let (firmware, fmc) = (report.firmware(product), report.fmc(product));
+        let is_other_fmc = fmc.is_some() && fmc != version_of(&certificate, 9);
+        if firmware_of(&certificate) != Some(firmware) || is_other_fmc {
+            return Err(Refusal::OtherProcessor("firmware"));
+        }
+        let (processor, provider) = match report.signing_key() {
+            SigningKey::Vcek => (processor_of(&certificate, report)?, None),
+            SigningKey::Vlek => (report.processor_id(product), provider_of(&certificate)),
+        };
+        requirements.check(report, firmware, fmc)?;
+        let claims = Claims {
+            measurement: report.measurement(),
+            host_data: report.host_data(),
+            report_data: report.report_data(),
+            product,
+            processor,
+            firmware,
+            fmc,
+            signing_key: report.signing_key(),
+            provider,
+        };
+        Ok((claims, issuer))
+    }
+}
+
+/// Returns the id in the certificate, if it is the report's.
+fn processor_of(certificate: &Certificate, report: &Report) -> Result<String, Refusal> {
+    let id = certificate.extension(PROCESSOR).unwrap_or_default();
+    // Newer processors have a shorter id, which the report pads with zeros.
+    let padded = report.processor();
+    let padding = padded.strip_prefix(id).filter(|_| !id.is_empty());
+    if !padding.is_some_and(|padding| padding.iter().all(|byte| *byte == 0)) {
+        return Err(Refusal::OtherProcessor("id"));
+    }
+    Ok(hex::encode(id))
+}
+
+fn provider_of(certificate: &Certificate) -> Option<String> {
+    let name = AnyRef::from_der(certificate.extension(PROVIDER)?).ok()?;
+    String::from_utf8(name.value().to_vec()).ok()
+}
+
+fn version_of(certificate: &Certificate, part: u8) -> Option<u8> {
+    u8::from_der(certificate.extension(&format!("{FIRMWARE}.{part}"))?).ok()
 }
 
 fn firmware_of(certificate: &Certificate) -> Option<Firmware> {
-    let version = |part: u8| {
-        let value = certificate.extension(&format!("{FIRMWARE}.{part}"))?;
-        u8::from_der(value).ok()
-    };
     Some(Firmware {
-        bootloader: version(1)?,
-        tee: version(2)?,
-        snp: version(3)?,
-        microcode: version(8)?,
+        bootloader: version_of(certificate, 1)?,
+        tee: version_of(certificate, 2)?,
+        snp: version_of(certificate, 3)?,
+        microcode: version_of(certificate, 8)?,
     })
 }

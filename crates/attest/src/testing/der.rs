@@ -17,7 +17,7 @@ pub(super) struct Processor {
     pub(super) firmware: u8,
 }
 
-fn item(tag: u8, content: &[u8]) -> Vec<u8> {
+pub(super) fn item(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).expect("certificates are short");
     let mut out = vec![tag];
     match length {

@@ -3,10 +3,11 @@
 //! A [`Vendor`] has its own root certificate, publishes [`Collateral`](crate::tdx::Collateral) and
 //! creates [`Device`]s that sign arbitrary measurements. This provides no security. Only policies
 //! that explicitly trust the vendor's root ([`TrustAnchor::Test`](crate::tdx::TrustAnchor::Test))
-//! accept the evidence.
+//! accept the evidence. The module [`snp`] simulates AMD's processors.
 
 mod der;
 mod device;
+pub mod snp;
 mod vendor;
 
 pub use {

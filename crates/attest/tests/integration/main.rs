@@ -3,6 +3,7 @@
 mod event_logs;
 mod channels;
 mod measured;
+mod snp;
 mod tdx_refusals;
 mod tickets;
 mod vendor;

@@ -73,3 +73,16 @@ fn firmware_below_the_required_version_is_refused() {
     assert!(with_microcode(0x73).is_ok());
     assert!(matches!(with_microcode(0x74), Err(Refusal::OutOfDate(_))));
 }
+
+#[test]
+fn a_real_report_finds_its_certificate_and_names_it_for_the_key_service() {
+    let evidence = snp_evidence();
+    let (report, certificate) = evidence.split_at(REPORT_BYTES);
+    let report = Report::parse(report).unwrap();
+    let certified = report.with_certificate(certificate).unwrap();
+    assert_eq!(certified.to_evidence(), evidence);
+    assert_eq!(report.products(), [Product::Milan, Product::Genoa]);
+    let id = validate(&evidence).unwrap().processor;
+    let path = format!("/vcek/v1/Milan/{id}?blSPL=03&teeSPL=00&snpSPL=08&ucodeSPL=115");
+    assert_eq!(report.certificate_path(Product::Milan), path);
+}
