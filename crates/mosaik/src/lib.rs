@@ -58,6 +58,8 @@ pub mod tickets;
 mod transport;
 mod util;
 
+#[cfg(feature = "tee")]
+pub use tee::snp::NetworkSnpExt;
 #[cfg(feature = "tdx")]
 pub use tee::tdx::{self, NetworkTdxExt};
 

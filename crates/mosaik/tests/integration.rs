@@ -19,6 +19,8 @@ mod networks;
 mod node;
 #[cfg(target_os = "linux")]
 mod processes;
+#[cfg(feature = "tee-testing")]
+mod snp;
 mod streams;
 mod support;
 mod tickets;

@@ -14,6 +14,7 @@ mod process;
 pub mod router;
 pub mod small_disk;
 pub mod vectors;
+pub mod web;
 
 #[cfg(target_os = "linux")]
 pub use long_link::{Bandwidth, LinkSettings, LongLink};

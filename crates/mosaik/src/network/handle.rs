@@ -220,6 +220,11 @@ impl Network {
         &self.inherited
     }
 
+    #[cfg(feature = "tee")]
+    pub(crate) fn preset(&self) -> crate::transport::Preset {
+        self.inherited.preset
+    }
+
     /// The network's id.
     pub const fn network_id(&self) -> &NetworkId {
         self.local.network_id()

@@ -11,6 +11,7 @@
 //! | `testing` | none: a vendor in software, for tests and examples | `tee-testing` |
 
 mod http;
+mod own_ticket;
 mod revocable;
 pub mod snp;
 #[cfg(feature = "tdx")]

@@ -42,7 +42,7 @@ pub enum DeriveError {
 
 /// The settings that a network passes on to those derived from it.
 pub(in crate::network) struct Inherited {
-    preset: Preset,
+    pub(in crate::network) preset: Preset,
     relay_mode: Option<RelayMode>,
     relay_token: Mutex<String>,
     relay_roots: Vec<CertificateDer<'static>>,

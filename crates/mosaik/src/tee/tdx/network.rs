@@ -9,19 +9,15 @@ use {
         discovery::Discovery,
         network::Network,
         peer::Ticket,
-        tickets::{Expiration, Renewal},
+        tee::own_ticket::{self, Issuer, QUOTE_TIMEOUT},
+        tickets::Expiration,
         util::BlockingCalls,
     },
     chrono::{DateTime, TimeDelta, Utc},
     core::fmt,
-    mosaik_attest::{
-        KeyOrigin, MAX_LIFETIME, Platform, Statement,
-        tsm::{Reader, Source},
-    },
+    mosaik_attest::{KeyOrigin, MAX_LIFETIME, Platform, tsm::Source},
     std::{io, path::PathBuf, sync::Arc},
 };
-
-const LIFETIME: TimeDelta = TimeDelta::hours(24);
 
 mod sealed {
     pub trait Sealed {}
@@ -38,11 +34,7 @@ impl NetworkTdxExt for Network {
     fn tdx(&self) -> NetworkTdxOps<'_> {
         NetworkTdxOps {
             network: self,
-            issuer: Issuer {
-                source: Arc::new(Reader::system()),
-                key_origin: KeyOrigin::Provided,
-                lifetime: LIFETIME,
-            },
+            issuer: Issuer::default(),
         }
     }
 }
@@ -51,13 +43,6 @@ impl NetworkTdxExt for Network {
 pub struct NetworkTdxOps<'n> {
     network: &'n Network,
     issuer: Issuer,
-}
-
-#[derive(Clone)]
-struct Issuer {
-    source: Arc<dyn Source>,
-    key_origin: KeyOrigin,
-    lifetime: TimeDelta,
 }
 
 impl fmt::Debug for NetworkTdxOps<'_> {
@@ -70,7 +55,8 @@ impl fmt::Debug for NetworkTdxOps<'_> {
 
 impl NetworkTdxOps<'_> {
     /// Sets where quotes come from: for example, a non-default directory of the kernel's quote
-    /// interface ([`Reader::at`]), or a device that is simulated in software.
+    /// interface ([`Reader::at`](crate::tee::tsm::Reader::at)), or a device that is simulated in
+    /// software.
     #[must_use]
     pub fn with_source(mut self, source: impl Source) -> Self {
         self.issuer.source = Arc::new(source);
@@ -124,31 +110,17 @@ impl NetworkTdxOps<'_> {
     /// logged and retried. The node also starts responding to [challenges](Self::challenge).
     pub fn install_own_ticket(&self) -> Result<(), NetworkTdxError> {
         let discovery = self.network.discovery().clone();
-        let tasks = discovery.tasks().clone();
         let first = self.issuer.ticket(&discovery, None)?;
-        discovery.replace_ticket(first.0.clone());
         challenge::answer(discovery.links(), Arc::clone(&self.issuer.source));
-        let (issuer, mut first) = (self.issuer.clone(), Some(first));
-        let (timeout, calls) = (
-            challenge::QUOTE_TIMEOUT,
-            BlockingCalls::new(challenge::QUOTE_TIMEOUT),
-        );
-        let renewal = Renewal::start_with_timeout(self.network, timeout, move || {
-            let calls = calls.clone();
-            let (issuer, discovery, first) = (issuer.clone(), discovery.clone(), first.take());
+        let (issuer, calls) = (self.issuer.clone(), BlockingCalls::new(QUOTE_TIMEOUT));
+        own_ticket::install(self.network, Some(first), QUOTE_TIMEOUT, move || {
+            let (issuer, discovery, calls) = (issuer.clone(), discovery.clone(), calls.clone());
             async move {
-                if let Some(first) = first {
-                    return Ok(first);
-                }
                 // Generating a quote can block for a second.
                 let next = calls.run(move || issuer.ticket(&discovery, None));
                 let next = next.await.map_err(|error| error.to_string())?;
                 next.map_err(|why| why.to_string())
             }
-        });
-        tasks.spawn(async move {
-            let _kept = renewal;
-            core::future::pending::<()>().await;
         });
         Ok(())
     }
@@ -158,7 +130,7 @@ impl NetworkTdxOps<'_> {
     /// Anyone who has a guest's key can present its ticket from another machine. Only the guest at
     /// the remote end can attest a connection, and relayed quotes are rejected. A peer is admitted
     /// while all its connections are attested, so a new connection can interrupt its traffic until
-    /// the quote arrives.
+    /// the quote arrives. All connections that wait for a guest share its next quote.
     ///
     /// Peers must call [`install_own_ticket`](Self::install_own_ticket) to answer challenges.
     /// Adding a ticket manually is not enough.
@@ -236,19 +208,8 @@ impl Issuer {
         discovery: &Discovery,
         end: Option<DateTime<Utc>>,
     ) -> Result<(Ticket, Expiration), NetworkTdxError> {
-        let (me, now) = (discovery.me(), Utc::now());
-        let end = end.unwrap_or_else(|| now + self.lifetime);
-        if end <= now {
-            return Err(NetworkTdxError::ExpirationInThePast);
-        }
-        let statement = Statement::new(
-            *me.id().as_bytes(),
-            *me.network_id(),
-            me.started_at(),
-            now,
-            end,
-            self.key_origin,
-        );
+        let statement = self.statement(discovery, end);
+        let statement = statement.ok_or(NetworkTdxError::ExpirationInThePast)?;
         let quote = self.quote(&statement.report_data(Platform::Tdx))?;
         let ticket = TdxTicket::new(quote, statement)?;
         let until = *ticket.expiration();

@@ -16,17 +16,15 @@ pub use verifier::Challenged;
 use {
     super::Tdx,
     crate::{
+        tee::own_ticket::QUOTE_TIMEOUT,
         transport::links::LinkUse,
         util::{NetworkId, PeerId},
     },
-    core::time::Duration,
     mosaik_attest::Channel,
 };
 
 /// Label of the secret that both ends of a connection derive (RFC 5705, section 4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik attestation";
-/// Time limit for generating a quote, which normally takes about a second.
-pub(super) const QUOTE_TIMEOUT: Duration = Duration::from_secs(20);
 
 type Secret = [u8; 32];
 

@@ -1,17 +1,7 @@
-//! AMD SEV-SNP: admits peers that run in a genuine guest with a known measurement.
-//!
-//! [`Snp`] is the validator. The application creates tickets itself, from the attestation report
-//! and the processor's certificate (VCEK), which the cloud provider or AMD supplies.
-
-pub use mosaik_attest::{
-    Statement, Ticket,
-    snp::{
-        Admission, Claims, Firmware, MAX_CERTIFICATE, Product, Report, Requirements,
-        RevocationLists, Snp, verify,
-    },
-};
+//! [`Snp`] as a validator of tickets.
 
 use {
+    super::Snp,
     crate::{
         peer::{PeerEntry, TicketClass},
         tee::{Attests, Machine},
