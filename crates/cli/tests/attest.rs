@@ -20,6 +20,9 @@ fn attest(arguments: &[&str]) -> Output {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_mosaik"));
     tool.arg("attest")
         .args(arguments)
+        // Keeps the tool from contacting a vendor.
+        .env("MOSAIK_PRESET", "local")
+        .env_remove("MOSAIK_KDS_URL")
         .output()
         .expect("the tool runs")
 }
@@ -63,4 +66,127 @@ fn measuring_a_kernel_requires_a_host_profile() {
     let output = attest(&["measure", "--kernel", "vmlinuz", "--initrd", "files"]);
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("--profile"));
+}
+
+mod snp {
+    use {
+        super::{attest, json, text},
+        mosaik::tee::{
+            KeyOrigin, Platform,
+            snp::{Statement, Ticket},
+        },
+        std::{fs, time::SystemTime},
+        testkit::{
+            TempDir,
+            vectors::snp_evidence,
+            web::{WebServer, response},
+        },
+    };
+
+    const REPORT_BYTES: usize = 1184;
+
+    fn fails(arguments: &[&str], cause: &str) {
+        let output = attest(arguments);
+        let why = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && why.contains(cause),
+            "{cause}: {output:?}"
+        );
+    }
+
+    #[test]
+    fn a_report_verifies_with_an_attached_fetched_or_saved_certificate() {
+        let (directory, evidence) = (TempDir::new("snp"), snp_evidence());
+        let [whole, report, saved] =
+            ["whole", "report", "vcek.der"].map(|name| directory.file(name));
+        fs::write(&whole, &evidence).unwrap();
+        fs::write(&report, &evidence[..REPORT_BYTES]).unwrap();
+        let [whole, report, saved] = [&whole, &report, &saved].map(|path| text(path));
+        let mut pause = Some(response("429 Too Many Requests\r\nRetry-After: 0", b""));
+        let found = response("200 OK", &evidence[REPORT_BYTES..]);
+        let server = WebServer::start(move |_| pause.take().unwrap_or_else(|| found.clone()));
+        let url = server.url();
+
+        let shown = json(&["inspect", report]);
+        assert_eq!(shown["product"], "Milan or Genoa");
+        json(&["certificate", report, "--server", &url, "--output", saved]);
+        for source in [
+            &[whole][..],
+            &[report, "--certificate", saved],
+            &[report, "--server", &url],
+        ] {
+            let verdict = json(&[&["verify", "--at", super::VALID_AT], source].concat());
+            assert_eq!(verdict["genuine"], true);
+            assert_eq!(verdict["product"], "Milan");
+            for field in ["measurement", "processor", "microcode"] {
+                assert!(
+                    !shown[field].is_null() && verdict[field] == shown[field],
+                    "{field}"
+                );
+            }
+        }
+        assert_eq!(server.requests().len(), 3);
+        fails(&["verify", report], "MOSAIK_KDS_URL");
+        fails(&["verify", report, "--certificate", report], "PEM or DER");
+        fails(
+            &["verify", whole, "--vlek-authority", saved],
+            "authority for VLEKs",
+        );
+        fails(&["verify", whole, "--collateral", saved], "only to TDX");
+        let quote = testkit::vectors::tdx_sample("tdx_quote");
+        fails(&["verify", text(&quote)], "--collateral");
+        fails(
+            &["verify", text(&quote), "--certificate", saved],
+            "only to SEV-SNP",
+        );
+        fails(&["verify", whole, "--at", "0"], "not valid at this time");
+    }
+
+    #[test]
+    fn unusable_reports_and_tickets_are_explained() {
+        let (directory, evidence) = (TempDir::new("snp"), snp_evidence());
+        let file = directory.file("evidence");
+        let changed = |at: usize, value| {
+            let mut evidence = evidence.clone();
+            evidence[at] = value;
+            evidence
+        };
+        let now = SystemTime::now().into();
+        let statement = Statement::new([0; 32], "a".into(), now, now, now, KeyOrigin::Provided);
+        let ticket = Ticket::new(Platform::Snp, statement, evidence.clone()).unwrap();
+        for (content, cause) in [
+            (evidence[..1000].to_vec(), "too short"),
+            (changed(0, 9), "unknown version"),
+            (changed(0x48, 4), "--vlek-authority"),
+            (changed(0x90, !evidence[0x90]), "signature"),
+            (ticket.encode(), "does not cover"),
+        ] {
+            fs::write(&file, content).unwrap();
+            fails(&["verify", text(&file), "--at", super::VALID_AT], cause);
+        }
+    }
+
+    #[test]
+    fn a_ticket_shows_its_statement() {
+        let (directory, mut evidence) = (TempDir::new("snp"), snp_evidence());
+        let (peer, now) = (
+            mosaik::SecretKey::generate().public(),
+            SystemTime::now().into(),
+        );
+        let statement = Statement::new(
+            *peer.as_bytes(),
+            "a".into(),
+            now,
+            now,
+            now,
+            KeyOrigin::Provided,
+        );
+        evidence[0x50..0x90].copy_from_slice(&statement.report_data(Platform::Snp));
+        let ticket = Ticket::new(Platform::Snp, statement, evidence).unwrap();
+        let file = directory.file("ticket");
+        fs::write(&file, ticket.encode()).unwrap();
+        let shown = json(&["inspect", text(&file)]);
+        assert_eq!(shown["peer"], peer.to_string());
+        assert_eq!(shown["certificate"], true);
+    }
 }

@@ -120,7 +120,9 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Map(command) => Box::pin(map::run(command)).await,
         Command::Group(command) => Box::pin(group::run(command)).await,
         #[cfg(feature = "attest")]
-        Command::Attest(command) => attest::run(&command),
+        Command::Attest(command) => Box::pin(attest::run(&command)).await,
+        #[cfg(feature = "attest")]
+        Command::Zone(command) => Box::pin(zone::run(command)).await,
         Command::Ticket(command) => ticket::run(&command),
         Command::Completions(args) => completions::run(&args),
     }

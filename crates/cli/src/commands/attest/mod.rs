@@ -1,6 +1,7 @@
 //! `mosaik attest`: inspects and verifies TDX quotes and predicts measurements, offline.
 
 mod measure;
+mod snp;
 mod tdx;
 
 use {
@@ -18,20 +19,23 @@ use {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AttestCommand {
-    /// Show the content of a quote or ticket without verifying it.
+    /// Show the content of a quote, report or ticket without verifying it.
     Inspect {
-        /// A TDX quote, or a ticket that contains one.
+        /// A TDX quote, an SEV-SNP report, or a ticket that contains one.
         file: PathBuf,
         #[command(flatten)]
         form: FormArgs,
     },
-    /// Verify that a quote comes from a genuine processor that is up to date.
+    /// Verify that a quote or report comes from a genuine processor, and for TDX that it is up to
+    /// date.
     Verify {
-        /// A TDX quote, or a ticket that contains one.
+        /// A TDX quote, an SEV-SNP report, or a ticket that contains one.
         file: PathBuf,
-        /// Intel's collateral for the family of processors, in JSON.
+        /// TDX: Intel's collateral for the family of processors, in JSON.
         #[arg(long, value_name = "FILE")]
-        collateral: PathBuf,
+        collateral: Option<PathBuf>,
+        #[command(flatten)]
+        snp: snp::VerifyArgs,
         /// Verify as of this Unix time instead of now.
         #[arg(long, value_name = "SECONDS")]
         at: Option<u64>,
@@ -41,6 +45,8 @@ pub(crate) enum AttestCommand {
     /// Compute a guest's measurement registers from its boot files or its event log.
     #[command(after_help = MEASURE_HELP)]
     Measure(MeasureArgs),
+    /// Fetch the certificate for an SEV-SNP report into a file, for machines without internet access.
+    Certificate(snp::CertificateArgs),
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -50,24 +56,20 @@ pub(crate) struct FormArgs {
     json: bool,
 }
 
-pub(crate) fn run(command: &AttestCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: &AttestCommand) -> Result<(), Failure> {
     let (shown, form) = match command {
-        AttestCommand::Inspect { file, form } => (tdx::inspect(&read(file)?)?, form),
+        AttestCommand::Inspect { file, form } => (inspect(&read(file)?)?, form),
         AttestCommand::Verify {
             file,
             collateral,
+            snp,
             at,
             form,
-        } => {
-            let at =
-                at.map(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
-            let at = at.unwrap_or_else(|| Some(SystemTime::now()));
-            let at = at.ok_or_else(|| Failure::usage("--at is out of range"))?;
-            (
-                tdx::verify_quote(&read(file)?, &read(collateral)?, at)?,
-                form,
-            )
-        }
+        } => (
+            verify(&read(file)?, collateral.as_deref(), snp, *at).await?,
+            form,
+        ),
+        AttestCommand::Certificate(args) => (snp::certificate(args).await?, &args.form),
         AttestCommand::Measure(args) => (measure(args)?, &args.form),
     };
     let mut out = io::stdout().lock();
@@ -86,6 +88,42 @@ pub(crate) fn run(command: &AttestCommand) -> Result<(), Failure> {
         writeln!(out, "{name:<14} {text}")?;
     }
     Ok(())
+}
+
+fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
+    if snp::is_evidence(bytes) {
+        snp::inspect(bytes)
+    } else {
+        tdx::inspect(bytes)
+    }
+}
+
+async fn verify(
+    bytes: &[u8],
+    collateral: Option<&Path>,
+    snp: &snp::VerifyArgs,
+    at: Option<u64>,
+) -> Result<Shown, Failure> {
+    let time = |seconds| {
+        let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds));
+        time.ok_or_else(|| Failure::usage("--at is out of range"))
+    };
+    let at = at.map(time).transpose()?;
+    match (snp::is_evidence(bytes), collateral) {
+        (true, None) => snp::verify(bytes, snp, at).await,
+        (true, Some(_)) => Err(Failure::usage("--collateral applies only to TDX quotes")),
+        (false, _) if snp.is_used() => Err(Failure::usage(
+            "--certificate, --vlek-authority, --server and --server-ca apply only to SEV-SNP reports",
+        )),
+        (false, Some(collateral)) => tdx::verify_quote(
+            bytes,
+            &read(collateral)?,
+            at.unwrap_or_else(SystemTime::now),
+        ),
+        (false, None) => Err(Failure::usage(
+            "this is not an SEV-SNP report, and a TDX quote needs --collateral",
+        )),
+    }
 }
 
 type Shown = serde_json::Map<String, Value>;

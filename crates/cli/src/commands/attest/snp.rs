@@ -1,0 +1,262 @@
+//! Inspects and verifies SEV-SNP reports, and fetches their certificates.
+
+use {
+    super::{FormArgs, Shown, read, refused, show},
+    crate::failure::Failure,
+    clap::Args,
+    mosaik::{
+        PeerId,
+        network::Preset,
+        tee::{
+            Platform, Refusal,
+            snp::{
+                Authorities, KeyService, KeyServiceError, Product, Report, Requirements,
+                SigningKey, Statement, Ticket,
+            },
+        },
+        tickets::Expiration,
+    },
+    serde_json::json,
+    std::{
+        fmt::{Display, Write as _},
+        fs,
+        path::{Path, PathBuf},
+        time::SystemTime,
+    },
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// SEV-SNP: the certificate of the processor's key: PEM, DER, or the host's table (auxblob). Without
+    /// this, the one in the ticket is used, or else it is fetched.
+    #[arg(long, value_name = "FILE")]
+    certificate: Option<PathBuf>,
+    /// SEV-SNP: accept reports signed with a cloud provider's key (VLEK) from this authority: the chain at
+    /// vlek/v1/PRODUCT/cert_chain of AMD's key service.
+    #[arg(long, value_name = "FILE")]
+    vlek_authority: Option<PathBuf>,
+    #[command(flatten)]
+    service: KeyServiceArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CertificateArgs {
+    /// An SEV-SNP report, or a ticket that contains one.
+    file: PathBuf,
+    /// Where to write the certificate, in DER.
+    #[arg(long, short, value_name = "FILE")]
+    output: PathBuf,
+    #[command(flatten)]
+    service: KeyServiceArgs,
+    #[command(flatten)]
+    pub(super) form: FormArgs,
+}
+
+#[derive(Debug, Args)]
+struct KeyServiceArgs {
+    /// A cache of AMD's key service [default: `MOSAIK_KDS_URL` if set, else AMD's service]
+    #[arg(long, value_name = "URL")]
+    server: Option<String>,
+    /// The server's certificate or its authority's, in PEM or DER [default: `MOSAIK_KDS_CA` if set]
+    #[arg(long, value_name = "FILE")]
+    server_ca: Option<PathBuf>,
+}
+
+impl VerifyArgs {
+    /// Returns whether any option was given, which would be a mistake for a TDX quote.
+    pub(super) const fn is_used(&self) -> bool {
+        let KeyServiceArgs { server, server_ca } = &self.service;
+        self.certificate.is_some()
+            || self.vlek_authority.is_some()
+            || server.is_some()
+            || server_ca.is_some()
+    }
+}
+
+impl KeyServiceArgs {
+    async fn certify(&self, report: &Report) -> Result<Report, Failure> {
+        let usage = |why: KeyServiceError| Failure::usage(why.to_string());
+        let mut service = if let Some(url) = &self.server {
+            let service =
+                KeyService::at(url).map_err(|why| Failure::usage(format!("--server: {why}")))?;
+            service.with_env_certificates().map_err(usage)?
+        } else {
+            let preset = Preset::from_env()
+                .map_err(|why| Failure::usage(format!("{}: {why}", Preset::ENV)))?;
+            KeyService::from_env(preset).map_err(usage)?
+        };
+        if let Some(roots) = &self.server_ca {
+            service = service
+                .with_certificates(&read(roots)?)
+                .map_err(|why| in_file(roots, &why))?;
+        }
+        service.certify(report).await.map_err(|why| refused(&why))
+    }
+}
+
+/// Returns whether `bytes` start like an SEV-SNP ticket or report, even a damaged one.
+pub(super) fn is_evidence(bytes: &[u8]) -> bool {
+    // A report starts with a 32-bit version. In a TDX quote, the key type follows after 16 bits.
+    matches!(bytes, [1, 2, ..] | [1..=255, 0, 0, 0, ..])
+}
+
+fn in_file(path: &Path, why: &impl Display) -> Failure {
+    Failure::new(format!("{}: {why}", path.display()))
+}
+
+/// Parses either a bare report or a ticket that contains one.
+fn report_in(bytes: &[u8]) -> Result<(Report, Option<Statement>), Refusal> {
+    if !bytes.starts_with(&[1, 2]) {
+        return Ok((Report::parse(bytes)?, None));
+    }
+    let ticket = Ticket::decode(bytes)?;
+    let (report, statement) = (Report::parse(ticket.evidence())?, ticket.statement());
+    if !statement.is_covered_by(Platform::Snp, &report.report_data()) {
+        return Err(Refusal::ReportData);
+    }
+    Ok((report, Some(statement.clone())))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
+        text
+    })
+}
+
+/// Shows the fields whose layout depends on the product line.
+fn show_processor(shown: &mut Shown, report: &Report, product: Product) {
+    let firmware = report.firmware(product);
+    show(shown, "processor", json!(report.processor_id(product)));
+    show(shown, "bootloader", json!(firmware.bootloader));
+    show(shown, "tee", json!(firmware.tee));
+    show(shown, "snp", json!(firmware.snp));
+    show(shown, "microcode", json!(firmware.microcode));
+    if let Some(fmc) = report.fmc(product) {
+        show(shown, "fmc", json!(fmc));
+    }
+}
+
+fn show_guest(shown: &mut Shown, report: &Report) {
+    let is_vlek = report.signing_key() == SigningKey::Vlek;
+    show(shown, "platform", json!(Platform::Snp.to_string()));
+    show(shown, "measurement", json!(hex(&report.measurement())));
+    show(shown, "host_data", json!(hex(&report.host_data())));
+    show(shown, "report_data", json!(hex(&report.report_data())));
+    show(
+        shown,
+        "signing_key",
+        json!(if is_vlek { "VLEK" } else { "VCEK" }),
+    );
+}
+
+pub(super) fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
+    let (report, statement) = report_in(bytes).map_err(|why| refused(&why))?;
+    let mut shown = Shown::new();
+    if let Some(statement) = statement {
+        let peer = PeerId::from_bytes(statement.peer());
+        let peer = peer.map_err(|_| Failure::new("the ticket's peer id is invalid"))?;
+        let left = Expiration::At(*statement.expires()).remaining();
+        show(&mut shown, "peer", json!(peer.to_string()));
+        show(
+            &mut shown,
+            "network",
+            json!(statement.network().to_string()),
+        );
+        show(
+            &mut shown,
+            "quoted_at",
+            json!(statement.quoted().to_string()),
+        );
+        show(
+            &mut shown,
+            "seconds_left",
+            json!(left.map(|left| left.num_seconds())),
+        );
+    }
+    show_guest(&mut shown, &report);
+    show(&mut shown, "version", json!(report.version()));
+    show(
+        &mut shown,
+        "policy",
+        json!(format!("{:#018x}", report.policy())),
+    );
+    show(&mut shown, "vmpl", json!(report.privilege_level()));
+    show(
+        &mut shown,
+        "certificate",
+        json!(!report.certificate().is_empty()),
+    );
+    let names: Vec<_> = report
+        .products()
+        .iter()
+        .map(|product| product.name())
+        .collect();
+    let names = if names.is_empty() {
+        "unknown".to_owned()
+    } else {
+        names.join(" or ")
+    };
+    show(&mut shown, "product", json!(names));
+    // Product lines that a report does not tell apart have the same layout.
+    if let Some(product) = report.products().first() {
+        show_processor(&mut shown, &report, *product);
+    }
+    Ok(shown)
+}
+
+/// Verifies as of `at`, or else as of the time when the certificate is available.
+pub(super) async fn verify(
+    bytes: &[u8],
+    args: &VerifyArgs,
+    at: Option<SystemTime>,
+) -> Result<Shown, Failure> {
+    let (mut report, _) = report_in(bytes).map_err(|why| refused(&why))?;
+    let mut authorities = Authorities::AMD;
+    if let Some(path) = &args.vlek_authority {
+        authorities = authorities
+            .allow_vlek(&read(path)?)
+            .map_err(|why| in_file(path, &why))?;
+    } else if report.signing_key() == SigningKey::Vlek {
+        return Err(Failure::new(
+            "the report is signed with a cloud provider's key (VLEK); name its authority with --vlek-authority",
+        ));
+    }
+    if let Some(path) = &args.certificate {
+        report = report
+            .with_certificate(&read(path)?)
+            .map_err(|why| in_file(path, &why))?;
+    } else if report.certificate().iter().all(|byte| *byte == 0) {
+        // Some tools pad the report with zeros.
+        report = args.service.certify(&report).await?;
+    }
+    let at = at.unwrap_or_else(SystemTime::now).into();
+    let claims = authorities.verify(&report, at, &Requirements::DEFAULT);
+    let claims = claims.map_err(|why| refused(&why))?;
+    let mut shown = Shown::new();
+    show(&mut shown, "genuine", json!(true));
+    show_guest(&mut shown, &report);
+    show(&mut shown, "product", json!(claims.product.name()));
+    show_processor(&mut shown, &report, claims.product);
+    if let Some(provider) = claims.provider {
+        show(&mut shown, "provider", json!(provider));
+    }
+    Ok(shown)
+}
+
+pub(super) async fn certificate(args: &CertificateArgs) -> Result<Shown, Failure> {
+    let bytes = read(&args.file)?;
+    if !is_evidence(&bytes) {
+        return Err(in_file(&args.file, &"not an SEV-SNP report or ticket"));
+    }
+    let (report, _) = report_in(&bytes).map_err(|why| in_file(&args.file, &why))?;
+    let report = args.service.certify(&report).await?;
+    fs::write(&args.output, report.certificate()).map_err(|why| in_file(&args.output, &why))?;
+    let mut shown = Shown::new();
+    show(
+        &mut shown,
+        "certificate",
+        json!(args.output.display().to_string()),
+    );
+    Ok(shown)
+}
