@@ -10,6 +10,7 @@ use {
     futures::{FutureExt, StreamExt, future::join_all},
     mosaik::{
         Digest, Network, SecretKey,
+        functions::FunctionDef,
         iroh::{
             Endpoint,
             endpoint::{Connection, RecvStream},
@@ -134,6 +135,13 @@ impl Guest {
         (0..count).for_each(|_| self.outcomes.send(true).unwrap());
     }
 
+    /// Starts a node that holds requests long enough even on a loaded machine.
+    async fn vault(&self) -> Network {
+        let mut limits = Limits::default();
+        limits.handshake_timeout = seconds(60);
+        start_node(isolated(*self.network.network_id()).with_limits(limits)).await
+    }
+
     async fn challenger(&self) -> Challenger {
         let endpoint = raw::stranger().await;
         let connection = raw::connect(&endpoint, self.network.local().addr(), MOSAIK).await;
@@ -235,10 +243,7 @@ async fn a_failed_quote_ends_the_wait_and_is_not_cached() {
 #[tokio::test]
 async fn a_subscription_waits_for_the_quote_instead_of_being_refused() {
     let mut guest = Guest::start().await;
-    // The producer waits for half of this.
-    let mut limits = Limits::default();
-    limits.handshake_timeout = seconds(60);
-    let vault = start_node(isolated(*guest.network.network_id()).with_limits(limits)).await;
+    let vault = guest.vault().await;
     let producer = vault.streams().producer::<u32>().with_stream_id("secrets");
     let producer = producer.require_ticket(vault.tdx().challenge(guest.policy.clone()));
     let _producer = producer.build().unwrap();
@@ -252,6 +257,31 @@ async fn a_subscription_waits_for_the_quote_instead_of_being_refused() {
     while let Some(Some(event)) = events.next().now_or_never() {
         assert!(!matches!(event, ConsumerEvent::Refused { .. }), "{event:?}");
     }
+}
+
+#[tokio::test]
+async fn a_call_waits_for_the_quote_instead_of_being_rejected() {
+    const ECHO: FunctionDef<u8, u8> = FunctionDef::with_function_id(mosaik::id!("echo"));
+    let mut guest = Guest::start().await;
+    let (vault, policy) = (guest.vault().await, guest.policy.clone());
+    let handler = vault.functions().handler_of(ECHO);
+    let handler = handler.require_caller_ticket(vault.tdx().challenge(policy.clone()));
+    let _handler = handler
+        .serve(|request, _| async move { Ok(request) })
+        .unwrap();
+    let caller = guest.network.functions().caller_of(ECHO);
+    let caller = caller
+        .require_caller_ticket(guest.network.tdx().challenge(policy))
+        .build();
+    vault.discovery().feed(guest.network.discovery().me());
+    guest.network.discovery().feed(vault.discovery().me());
+    within("the handler is known", caller.when().online()).await;
+    let quotes = async {
+        guest.is_quoting().await;
+        guest.finish_quotes(8);
+    };
+    let (answer, ()) = tokio::join!(succeeds("an answer", caller.call(7)), quotes);
+    assert_eq!(answer, 7);
 }
 
 #[tokio::test]
