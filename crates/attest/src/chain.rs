@@ -80,6 +80,12 @@ impl Certificate {
         self.parsed.tbs_certificate().issuer().to_der().ok()
     }
 
+    /// Returns whether the unsigned envelope is as the issuer wrote it.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.parsed.signature_algorithm() == self.parsed.tbs_certificate().signature()
+            && self.parsed.signature().unused_bits() == 0
+    }
+
     pub(crate) fn is_valid_at(&self, now: DateTime<Utc>) -> bool {
         let validity = self.parsed.tbs_certificate().validity();
         (moment(validity.not_before)..=moment(validity.not_after)).contains(&now)
@@ -121,6 +127,18 @@ impl RevocationList {
         let serial = certificate.parsed.tbs_certificate().serial_number();
         let revoked = self.parsed.tbs_cert_list.revoked_certificates.iter();
         revoked.flatten().any(|one| one.serial_number == *serial)
+    }
+
+    /// Returns whether the unsigned envelope is as the issuer wrote it.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.parsed.signature_algorithm == self.parsed.tbs_cert_list.signature
+            && self.parsed.signature.unused_bits() == 0
+    }
+
+    /// Returns the number of revoked certificates.
+    pub(crate) fn count(&self) -> usize {
+        let revoked = self.parsed.tbs_cert_list.revoked_certificates.as_ref();
+        revoked.map_or(0, Vec::len)
     }
 
     pub(crate) fn starts(&self) -> DateTime<Utc> {

@@ -1,4 +1,4 @@
-//! Diagnoses why a quote was rejected.
+//! The steps of verification on their own, chiefly to diagnose why a quote was rejected.
 //!
 //! `dcap-qvl` reports errors as text that may change between versions. To obtain a typed refusal,
 //! this module repeats the checks and reports the first that fails. It never accepts a quote: if
@@ -13,7 +13,6 @@ use {
     chrono::{DateTime, Utc},
     dcap_qvl::{
         TcbStatus,
-        intel::{PckExtension, parse_pck_extension},
         quote::{AuthDataV3, EnclaveReport},
     },
     parity_scale_codec::Decode,
@@ -28,10 +27,12 @@ pub(super) fn explain(
     collateral: &Collateral,
     anchor: &TrustAnchor,
     now: DateTime<Utc>,
+    requirements: &Requirements,
     otherwise: &str,
 ) -> Refusal {
     let fault = find_fault(quote, collateral, anchor, now);
     fault
+        .and_then(|()| requirements.check_guest(quote))
         .err()
         .unwrap_or_else(|| Refusal::Other(otherwise.to_owned()))
 }
@@ -52,10 +53,24 @@ fn find_fault(
     check_certificates(&certificates, collateral, now)?;
     let signatures = quote.signatures();
     check_enclave(&signatures, &certificates[0], collateral)?;
-    let processor = parse_pck_extension(certificates[0].der())
-        .map_err(|_| Refusal::Malformed("invalid SGX extension in the certificate".into()))?;
-    check_levels(quote, &processor, collateral)?;
-    Requirements::DEFAULT.check_guest(quote)
+    if statuses(quote, collateral)?.contains(&TcbStatus::Revoked) {
+        return Err(Refusal::Revoked);
+    }
+    Ok(())
+}
+
+pub(super) fn check_origin(quote: &Quote, anchor: &TrustAnchor) -> Result<(), Refusal> {
+    let certificates = quote.certificates()?;
+    check_issuers(&certificates, anchor)?;
+    enclave_report(&quote.signatures(), &certificates[0])?;
+    check_signature(quote)
+}
+
+/// Returns whether the collateral lists the quote's machine and finds no update missing.
+pub(super) fn is_up_to_date(quote: &Quote, collateral: &Collateral) -> bool {
+    use TcbStatus::{OutOfDate, OutOfDateConfigurationNeeded, Revoked};
+    let is_bad = |status| matches!(status, OutOfDate | OutOfDateConfigurationNeeded | Revoked);
+    statuses(quote, collateral).is_ok_and(|statuses| !statuses.into_iter().any(is_bad))
 }
 
 fn check_issuers(certificates: &[Certificate], anchor: &TrustAnchor) -> Result<(), Refusal> {
@@ -96,13 +111,11 @@ fn check_certificates(
     Ok(())
 }
 
-/// Checks that the processor signed the quoting enclave's report, and that the enclave matches
-/// Intel's published identity.
-fn check_enclave(
+/// Returns the quoting enclave's report, if the processor signed it and it names the quote's key.
+fn enclave_report(
     signatures: &AuthDataV3,
     processor: &Certificate,
-    collateral: &Collateral,
-) -> Result<(), Refusal> {
+) -> Result<EnclaveReport, Refusal> {
     let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, processor.key());
     key.verify(&signatures.qe_report, &signatures.qe_report_signature)
         .map_err(|_| Refusal::QuotingEnclave("its report is not signed by the processor"))?;
@@ -113,6 +126,17 @@ fn check_enclave(
     if digest(&SHA256, &named).as_ref() != &enclave.report_data[..32] {
         return Err(Refusal::QuotingEnclave("attestation key mismatch"));
     }
+    Ok(enclave)
+}
+
+/// Checks that the processor signed the quoting enclave's report, and that the enclave matches
+/// Intel's published identity.
+fn check_enclave(
+    signatures: &AuthDataV3,
+    processor: &Certificate,
+    collateral: &Collateral,
+) -> Result<(), Refusal> {
+    let enclave = enclave_report(signatures, processor)?;
     let known = collateral.identity();
     let signer = enclave.mr_signer == known.mrsigner && enclave.isv_prod_id == known.isvprodid;
     if !signer {
@@ -140,12 +164,9 @@ pub(super) fn check_signature(quote: &Quote) -> Result<(), Refusal> {
     is_signed.then_some(()).ok_or(Refusal::Signature)
 }
 
-/// Checks that Intel lists the processor's firmware versions and has not revoked them.
-fn check_levels(
-    quote: &Quote,
-    processor: &PckExtension,
-    collateral: &Collateral,
-) -> Result<(), Refusal> {
+/// Returns the statuses of the processor's firmware, its TDX module and its quoting enclave.
+fn statuses(quote: &Quote, collateral: &Collateral) -> Result<Vec<TcbStatus>, Refusal> {
+    let (processor, _) = quote.processor()?;
     if processor.fmspc != *collateral.key().0 {
         return Err(Refusal::NoCollateral(hex::encode(processor.fmspc)));
     }
@@ -169,9 +190,9 @@ fn check_levels(
     let report = EnclaveReport::decode(&mut &quote.signatures().qe_report[..]);
     let version = report.map(|report| report.isv_svn).unwrap_or_default();
     let mut enclave = enclave.filter(|level| version >= level.tcb.isvsvn);
-    statuses.extend(enclave.next().map(|level| level.tcb_status));
-    if statuses.contains(&TcbStatus::Revoked) {
-        return Err(Refusal::Revoked);
-    }
-    Ok(())
+    let level = enclave
+        .next()
+        .ok_or(Refusal::QuotingEnclaveTooOld(version))?;
+    statuses.push(level.tcb_status);
+    Ok(statuses)
 }

@@ -20,7 +20,11 @@ mod boot;
 mod collateral;
 mod event_log;
 mod explain;
+mod family;
 mod firmware;
+mod formats;
+mod held;
+mod lists;
 mod measurement;
 mod policy;
 mod quote;
@@ -34,7 +38,9 @@ pub use {
     boot::{Boot, HostProfile, MAX_KERNEL, predict_boot},
     collateral::{Collateral, MAX_COLLATERAL},
     event_log::{Event, EventLog, MAX_EVENT_LOG},
+    family::Family,
     firmware::{MAX_FIRMWARE, PageOrder, predict_mrtd},
+    formats::{Answers, MAX_BUNDLE},
     measurement::{IntoMeasurement, Measurement, Measurements, MeasurementsCriteria},
     policy::{Admission, Tdx},
     quote::Quote,

@@ -8,6 +8,7 @@ use {
     crate::{Channel, KeyOrigin, Platform, Refusal, Statement, Ticket, tsm, validity::Validity},
     chrono::{DateTime, TimeDelta, Utc},
     mosaik_primitives::{Digest, UniqueId},
+    parking_lot::Mutex,
     std::{collections::BTreeSet, sync::Once},
 };
 
@@ -36,6 +37,25 @@ pub struct Tdx {
     denied: BTreeSet<String>,
     collateral: Option<CollateralStore>,
     validity: Validity,
+    identity: Option<Identity>,
+}
+
+/// What a policy's signature is derived from, in place of its own rules.
+#[derive(Clone, Debug)]
+enum Identity {
+    Name(String),
+    Earlier(Box<Tdx>),
+}
+
+/// Returns the local guest's measurements as first read. A quote takes about a second, and only
+/// RTMR3 is meant to change after the guest has started.
+fn booted() -> Result<Measurements, tsm::Error> {
+    static BOOTED: Mutex<Option<Measurements>> = Mutex::new(None);
+    let mut booted = BOOTED.lock();
+    match &*booted {
+        Some(known) => Ok(known.clone()),
+        None => Ok(booted.insert(Measurements::local()?).clone()),
+    }
 }
 
 /// The result of a successful ticket check.
@@ -79,6 +99,7 @@ impl Tdx {
             denied: BTreeSet::new(),
             collateral: None,
             validity: Validity::DEFAULT,
+            identity: None,
         }
     }
 
@@ -133,9 +154,11 @@ impl Tdx {
     }
 
     /// Requires the same firmware as the local guest.
+    ///
+    /// The first `require_own_*` call in a process blocks for a quote, which the later ones reuse.
+    /// Only [`require_own_rtmr3`](Self::require_own_rtmr3) asks for a new quote each time.
     pub fn require_own_mrtd(self) -> Result<Self, tsm::Error> {
-        let own = Measurements::local()?;
-        Ok(self.require_mrtd(own.mrtd()))
+        Ok(self.require_mrtd(booted()?.mrtd()))
     }
 
     /// Requires the same virtual machine configuration as the local guest.
@@ -155,12 +178,11 @@ impl Tdx {
 
     /// Requires the current value of the local guest's RTMR3.
     pub fn require_own_rtmr3(self) -> Result<Self, tsm::Error> {
-        self.require_own_rtmr(3)
+        Ok(self.require_rtmr3(Measurements::local()?.rtmr3()))
     }
 
     fn require_own_rtmr(self, index: usize) -> Result<Self, tsm::Error> {
-        let own = Measurements::local()?;
-        Ok(self.require_rtmr(index, own.rtmr(index)))
+        Ok(self.require_rtmr(index, booted()?.rtmr(index)))
     }
 
     /// Adds a variant, which is an alternative set of criteria. A guest must match at least one
@@ -210,11 +232,34 @@ impl Tdx {
     /// Rejects a processor by its id ([`Claims::processor`]), for example because its keys have
     /// leaked.
     ///
-    /// All nodes need the same deny list, because the id of a protected resource, such as a
-    /// group, is derived from its policy, including this list.
+    /// Unless the policy is [named](Self::named), all nodes need the same deny list, because the id
+    /// of a protected resource, such as a group, is derived from its policy, including this list.
     #[must_use]
     pub fn deny_processor(mut self, processor: impl Into<String>) -> Self {
         self.denied.insert(processor.into().to_ascii_lowercase());
+        self
+    }
+
+    /// Gives the policy a name, so that its rules can change while groups, collections and
+    /// functions keep their ids and their data.
+    ///
+    /// The [signature](Self::signature) then depends only on the name and the trust anchor. Each
+    /// node enforces its own rules, and two members work together only if each admits the other. To
+    /// change an image, first allow the new one on every node, then replace the nodes, and then
+    /// remove the old one.
+    #[must_use]
+    pub fn named(mut self, name: impl Into<String>) -> Self {
+        self.identity = Some(Identity::Name(name.into()));
+        self
+    }
+
+    /// Keeps the ids, and so the data, of an `earlier` policy that had no name. Use it in place of
+    /// [`named`](Self::named), and keep `earlier` unchanged from then on.
+    ///
+    /// The rules of `earlier` are not enforced. The trust anchor is still that of this policy.
+    #[must_use]
+    pub fn succeeding(mut self, earlier: Self) -> Self {
+        self.identity = Some(Identity::Earlier(Box::new(earlier)));
         self
     }
 
@@ -231,10 +276,20 @@ impl Tdx {
         store.unwrap_or_else(|| CollateralStore::shared())
     }
 
-    /// Returns a fingerprint that is equal for policies with the same rules and trust anchor.
+    /// Returns a fingerprint that is equal for policies with the same trust anchor and the same
+    /// rules or [name](Self::named).
     pub fn signature(&self) -> UniqueId {
-        let mut signature = Self::CLASS
-            .derive(self.collateral().anchor().fingerprint().as_bytes())
+        let anchor = self.collateral().anchor().fingerprint();
+        self.sign(Self::CLASS.derive(anchor.as_bytes()))
+    }
+
+    fn sign(&self, anchor: UniqueId) -> UniqueId {
+        match &self.identity {
+            Some(Identity::Name(name)) => return anchor.derive("named").derive(name),
+            Some(Identity::Earlier(earlier)) => return earlier.sign(anchor),
+            None => {}
+        }
+        let mut signature = anchor
             .derive(self.baseline.signature().as_bytes())
             .derive([self.is_anything_admitted, self.must_generate_key].map(u8::from))
             .derive(self.requirements.signature().as_bytes());

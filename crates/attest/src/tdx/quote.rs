@@ -1,10 +1,11 @@
 //! [`Quote`]: Intel's format for signed evidence about a guest.
 
 use {
-    super::{Measurement, Measurements},
+    super::{Family, Measurement, Measurements, TrustAnchor, explain},
     crate::{MAX_EVIDENCE, Refusal, chain::Certificate},
     dcap_qvl::{
         INTEL_QE_VENDOR_ID,
+        intel::{PckExtension, parse_pck_extension},
         quote::{AuthDataV3, TDReport10},
     },
     parity_scale_codec::Encode,
@@ -114,6 +115,28 @@ impl Quote {
     /// The guest's attributes, as the TDX module defines them.
     pub fn attributes(&self) -> u64 {
         u64::from_le_bytes(self.body.td_attributes)
+    }
+
+    /// Returns the family that the processor's certificate names, without verifying it.
+    pub fn family(&self) -> Result<Family, Refusal> {
+        let (processor, authority) = self.processor()?;
+        Ok(Family::new(processor.fmspc, &authority))
+    }
+
+    /// Checks what can be checked without collateral: that the quote's signatures lead to `anchor`.
+    ///
+    /// This shows that the [family](Quote::family) exists. It does not show that the quote can be
+    /// trusted, for the processor may be revoked and the enclave may not be Intel's.
+    pub fn check_origin(&self, anchor: &TrustAnchor) -> Result<(), Refusal> {
+        explain::check_origin(self, anchor)
+    }
+
+    /// Returns what the processor's certificate says about it, and the name of its issuer.
+    pub(super) fn processor(&self) -> Result<(PckExtension, Vec<u8>), Refusal> {
+        let certificates = self.certificates()?;
+        let processor = parse_pck_extension(certificates[0].der())
+            .map_err(|_| Refusal::Malformed("invalid SGX extension in the certificate".into()))?;
+        Ok((processor, certificates[0].issuer().unwrap_or_default()))
     }
 
     /// Returns whether a service guest (service TD) is bound to this guest.

@@ -32,6 +32,9 @@ pub struct Requirements {
     configuration: bool,
     relaunch: bool,
     out_of_date: TimeDelta,
+    /// The date of the oldest TCB level that is accepted although it is out of date, and until when.
+    levels: Option<(DateTime<Utc>, DateTime<Utc>)>,
+    memory_faults: bool,
     attributes: u64,
 }
 
@@ -48,6 +51,8 @@ impl Requirements {
         configuration: false,
         relaunch: false,
         out_of_date: TimeDelta::zero(),
+        levels: None,
+        memory_faults: false,
         attributes: ALLOWED,
     };
 
@@ -72,11 +77,46 @@ impl Requirements {
         self
     }
 
-    /// Accepts processors that lack security updates for a grace period. The period starts at
-    /// the date that Intel gives for the processor's installed firmware version (TCB level).
+    /// Accepts processors that lack security updates for a grace period.
+    ///
+    /// The period starts when the [store](super::CollateralStore) replaces the last collateral that
+    /// found the machine up to date, or when that collateral expires. Collateral from peers does
+    /// not count, and a store that is saved and restored keeps the time.
+    ///
+    /// A store that never had such collateral, like [`verify`](super::verify), counts from the date
+    /// of the machine's firmware version (TCB level). That is usually more than a year before the
+    /// version becomes out of date. For nodes that keep nothing across restarts, see
+    /// [`allow_levels_since`](Self::allow_levels_since).
     #[must_use]
     pub const fn allow_out_of_date_for(mut self, grace: TimeDelta) -> Self {
         self.out_of_date = grace;
+        self
+    }
+
+    /// Accepts processors that lack security updates until `until`, if their TCB level is dated
+    /// `dated` or later. This does not depend on what the node has seen before.
+    ///
+    /// To go on accepting the machines that an earlier set of collateral accepted, pass the oldest
+    /// `tcbDate` of that set's `UpToDate` levels.
+    #[must_use]
+    pub const fn allow_levels_since(mut self, dated: DateTime<Utc>, until: DateTime<Utc>) -> Self {
+        self.levels = Some((dated, until));
+        self
+    }
+
+    /// Accepts guests without `SEPT_VE_DISABLE`. Their host can raise an exception at any access to
+    /// private memory, so the measured software must be built to withstand that.
+    #[must_use]
+    pub const fn allow_memory_faults(mut self) -> Self {
+        self.memory_faults = true;
+        self
+    }
+
+    /// Accepts guests to which **any** service guest (service TD) is bound. The host chooses the
+    /// service guest, and the policy does not check it. Migratable guests are still refused.
+    #[must_use]
+    pub const fn allow_service_guest(mut self) -> Self {
+        self.attributes |= SERVICE_GUEST;
         self
     }
 
@@ -90,10 +130,28 @@ impl Requirements {
     /// Returns a fingerprint of these requirements.
     pub fn signature(&self) -> Digest {
         let flags = [self.hardening, self.configuration, self.relaunch].map(u8::from);
-        Digest::from("mosaik.tdx.requirements.v1")
+        let mut signature = Digest::from("mosaik.tdx.requirements.v1")
             .derive(flags)
             .derive(self.out_of_date.num_seconds().to_le_bytes())
-            .derive(self.attributes.to_le_bytes())
+            .derive(self.attributes.to_le_bytes());
+        // These are left out unless they are set, so that the ids of existing policies stay.
+        if self.memory_faults {
+            signature = signature.derive("memory faults");
+        }
+        if let Some(times) = self.levels {
+            let [dated, until] = <[_; 2]>::from(times).map(|time| time.timestamp().to_le_bytes());
+            signature = signature.derive("levels").derive(dated).derive(until);
+        }
+        signature
+    }
+
+    pub(super) const fn allows_service_guest(&self) -> bool {
+        self.attributes & SERVICE_GUEST != 0
+    }
+
+    /// Returns whether the quote lacks `SEPT_VE_DISABLE` and is allowed to.
+    pub(super) fn excuses_memory_faults(&self, quote: &Quote) -> bool {
+        self.memory_faults && quote.attributes() & NO_MEMORY_FAULTS == 0
     }
 
     pub(super) fn check_guest(&self, quote: &Quote) -> Result<(), Refusal> {
@@ -104,10 +162,11 @@ impl Requirements {
         if attributes & MIGRATABLE != 0 {
             return Err(Refusal::Migratable);
         }
-        if attributes & SERVICE_GUEST != 0 || quote.has_service_guest() {
+        let has_service_guest = attributes & SERVICE_GUEST != 0 || quote.has_service_guest();
+        if has_service_guest && !self.allows_service_guest() {
             return Err(Refusal::ServiceGuest);
         }
-        if attributes & NO_MEMORY_FAULTS == 0 {
+        if attributes & NO_MEMORY_FAULTS == 0 && !self.memory_faults {
             return Err(Refusal::MemoryFaults);
         }
         match attributes & !self.attributes {
@@ -116,18 +175,38 @@ impl Requirements {
         }
     }
 
+    /// Returns until when an out-of-date machine is accepted.
+    fn grace_ends(
+        &self,
+        claims: &QuoteClaims,
+        up_to_date_until: impl Fn() -> Option<DateTime<Utc>>,
+    ) -> Option<DateTime<Utc>> {
+        let dated = DateTime::from_timestamp(claims.platform.tcb_date_tag.try_into().ok()?, 0)?;
+        let has_grace = self.out_of_date > TimeDelta::zero();
+        let starts = has_grace
+            .then(up_to_date_until)
+            .flatten()
+            .max(Some(dated))?;
+        let named = self.levels.filter(|(oldest, _)| {
+            let enclave = &claims.qe.tcb_level;
+            let enclave_dated = DateTime::parse_from_rfc3339(&enclave.tcb_date);
+            let is_enclave_recent = enclave.tcb_status == TcbStatus::UpToDate
+                || enclave_dated.is_ok_and(|dated| dated >= *oldest);
+            dated >= *oldest && is_enclave_recent
+        });
+        let named = named.map(|(_, until)| until);
+        starts.checked_add_signed(self.out_of_date).max(named)
+    }
+
     /// Checks the processor's security (TCB) status, and returns until when it is acceptable:
     /// the end of the grace period for an out-of-date processor, and `MAX_UTC` otherwise.
     pub(super) fn check_platform(
         &self,
         claims: &QuoteClaims,
         now: DateTime<Utc>,
+        up_to_date_until: impl Fn() -> Option<DateTime<Utc>>,
     ) -> Result<DateTime<Utc>, Refusal> {
         let advisories = || claims.tcb.advisory_ids.clone();
-        let grace_ends = || {
-            let dated = i64::try_from(claims.platform.tcb_date_tag).ok()?;
-            DateTime::from_timestamp(dated, 0)?.checked_add_signed(self.out_of_date)
-        };
         let always = DateTime::<Utc>::MAX_UTC;
         let configuration = || {
             let needed = || Refusal::ConfigurationNeeded(advisories());
@@ -139,7 +218,8 @@ impl Requirements {
         };
         let updates = || {
             let needed = || Refusal::OutOfDate(advisories());
-            grace_ends().filter(|end| now <= *end).ok_or_else(needed)
+            let ends = self.grace_ends(claims, &up_to_date_until);
+            ends.filter(|end| now <= *end).ok_or_else(needed)
         };
         let relaunch = || {
             self.relaunch

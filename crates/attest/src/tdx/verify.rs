@@ -4,7 +4,7 @@ use {
     super::{
         Collateral, Measurements, Quote, Requirements, TrustAnchor,
         explain::{check_signature, explain},
-        signatures::CachingVerifier,
+        signatures::{CachingVerifier, with_sept_ve_disable},
     },
     crate::Refusal,
     chrono::{DateTime, Utc},
@@ -43,6 +43,19 @@ pub fn verify(
     now: DateTime<Utc>,
     requirements: &Requirements,
 ) -> Result<Claims, Refusal> {
+    verify_with_history(quote, collateral, anchor, now, requirements, || None)
+}
+
+/// Like [`verify`]. `up_to_date_until` says until when earlier collateral found the machine up to
+/// date, which is when its grace period starts.
+pub(super) fn verify_with_history(
+    quote: &Quote,
+    collateral: &Collateral,
+    anchor: &TrustAnchor,
+    now: DateTime<Utc>,
+    requirements: &Requirements,
+    up_to_date_until: impl Fn() -> Option<DateTime<Utc>>,
+) -> Result<Claims, Refusal> {
     collateral.check_time(now)?;
     // Check the quote's own signature first, to reject corrupt quotes cheaply.
     check_signature(quote)?;
@@ -50,12 +63,32 @@ pub fn verify(
     // Let `dcap-qvl` check only signatures, dates, revocation and TCB levels. The remaining checks
     // follow below, where they produce typed refusals.
     let everything = QuotePolicy::claims_only(seconds);
-    let verifier = QuoteVerifier::<CachingVerifier>::new_with_config(anchor.der().to_vec());
-    let claims = verifier
-        .verify_with_policy(quote.as_bytes(), collateral.source(), seconds, &everything)
-        .map_err(|why| explain(quote, collateral, anchor, now, &format!("{why:#}")))?;
+    let verifier = QuoteVerifier::<CachingVerifier<false>>::new_with_config(anchor.der().to_vec())
+        .allow_service_td(requirements.allows_service_guest());
+    let is_excused = requirements.excuses_memory_faults(quote);
+    let patched = is_excused.then(|| with_sept_ve_disable(quote.as_bytes(), true));
+    let source = collateral.source();
+    let claims = match patched.flatten() {
+        Some(patched) => (verifier.with_config::<CachingVerifier<true>>()).verify_with_policy(
+            &patched,
+            source,
+            seconds,
+            &everything,
+        ),
+        None => verifier.verify_with_policy(quote.as_bytes(), source, seconds, &everything),
+    };
+    let claims = claims.map_err(|why| {
+        explain(
+            quote,
+            collateral,
+            anchor,
+            now,
+            requirements,
+            &format!("{why:#}"),
+        )
+    })?;
     requirements.check_guest(quote)?;
-    let in_order = requirements.check_platform(&claims, now)?;
+    let in_order = requirements.check_platform(&claims, now, up_to_date_until)?;
     let ends = i64::try_from(claims.earliest_expiration_date).unwrap_or(i64::MAX);
     let ends = DateTime::from_timestamp(ends, 0).unwrap_or(collateral.ends());
     let processor = claims.platform.pck;

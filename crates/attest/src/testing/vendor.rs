@@ -1,13 +1,13 @@
 //! [`Vendor`]: issues certificates and collateral for simulated processors.
 
 use {
-    super::{Device, der},
+    super::{CollateralServer, Device, der},
     crate::{
         Refusal,
         chain::Certificate,
         tdx::{Collateral, TrustAnchor},
     },
-    chrono::{DateTime, Datelike, SecondsFormat, TimeDelta, Utc},
+    chrono::{DateTime, SecondsFormat, TimeDelta, Utc},
     dcap_qvl::{QuoteCollateralV3, TcbStatus},
     rcgen::{
         BasicConstraints, CertificateParams, CertificateRevocationListParams, CustomExtension,
@@ -20,21 +20,36 @@ use {
     },
     serde::{Deserialize, Serialize},
     serde_json::json,
-    std::sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
+    std::{
+        io,
+        sync::{
+            Arc,
+            atomic::{AtomicU64, Ordering},
+        },
+        time::Duration,
     },
 };
 
-/// The processor family id (FMSPC) of all simulated devices.
+/// The processor family id (FMSPC) of simulated devices, unless the vendor sets another.
 pub(super) const FAMILY: [u8; 6] = [0x50, 0x80, 0x6f, 0, 0, 0];
 /// The signer identity (MRSIGNER) of the quoting enclave.
 pub(super) const ENCLAVE_SIGNER: [u8; 32] = [0xdc; 32];
 const AUTHORITY_SERIAL: u64 = 2;
+/// The evaluation number of the standard set.
+const STANDARD: u32 = 17;
+/// The firmware version of simulated devices, unless the vendor sets another.
+const FIRMWARE: u8 = 3;
 
 /// A vendor of simulated processors. Clones share their keys.
+///
+/// Its collateral resembles Intel's: every revocation list has the number 1, and the TCB levels
+/// have fixed dates, of which the default one is 2024-03-13.
 #[derive(Clone)]
-pub struct Vendor(Arc<Inner>);
+pub struct Vendor {
+    inner: Arc<Inner>,
+    family: [u8; 6],
+    firmware: Option<u8>,
+}
 
 struct Inner {
     root: Signer,
@@ -64,9 +79,12 @@ pub struct Publication {
     pub starts: DateTime<Utc>,
     /// The end of the validity period.
     pub ends: DateTime<Utc>,
-    /// The version number, which should increase with each publication.
+    /// The evaluation number, which Intel raises with each round of security updates.
     pub number: u32,
     /// The status of processors with firmware version [`Publication::firmware`] or newer.
+    ///
+    /// If it is `OutOfDate`, each number above 17 adds a level for the next firmware version, and
+    /// the highest level is up to date. There is at least one such level.
     pub status: TcbStatus,
     /// The lowest processor firmware version for which the collateral gives a status.
     pub firmware: u8,
@@ -85,12 +103,22 @@ impl Publication {
         Self {
             starts: now - TimeDelta::hours(1),
             ends: now + TimeDelta::days(30),
-            number: 17,
+            number: STANDARD,
             status: TcbStatus::UpToDate,
-            firmware: 3,
+            firmware: FIRMWARE,
             enclave: 4,
             revoked: Vec::new(),
             is_authority_revoked: false,
+        }
+    }
+
+    /// Like [`Publication::at`], but the set that the vendor publishes ahead of time. It has the
+    /// number 20 and finds devices out of date unless their [firmware](Vendor::with_firmware) is 6.
+    pub fn early(now: DateTime<Utc>) -> Self {
+        Self {
+            number: STANDARD + 3,
+            status: TcbStatus::OutOfDate,
+            ..Self::at(now)
         }
     }
 }
@@ -181,17 +209,44 @@ impl Vendor {
     pub fn new() -> Self {
         let [root, authority, publisher] = roles();
         let root = Signer::generate(root, None);
-        Self(Arc::new(Inner {
+        Self::of(Inner {
             authority: Signer::generate(authority, Some(&root)),
             publisher: Signer::generate(publisher, Some(&root)),
             root,
             next_serial: AtomicU64::new(100),
-        }))
+        })
     }
 
-    /// Serializes the vendor, **including its secret keys**, for use in another process.
+    fn of(inner: Inner) -> Self {
+        Self {
+            inner: Arc::new(inner),
+            family: FAMILY,
+            firmware: None,
+        }
+    }
+
+    /// Returns this vendor, but with devices and collateral of another family (FMSPC).
+    #[must_use]
+    pub fn with_family(&self, family: [u8; 6]) -> Self {
+        Self {
+            family,
+            ..self.clone()
+        }
+    }
+
+    /// Returns this vendor, but with devices that have this firmware version (at most 127) instead
+    /// of 3.
+    #[must_use]
+    pub fn with_firmware(&self, firmware: u8) -> Self {
+        Self {
+            firmware: Some(firmware),
+            ..self.clone()
+        }
+    }
+
+    /// Serializes the vendor's certificates and **secret keys**, for use in another process.
     pub fn save(&self) -> String {
-        let inner = &self.0;
+        let inner = &self.inner;
         let saved = Saved {
             signers: [&inner.root, &inner.authority, &inner.publisher].map(Signer::save),
             next_serial: inner.next_serial.load(Ordering::Relaxed),
@@ -212,22 +267,22 @@ impl Vendor {
             })
         };
         let [root, authority, publisher] = roles();
-        Ok(Self(Arc::new(Inner {
+        Ok(Self::of(Inner {
             root: signer(root, 0)?,
             authority: signer(authority, 1)?,
             publisher: signer(publisher, 2)?,
             next_serial: AtomicU64::new(saved.next_serial),
-        })))
+        }))
     }
 
     /// Returns the trust anchor that a policy needs to accept this vendor's devices.
     pub fn anchor(&self) -> TrustAnchor {
-        TrustAnchor::Test(self.0.root.certificate.clone())
+        TrustAnchor::Test(self.inner.root.certificate.clone())
     }
 
     /// Creates a simulated processor.
     pub fn device(&self) -> Device {
-        let serial = self.0.next_serial.fetch_add(1, Ordering::Relaxed);
+        let serial = self.inner.next_serial.fetch_add(1, Ordering::Relaxed);
         self.device_numbered(serial)
     }
 
@@ -242,16 +297,28 @@ impl Vendor {
         let mut params = named("A processor in software");
         params.serial_number = Some(serial.into());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        let processor = der::Processor {
+            family: self.family,
+            firmware: self.firmware.unwrap_or(processor.firmware),
+            ..*processor
+        };
         let extension = CustomExtension::from_oid_content(&der::EXTENSION, processor.encode());
         params.custom_extensions.push(extension);
         let own = params
-            .signed_by(key, &self.0.authority.issuer)
+            .signed_by(key, &self.inner.authority.issuer)
             .expect(WORKS);
         pem(&[
             own.der(),
-            &self.0.authority.certificate,
-            &self.0.root.certificate,
+            &self.inner.authority.certificate,
+            &self.inner.root.certificate,
         ])
+    }
+
+    /// Starts a server on loopback that serves `publication`.
+    pub fn serve(&self, publication: &Publication) -> io::Result<CollateralServer> {
+        let server = CollateralServer::start()?;
+        server.publish(self.publish(publication));
+        Ok(server)
     }
 
     /// Signs `publication` and returns it as collateral.
@@ -261,7 +328,7 @@ impl Vendor {
             authority,
             publisher,
             ..
-        } = &*self.0;
+        } = &*self.inner;
         let revoke =
             |serials: &[u64], signer: &Signer| revocations(publication, serials, &signer.issuer);
         let authorities: &[u64] = if publication.is_authority_revoked {
@@ -269,7 +336,7 @@ impl Vendor {
         } else {
             &[]
         };
-        let (levels, enclave) = (levels(publication), enclave(publication));
+        let (levels, enclave) = (levels(publication, self.family), enclave(publication));
         let sign = |text: &str| sign(publisher.issuer.key(), text.as_bytes()).to_vec();
         let chain = pem(&[&publisher.certificate, &root.certificate]);
         let published = QuoteCollateralV3 {
@@ -300,11 +367,13 @@ fn revocations(
     serials: &[u64],
     issuer: &Issuer<'_, KeyPair>,
 ) -> Vec<u8> {
-    // The revocation list's dates are rounded down to whole days. Add a margin at both ends,
-    // so that the list is valid for at least as long as the rest of the collateral.
-    let day =
-        |time: DateTime<Utc>| date_time_ymd(time.year(), time.month() as u8, time.day() as u8);
-    let starts = day(publication.starts - TimeDelta::days(1));
+    let moment = |time: DateTime<Utc>| {
+        let seconds = time.timestamp().try_into().unwrap_or_default();
+        date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds)
+    };
+    let starts = moment(publication.starts);
+    // A list is no longer valid at its last second, whereas the other parts are.
+    let ends = moment(publication.ends.max(publication.starts) + TimeDelta::seconds(1));
     let revoke = |serial: &u64| RevokedCertParams {
         serial_number: SerialNumber::from(*serial),
         revocation_time: starts,
@@ -313,8 +382,8 @@ fn revocations(
     };
     let params = CertificateRevocationListParams {
         this_update: starts,
-        next_update: day(publication.ends + TimeDelta::days(2)),
-        crl_number: u64::from(publication.number).into(),
+        next_update: ends,
+        crl_number: 1.into(),
         issuing_distribution_point: None,
         revoked_certs: serials.iter().map(revoke).collect(),
         key_identifier_method: KeyIdMethod::Sha256,
@@ -326,23 +395,49 @@ fn date(time: DateTime<Utc>) -> String {
     time.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
+/// Returns the date of the level for a firmware version.
+fn dated(firmware: u8) -> String {
+    let default = DateTime::from_timestamp(1_710_288_000, 0).unwrap_or_default();
+    date(default + TimeDelta::days(60 * (i64::from(firmware) - i64::from(FIRMWARE))))
+}
+
 /// Builds the TCB info JSON, which maps firmware versions to a security status.
-fn levels(publication: &Publication) -> String {
+fn levels(publication: &Publication, family: [u8; 6]) -> String {
     let zeros = "00".repeat(48);
-    let versions = |first: [u8; 2]| -> Vec<_> {
-        let rest = [publication.firmware; 14];
-        let all = first.into_iter().chain(rest);
+    let versions = |first: [u8; 2], rest: u8| -> Vec<_> {
+        let all = first.into_iter().chain([rest; 14]);
         all.map(|svn| json!({ "svn": svn })).collect()
     };
-    let advisories: &[&str] = match publication.status {
-        TcbStatus::UpToDate => &[],
-        _ => &["SOFTWARE-SA-00001"],
+    let updates = match publication.status {
+        TcbStatus::OutOfDate => publication.number.saturating_sub(STANDARD).clamp(1, 16) as u8,
+        _ => 0,
     };
-    let dated = date(publication.starts);
+    let newest = publication.firmware.saturating_add(updates);
+    let level = |firmware| {
+        let is_updated = updates > 0 && firmware == newest;
+        let status = if is_updated {
+            TcbStatus::UpToDate
+        } else {
+            publication.status
+        };
+        let advisories: &[&str] = match status {
+            TcbStatus::UpToDate => &[],
+            _ => &["SOFTWARE-SA-00001"],
+        };
+        json!({
+            "tcb": {
+                "sgxtcbcomponents": versions([firmware; 2], firmware),
+                "pcesvn": 11,
+                "tdxtcbcomponents": versions([4, 0], FIRMWARE),
+            },
+            "tcbDate": dated(firmware), "tcbStatus": status, "advisoryIDs": advisories,
+        })
+    };
+    let levels: Vec<_> = (publication.firmware..=newest).rev().map(level).collect();
     json!({
         "id": "TDX", "version": 3,
         "issueDate": date(publication.starts), "nextUpdate": date(publication.ends),
-        "fmspc": hex::encode_upper(FAMILY), "pceId": "0000", "tcbType": 0,
+        "fmspc": hex::encode_upper(family), "pceId": "0000", "tcbType": 0,
         "tcbEvaluationDataNumber": publication.number,
         "tdxModule": {
             "mrsigner": zeros, "attributes": "00".repeat(8), "attributesMask": "FF".repeat(8),
@@ -351,17 +446,10 @@ fn levels(publication: &Publication) -> String {
             "id": "TDX_01",
             "mrsigner": zeros, "attributes": "00".repeat(8), "attributesMask": "FF".repeat(8),
             "tcbLevels": [{
-                "tcb": { "isvsvn": 4 }, "tcbDate": dated, "tcbStatus": "UpToDate",
+                "tcb": { "isvsvn": 4 }, "tcbDate": dated(newest), "tcbStatus": "UpToDate",
             }],
         }],
-        "tcbLevels": [{
-            "tcb": {
-                "sgxtcbcomponents": versions([publication.firmware; 2]),
-                "pcesvn": 11,
-                "tdxtcbcomponents": versions([4, 0]),
-            },
-            "tcbDate": dated, "tcbStatus": publication.status, "advisoryIDs": advisories,
-        }],
+        "tcbLevels": levels,
     })
     .to_string()
 }
@@ -378,8 +466,73 @@ fn enclave(publication: &Publication) -> String {
         "mrsigner": hex::encode_upper(ENCLAVE_SIGNER), "isvprodid": 2,
         "tcbLevels": [{
             "tcb": { "isvsvn": publication.enclave },
-            "tcbDate": date(publication.starts), "tcbStatus": "UpToDate",
+            "tcbDate": dated(FIRMWARE), "tcbStatus": "UpToDate",
         }],
     })
     .to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::tdx::{Quote, Requirements, verify},
+        dcap_qvl::quote::{AuthData, Data, Report, TDReport15},
+        parity_scale_codec::Encode,
+        ring::digest::{SHA256, digest},
+    };
+
+    /// Returns a quote of version 5, which alone can name a service guest.
+    fn quote_with_service_guest(vendor: &Vendor, attributes: u64) -> Quote {
+        let quote = vendor.device().with_attributes(attributes).quote(&[0; 64]);
+        let mut quote = dcap_qvl::quote::Quote::parse(&quote).unwrap();
+        let base = *quote.report.as_td10().unwrap();
+        quote.header.version = 5;
+        quote.report = Report::TD15(TDReport15 {
+            base,
+            tee_tcb_svn2: base.tee_tcb_svn,
+            mr_service_td: [9; 48],
+        });
+        let signed = quote.encode()[..quote.signed_length()].to_vec();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+        let AuthData::V4(signatures) = &mut quote.auth_data else {
+            panic!("devices write version 4");
+        };
+        signatures.ecdsa_signature = sign(&key, &signed);
+        signatures.ecdsa_attestation_key = key.public_key_raw()[1..].try_into().unwrap();
+        let enclave = &mut signatures.qe_report_data;
+        let named = [&key.public_key_raw()[1..], &enclave.qe_auth_data.data].concat();
+        enclave.qe_report[320..352].copy_from_slice(digest(&SHA256, &named).as_ref());
+        enclave.qe_report_signature = sign(&key, &enclave.qe_report);
+        let processor = der::Processor {
+            id: [1; 16],
+            family: FAMILY,
+            firmware: FIRMWARE,
+        };
+        enclave.certification_data.body = Data::new(vendor.certify(1, &processor, &key).into());
+        Quote::parse(&quote.encode()).unwrap()
+    }
+
+    #[test]
+    fn service_guests_and_memory_faults_are_allowed_individually() {
+        let (vendor, now) = (Vendor::new(), Utc::now());
+        let collateral = vendor.publish(&Publication::at(now));
+        let service = || Requirements::DEFAULT.allow_service_guest();
+        let faults = Requirements::DEFAULT.allow_memory_faults();
+        let both = || service().allow_memory_faults();
+        for (attributes, requirements, expected) in [
+            (1 << 28, Requirements::DEFAULT, Err(Refusal::ServiceGuest)),
+            (1 << 28, faults, Err(Refusal::ServiceGuest)),
+            (1 << 28, service(), Ok(1 << 28)),
+            (1 << 28 | 1 << 17, service(), Ok(1 << 28 | 1 << 17)),
+            (0, service(), Err(Refusal::MemoryFaults)),
+            (0, both(), Ok(0)),
+            (1 << 29, both(), Err(Refusal::Migratable)),
+            (1, both(), Err(Refusal::Debug)),
+        ] {
+            let quote = quote_with_service_guest(&vendor, attributes);
+            let claims = verify(&quote, &collateral, &vendor.anchor(), now, &requirements);
+            assert_eq!(claims.map(|claims| claims.attributes), expected);
+        }
+    }
 }

@@ -2,6 +2,7 @@
 
 mod event_logs;
 mod channels;
+mod collateral;
 mod measured;
 mod snp;
 mod tdx_refusals;

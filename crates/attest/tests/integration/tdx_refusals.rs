@@ -213,7 +213,9 @@ fn tcb_statuses_must_be_allowed_explicitly() {
         validate_with(&quote, &collateral, &vendor.anchor(), &requirements)
     };
     let default = || Requirements::DEFAULT;
-    let (short, long) = (TimeDelta::minutes(59), TimeDelta::minutes(61));
+    // Without a store, the grace period counts from the date of the device's level.
+    let age = now() - "2024-03-13T00:00:00Z".parse::<DateTime<Utc>>().unwrap();
+    let (short, long) = (age - TimeDelta::minutes(1), age + TimeDelta::minutes(1));
     assert!(validate(TcbStatus::OutOfDate, default().allow_out_of_date_for(long)).is_ok());
     assert!(validate(TcbStatus::OutOfDate, default().allow_out_of_date_for(short)).is_err());
     assert!(

@@ -4,7 +4,9 @@ use {
     chrono::{DateTime, TimeDelta, Utc},
     mosaik_attest::{
         Refusal,
-        tdx::{Claims, Collateral, Quote, Requirements, TrustAnchor, verify},
+        tdx::{
+            Answers, Claims, Collateral, CollateralStore, Quote, Requirements, TrustAnchor, verify,
+        },
     },
     std::path::PathBuf,
     testkit::vectors::{file, read, tdx_sample},
@@ -99,6 +101,57 @@ fn a_machine_below_every_tcb_level_is_refused() {
 fn a_machine_that_gets_no_updates_is_refused_a_year_later() {
     let refused = validate(&V4.quote(), &V5.collateral(), V5.at()).unwrap_err();
     assert!(matches!(refused, Refusal::OutOfDate(_)), "{refused:?}");
+}
+
+#[test]
+fn a_store_takes_real_collateral_as_a_server_or_a_peer_sends_it() {
+    let parts: serde_json::Value = serde_json::from_str(&V5.collateral().to_json()).unwrap();
+    let part = |name: &str| parts[name].as_str().unwrap();
+    let answer = |name: &str, field: &str| {
+        let (text, signature) = (part(field), part(&format!("{field}_signature")));
+        format!(r#"{{ "{name}": {text}, "signature": "{signature}" }}"#).into_bytes()
+    };
+    let answers = Answers {
+        levels: (
+            &answer("tcbInfo", "tcb_info"),
+            part("tcb_info_issuer_chain"),
+        ),
+        enclave: (
+            &answer("enclaveIdentity", "qe_identity"),
+            part("qe_identity_issuer_chain"),
+        ),
+        revocations: (
+            &hex::decode(part("pck_crl")).unwrap(),
+            part("pck_crl_issuer_chain"),
+        ),
+        root_revocations: part("root_ca_crl").as_bytes(),
+    };
+    let fetched = answers.parse().unwrap();
+    let [quote, lagging] = [V5, V4].map(|sample| Quote::parse(&sample.quote()).unwrap());
+    assert_eq!(quote.check_origin(&TrustAnchor::Intel), Ok(()));
+    assert_eq!(quote.family(), Ok(fetched.processors()));
+    assert_eq!(fetched.family().parse(), Ok(fetched.processors()));
+
+    let [own, offered] = [(); 2].map(|()| CollateralStore::new(TrustAnchor::Intel));
+    offered.take_offers();
+    assert_eq!(
+        offered.offer(fetched.to_json().as_bytes(), V5.at()),
+        Ok(true)
+    );
+    assert_eq!(own.add(V4.collateral(), V4.at()), Ok(true));
+    assert_eq!(own.add(fetched, V5.at()), Ok(true));
+    // The older set's expiry starts the grace period, for the store that had it.
+    let grace = V5.at() - V4.collateral().ends();
+    let requirements = Requirements::DEFAULT.allow_out_of_date_for(grace);
+    for (store, has_grace) in [(own, true), (offered, false)] {
+        let restored = CollateralStore::new(TrustAnchor::Intel);
+        restored.restore(&store.save(), V5.at()).unwrap();
+        restored
+            .judge(&quote, V5.at(), &Requirements::DEFAULT)
+            .unwrap();
+        let verdict = restored.judge(&lagging, V5.at(), &requirements);
+        assert_eq!(verdict.is_ok(), has_grace, "{verdict:?}");
+    }
 }
 
 /// Parsing must strip padding, or two copies of one quote could compare as different.
