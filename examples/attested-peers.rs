@@ -4,7 +4,8 @@
 //! Only the honest peer is admitted.
 //!
 //! The hardware is simulated, so the example runs anywhere. On real hardware, the vault trusts
-//! Intel (the default), and peers omit `with_source`.
+//! Intel and fetches collateral from it (the default, without `with_collateral`), and peers omit
+//! `with_source`.
 
 use {
     mosaik::{
@@ -12,7 +13,7 @@ use {
         futures::{SinkExt, StreamExt},
         network::{NetworkError, Preset},
         streams::{Consumer, consumer::ConsumerEvent},
-        tdx::{CollateralStore, NetworkTdxExt, TICKET_CLASS},
+        tdx::{CollateralService, CollateralStore, NetworkTdxExt, TICKET_CLASS},
         tee::testing::{Publication, Vendor},
         tickets::Tdx,
     },
@@ -49,11 +50,12 @@ async fn refusal(consumer: &Consumer<String>) -> Result<String, &'static str> {
 async fn main() -> Result<(), Box<dyn Error>> {
     let name = format!("attested-{}", std::process::id());
 
-    // The simulated vendor publishes collateral, which says which processors can be trusted.
+    // The simulated vendor publishes collateral, which says which processors can be trusted. The
+    // vault fetches it when the first peer arrives.
     let vendor = Vendor::new();
-    let now = SystemTime::now().into();
+    let server = vendor.serve(&Publication::at(SystemTime::now().into()))?;
     let collateral = CollateralStore::new(vendor.anchor());
-    collateral.add(vendor.publish(&Publication::at(now)), now)?;
+    CollateralService::at(&server.url())?.supply(&collateral);
 
     let vault = join(&name).await?;
     let policy = Tdx::new()

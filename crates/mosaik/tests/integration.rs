@@ -6,6 +6,8 @@
 mod attestation;
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
 mod challenges;
+#[cfg(all(feature = "tdx", feature = "tee-testing"))]
+mod collateral;
 mod collections;
 mod compaction;
 mod contract;

@@ -34,6 +34,18 @@ impl Permit {
         }
     }
 
+    /// Returns whether the node may open a collection as a voter. That choice is final, so a ticket
+    /// that cannot be verified until the vendor's collateral arrives does not count against it.
+    pub(super) fn may_vote(&self) -> bool {
+        if !self.policy.needs_tickets() {
+            return true;
+        }
+        match self.policy.admit_now(&self.discovery.my_info()) {
+            Ok(_) => true,
+            Err(why) => matches!(why.label(), "no_collateral" | "collateral_expired"),
+        }
+    }
+
     pub(super) fn is_granted(&self) -> bool {
         if !self.policy.needs_tickets() {
             return true;

@@ -111,7 +111,8 @@ impl<S: State> Replicated<S> {
         let store = Arc::new(Store::new(empty));
         let permit = Permit::new(network, &config.writer_tickets);
         let votes = role == Role::Writer && !config.is_without_vote;
-        if votes && !permit.is_granted() {
+        let is_voter = votes && permit.may_vote();
+        if votes && !is_voter {
             tracing::warn!(
                 collection = %description,
                 "writer opened without a ticket: this node does not vote, and can only read until \
@@ -121,7 +122,7 @@ impl<S: State> Replicated<S> {
         let machine = Machine {
             store: Arc::clone(&store),
             signature: UniqueId::hash(description.as_bytes()),
-            preference: if votes && permit.is_granted() {
+            preference: if is_voter {
                 LeadershipPreference::Normal
             } else {
                 LeadershipPreference::Observer
@@ -162,7 +163,7 @@ impl<S: State> Replicated<S> {
             }),
             reader: Arc::new(Reader::new(description, schema, group.to_string())),
             group,
-            votes: votes && permit.is_granted(),
+            votes: is_voter,
             token: None,
             is_lossy: false,
             ticker,

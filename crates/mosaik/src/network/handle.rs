@@ -140,6 +140,8 @@ impl Network {
         let closer = Closer::new(endpoint.clone());
         let listing = Listing::new(endpoint.addr());
         let tasks = Tasks::default();
+        #[cfg(feature = "tdx")]
+        super::host::Host::register(&config, &tasks);
         let links = Links::start(
             endpoint.clone(),
             others,

@@ -9,6 +9,8 @@ pub mod control;
 mod derived;
 pub mod error;
 mod handle;
+#[cfg(feature = "tdx")]
+pub(crate) mod host;
 pub(crate) mod identity;
 mod local;
 mod metrics;

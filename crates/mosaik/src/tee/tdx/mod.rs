@@ -18,9 +18,20 @@
 //! # }
 //! ```
 //!
-//! The admitting node needs Intel's collateral for its peers' processors. Mosaik never downloads
-//! collateral: add it to the [`CollateralStore`], or [accept](CollateralStore::take_offers) the
-//! collateral that peers [share](NetworkTdxOps::share_collateral).
+//! # Collateral
+//!
+//! The admitting node needs Intel's [`Collateral`] for its peers' processors. It fetches it in the
+//! background when the first peer of a family arrives, which is refused until then, and renews it
+//! twice a day. A node with a data directory keeps it there. Missing or expiring collateral is
+//! logged as a warning.
+//!
+//! | source | used |
+//! |---|---|
+//! | Intel's service | by default, under the preset `Internet` only |
+//! | a caching service (PCCS) | if `MOSAIK_PCCS_URL` or [`CollateralService::supply`] names one |
+//! | files from `mosaik attest collateral` | if [`MOSAIK_TDX_COLLATERAL`](COLLATERAL_ENV) names them |
+//! | the program | through [`CollateralStore::add`] |
+//! | peers that [share](NetworkTdxOps::share_collateral) theirs | after [`CollateralStore::take_offers`] |
 
 #[cfg(feature = "tdx-builder")]
 pub mod build;
@@ -28,6 +39,8 @@ mod challenge;
 mod collateral;
 mod error;
 mod network;
+mod service;
+mod supply;
 mod ticket;
 mod validator;
 
@@ -37,14 +50,16 @@ pub use {
     mosaik_attest::{
         Refusal as QuoteParseError,
         tdx::{
-            Admission, Boot, Claims, Collateral, CollateralStore, Event, EventLog, HostProfile,
-            IntoMeasurement, MAX_COLLATERAL, MAX_EVENT_LOG, MAX_FAMILIES, MAX_FIRMWARE, MAX_KERNEL,
-            Measurement, Measurements, MeasurementsCriteria, PageOrder, Quote, Requirements, Tdx,
-            TrustAnchor, predict_boot, predict_mrtd, verify,
+            Admission, Boot, Claims, Collateral, CollateralStore, Event, EventLog, Family,
+            HostProfile, IntoMeasurement, MAX_BUNDLE, MAX_COLLATERAL, MAX_EVENT_LOG, MAX_FAMILIES,
+            MAX_FIRMWARE, MAX_KERNEL, Measurement, Measurements, MeasurementsCriteria, PageOrder,
+            Quote, Requirements, Tdx, TrustAnchor, predict_boot, predict_mrtd, verify,
         },
         tsm::Error as QuoteGenerationError,
     },
     network::{NetworkTdxExt, NetworkTdxOps},
+    service::{CollateralService, FetchError},
+    supply::COLLATERAL_ENV,
     ticket::TdxTicket,
 };
 

@@ -3,7 +3,7 @@
 use {
     super::{
         Challenged, CollateralStore, Measurement, Measurements, NetworkTdxError, Quote,
-        QuoteGenerationError, Tdx, TdxTicket, challenge, collateral,
+        QuoteGenerationError, Tdx, TdxTicket, challenge, collateral, supply::Supply,
     },
     crate::{
         discovery::Discovery,
@@ -142,12 +142,14 @@ impl NetworkTdxOps<'_> {
     /// offers](CollateralStore::take_offers). This takes about 20 kB per processor family.
     pub fn share_collateral(&self, store: &CollateralStore) {
         let discovery = self.network.discovery();
+        Supply::start(store, self.network.network_id());
         let task = collateral::share(store.clone(), discovery.clone());
         discovery.tasks().spawn(task);
     }
 
     /// Loads `file` into the store if it exists, then saves every change until the network closes.
-    /// This prevents a rollback to older collateral after a restart.
+    /// This prevents a rollback to older collateral after a restart. A node with a data directory
+    /// does so without this call.
     pub fn keep_collateral(
         &self,
         store: &CollateralStore,

@@ -1,13 +1,14 @@
 //! [`Tdx`] as a validator of tickets.
 
 use {
-    super::{Tdx, collateral::OFFER_CLASS},
+    super::{Quote, Tdx, collateral::OFFER_CLASS, supply::Supply},
     crate::{
         peer::{PeerEntry, TicketClass},
         tee::{Attests, Machine},
         tickets::{Denial, Expiration, InvalidTicket, TicketValidator},
     },
     chrono::Utc,
+    mosaik_attest::{Refusal, Ticket},
     mosaik_primitives::UniqueId,
 };
 
@@ -31,6 +32,7 @@ impl TicketValidator for Tdx {
 
 impl Attests for Tdx {
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial> {
+        let supply = Supply::start(self.collateral(), peer.network_id());
         let now = Utc::now();
         // Collateral (Intel's data for verifying quotes) is signed, so any peer may supply it.
         for offer in peer.tickets_of(OFFER_CLASS) {
@@ -38,7 +40,22 @@ impl Attests for Tdx {
                 tracing::debug!(peer = %peer.id().fmt_short(), %why, "collateral rejected");
             }
         }
-        let admission = self.check(ticket, peer.id().as_bytes(), peer.network_id(), now)?;
+        let admission = self.check(ticket, peer.id().as_bytes(), peer.network_id(), now);
+        let needs_collateral = match &admission {
+            // This spares parsing the certificates each time an admitted peer is checked again.
+            Ok(it) => !(it.claims.family.parse()).is_ok_and(|family| supply.touch(family)),
+            Err(why) => matches!(
+                why,
+                Refusal::NoCollateral(_)
+                    | Refusal::CollateralExpired(_)
+                    | Refusal::CollateralFromTheFuture(_)
+            ),
+        };
+        if needs_collateral {
+            let quote = Quote::parse(Ticket::decode(ticket)?.evidence())?;
+            supply.want(&quote, self.collateral().anchor());
+        }
+        let admission = admission?;
         Ok(Machine {
             processor: admission.claims.processor,
             quoted: *admission.statement.quoted(),

@@ -1,0 +1,11 @@
+//! Keeps a [`CollateralStore`](super::CollateralStore) filled while nodes verify peers with it.
+//!
+//! Validators only note which families they need. `worker` gets the collateral in the background,
+//! from a server and from `files`, and `schedule` decides when to fetch and when to warn.
+
+mod files;
+mod schedule;
+mod worker;
+
+pub use files::COLLATERAL_ENV;
+pub(super) use worker::Supply;
