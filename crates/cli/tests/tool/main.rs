@@ -1,6 +1,8 @@
 //! End-to-end tests of the command-line tool, using real processes on loopback.
 #![cfg(unix)]
 
+#[cfg(feature = "attest")]
+mod collateral;
 #[cfg(feature = "relay")]
 mod company;
 mod demo;

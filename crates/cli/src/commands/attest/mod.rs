@@ -1,5 +1,7 @@
-//! `mosaik attest`: inspects and verifies TDX quotes and predicts measurements, offline.
+//! `mosaik attest`: inspects and verifies evidence, fetches what that takes, and predicts
+//! measurements.
 
+mod collateral;
 mod measure;
 mod snp;
 mod tdx;
@@ -7,6 +9,7 @@ mod tdx;
 use {
     crate::failure::Failure,
     clap::{Args, Subcommand},
+    collateral::{COLLATERAL_HELP, CollateralArgs, collateral},
     measure::{MEASURE_HELP, MeasureArgs, measure},
     serde_json::Value,
     std::{
@@ -42,6 +45,9 @@ pub(crate) enum AttestCommand {
         #[command(flatten)]
         form: FormArgs,
     },
+    /// Fetch Intel's collateral into a file, for machines without internet access.
+    #[command(after_help = COLLATERAL_HELP)]
+    Collateral(CollateralArgs),
     /// Compute a guest's measurement registers from its boot files or its event log.
     #[command(after_help = MEASURE_HELP)]
     Measure(MeasureArgs),
@@ -70,6 +76,7 @@ pub(crate) async fn run(command: &AttestCommand) -> Result<(), Failure> {
             form,
         ),
         AttestCommand::Certificate(args) => (snp::certificate(args).await?, &args.form),
+        AttestCommand::Collateral(args) => (collateral(args).await?, &args.form),
         AttestCommand::Measure(args) => (measure(args)?, &args.form),
     };
     let mut out = io::stdout().lock();

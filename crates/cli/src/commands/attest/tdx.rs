@@ -11,7 +11,7 @@ use {
 };
 
 /// Parses either a bare quote or a ticket that contains one.
-fn quote_in(bytes: &[u8]) -> Result<(Quote, Option<TdxTicket>), Failure> {
+pub(super) fn quote_in(bytes: &[u8]) -> Result<(Quote, Option<TdxTicket>), Failure> {
     match TdxTicket::try_from(bytes) {
         Ok(ticket) => Ok((ticket.quote().clone(), Some(ticket))),
         Err(_) => Ok((Quote::parse(bytes).map_err(|why| refused(&why))?, None)),
@@ -51,6 +51,10 @@ pub(super) fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
         show(&mut shown, "seconds_left", json!(ends));
     }
     show_measurements(&mut shown, quote.measurements());
+    // Some quotes carry no certificates, and so name no family.
+    if let Ok(family) = quote.family() {
+        show(&mut shown, "family", json!(family.to_string()));
+    }
     let attributes = format!("{:#018x}", quote.attributes());
     show(&mut shown, "attributes", json!(attributes));
     let mut report_data = String::new();
@@ -67,9 +71,13 @@ pub(super) fn verify_quote(
     at: SystemTime,
 ) -> Result<Shown, Failure> {
     let (quote, _) = quote_in(bytes)?;
-    let collateral = Collateral::from_json(collateral).map_err(|why| refused(&why))?;
+    let all = Collateral::all_from_json(collateral).map_err(|why| refused(&why))?;
+    // If none is for the quote's family, verifying with any of them says so.
+    let family = quote.family().ok();
+    let collateral = all.iter().find(|one| Some(one.processors()) == family);
+    let collateral = collateral.unwrap_or(&all[0]);
     let (intel, requirements) = (TrustAnchor::Intel, Requirements::DEFAULT);
-    let claims = verify(&quote, &collateral, &intel, at.into(), &requirements);
+    let claims = verify(&quote, collateral, &intel, at.into(), &requirements);
     let claims: Claims = claims.map_err(|why| refused(&why))?;
     let mut shown = Shown::new();
     show(&mut shown, "genuine", json!(true));
