@@ -104,32 +104,14 @@ fn write(directory: &Path, name: &str, content: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Stands for a measurement that is not known. Registers hold zeros or a SHA-384 digest, so a policy
-/// that requires this value admits no guest.
-pub(crate) const UNKNOWN: Measurement = Measurement::new([0xff; 48]);
-
-/// Returns the compile-time variables of a package, for these paths of the initramfs and the kernel
-/// and these values of MRTD, RTMR1 and RTMR2.
-pub(crate) fn variables(
-    [files, kernel]: [&Path; 2],
-    [mrtd, rtmr1, rtmr2]: [Measurement; 3],
-) -> [(&'static str, String); 5] {
-    [
-        ("TDX_INITRAMFS_PATH", files.display().to_string()),
-        ("TDX_KERNEL_PATH", kernel.display().to_string()),
-        ("TDX_EXPECTED_MRTD", mrtd.to_string()),
-        ("TDX_EXPECTED_RTMR1", rtmr1.to_string()),
-        ("TDX_EXPECTED_RTMR2", rtmr2.to_string()),
-    ]
-}
-
 impl BuilderOutput {
     /// Exports the image's paths and measurements as compile-time environment variables.
     pub(crate) fn export_to_cargo(&self) {
-        let paths = [self.initramfs_path.as_path(), &self.kernel_path];
-        for (name, value) in variables(paths, [self.mrtd, self.rtmr1, self.rtmr2]) {
-            cargo::set(name, &value);
-        }
-        cargo::set("TDX_IMAGE_BUILT", "1");
+        let path = |path: &Path| path.display().to_string();
+        cargo::set("TDX_INITRAMFS_PATH", &path(&self.initramfs_path));
+        cargo::set("TDX_KERNEL_PATH", &path(&self.kernel_path));
+        cargo::set("TDX_EXPECTED_MRTD", &self.mrtd.to_string());
+        cargo::set("TDX_EXPECTED_RTMR1", &self.rtmr1.to_string());
+        cargo::set("TDX_EXPECTED_RTMR2", &self.rtmr2.to_string());
     }
 }

@@ -4,18 +4,18 @@ use {
     super::{
         Error,
         apt::Apt,
-        artifacts::{self, BuilderOutput, Parts, UNKNOWN},
+        artifacts::{BuilderOutput, Parts},
         cargo::{self, Script},
         compression, cpio, disk,
         files::{Files, Node},
         guest::{self, BUSYBOX, Call},
         kernel::{self, Kernel},
-        launch::{COMMAND_LINE, Machine},
+        launch::Machine,
         program,
         root::{Alpine, Debian, Root, Ubuntu},
         settings,
     },
-    mosaik_attest::tdx::{HostProfile, PageOrder, predict_boot, predict_mrtd},
+    mosaik_attest::tdx::{HostProfile, PageOrder},
     std::{
         fs,
         path::{Path, PathBuf},
@@ -339,15 +339,7 @@ impl<R: Root> ImageBuilder<R> {
     /// Builds the image. Returns `None` if `TDX_IMAGE_SKIP` is set, or during the nested cargo
     /// build that compiles the program for the image.
     pub fn try_build(mut self) -> Result<Option<BuilderOutput>, Error> {
-        // The nested build inherits its variables from the outer one.
-        if cargo::is_inner() {
-            return Ok(None);
-        }
-        let no_paths = [Path::new(""); 2];
-        if settings::is_on("TDX_IMAGE_SKIP") {
-            for (name, value) in artifacts::variables(no_paths, [UNKNOWN; 3]) {
-                cargo::set(name, &value);
-            }
+        if cargo::is_inner() || settings::is_on("TDX_IMAGE_SKIP") {
             return Ok(None);
         }
         self.heed_variables()?;
@@ -385,11 +377,7 @@ impl<R: Root> ImageBuilder<R> {
             cargo::watch(program);
             program.clone()
         } else {
-            // The program cannot contain RTMR2, which measures it.
-            let mrtd = predict_mrtd(&firmware, self.order)?;
-            let rtmr1 = predict_boot(&kernel.image, COMMAND_LINE, &[], profile)?.rtmr1;
-            let variables = artifacts::variables(no_paths, [mrtd, rtmr1, UNKNOWN]);
-            script.as_ref().ok_or_else(no_program)?.build(&variables)?
+            script.as_ref().ok_or_else(no_program)?.build()?
         };
         let files = self.files(&program, &kernel, &mut packages)?;
         let parts = Parts {

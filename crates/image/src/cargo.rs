@@ -84,9 +84,8 @@ impl Script {
         self.output.join("tdx-artifacts")
     }
 
-    /// Builds the package's binary with the features and profile of the outer build. The
-    /// compiler sees `variables` in its environment.
-    pub(crate) fn build(&self, variables: &[(&str, String)]) -> Result<PathBuf, Error> {
+    /// Builds the package's binary with the features and profile of the outer build.
+    pub(crate) fn build(&self) -> Result<PathBuf, Error> {
         let target = self.artifacts().join("target");
         let var = |name: &str| env::var(name).unwrap_or_default();
         let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -107,7 +106,6 @@ impl Script {
                 &var("CARGO_CFG_FEATURE"),
             ])
             .env(INNER, "1")
-            .envs(variables.iter().cloned())
             // Unset clippy's variables, because a build under clippy produces no executable.
             .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .env_remove("CLIPPY_ARGS");

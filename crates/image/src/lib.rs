@@ -11,20 +11,13 @@
 //! mosaik_image::debian().build();
 //! ```
 //!
-//! The package is compiled twice, first for the guest and then as usual. Both times it can read
-//! these variables with `env!`:
-//!
-//! | variable | usual build | in the guest | with `TDX_IMAGE_SKIP` |
-//! |---|---|---|---|
-//! | `TDX_EXPECTED_MRTD`, `TDX_EXPECTED_RTMR1` | the measurement | the measurement | unknown |
-//! | `TDX_EXPECTED_RTMR2` | the measurement | unknown, because it measures the program | unknown |
-//! | `TDX_INITRAMFS_PATH`, `TDX_KERNEL_PATH` | the path | empty | empty |
-//!
-//! An unknown measurement is 96 times `f`, so a policy that requires it admits nobody.
-//! `option_env!("TDX_IMAGE_BUILT")` is `Some` only if all values are known:
+//! The package is compiled twice, first for the guest and then as usual. Only the usual build gets
+//! `TDX_EXPECTED_MRTD`, `TDX_EXPECTED_RTMR1`, `TDX_EXPECTED_RTMR2`, `TDX_INITRAMFS_PATH` and
+//! `TDX_KERNEL_PATH`, because a program cannot contain its own measurement. They are also missing
+//! with `TDX_IMAGE_SKIP`. Read them with `option_env!`, since `env!` would fail the guest's build:
 //!
 //! ```
-//! let rtmr2 = option_env!("TDX_IMAGE_BUILT").and(option_env!("TDX_EXPECTED_RTMR2"));
+//! let rtmr2: Option<&str> = option_env!("TDX_EXPECTED_RTMR2");
 //! # assert_eq!(rtmr2, None);
 //! ```
 //!

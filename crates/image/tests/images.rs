@@ -707,10 +707,10 @@ fn documented_package(shop: &Workshop, place: &str) -> Command {
         env::current_exe().unwrap().to_str().unwrap()
     );
     let program = r#"fn main() {
-        let rtmr2 = option_env!("TDX_IMAGE_BUILT").and(option_env!("TDX_EXPECTED_RTMR2"));
-        println!("{} {} {} {}", env!("TDX_EXPECTED_MRTD"), env!("TDX_EXPECTED_RTMR1"),
-            env!("TDX_EXPECTED_RTMR2"), rtmr2.is_some());
-        std::hint::black_box((env!("TDX_INITRAMFS_PATH"), env!("TDX_KERNEL_PATH"), other::file()));
+        let all = [option_env!("TDX_EXPECTED_MRTD"), option_env!("TDX_EXPECTED_RTMR1"),
+            option_env!("TDX_EXPECTED_RTMR2")];
+        println!("{}", all.map(|one| one.unwrap_or("none")).join(" "));
+        std::hint::black_box(other::file());
     }"#;
     let sources =
         "[source.crates-io]\nreplace-with = 'own'\n[source.own]\ndirectory = 'link/crates'";
@@ -768,11 +768,10 @@ fn the_documented_variables_compile_and_do_not_depend_on_the_builders_directorie
         let file = artifacts.join(format!("guest/debian/guest-{name}.hex"));
         fs::read_to_string(file).unwrap().trim_end().to_owned()
     });
-    assert_eq!(outer, format!("{mrtd} {rtmr1} {rtmr2} true\n"));
-    let unknown = "f".repeat(96);
+    assert_eq!(outer, format!("{mrtd} {rtmr1} {rtmr2}\n"));
     let inner = run(&mut Command::new(artifacts.join("target/debug/guest")));
-    assert_eq!(inner, format!("{mrtd} {rtmr1} {unknown} false\n"));
+    assert_eq!(inner, "none none none\n");
     let skipped = run(cargo.env("TDX_IMAGE_SKIP", "1"));
-    assert_eq!(skipped, format!("{unknown} {unknown} {unknown} false\n"));
+    assert_eq!(skipped, "none none none\n");
     assert_eq!(run(&mut documented_package(&shop, "another place")), outer);
 }

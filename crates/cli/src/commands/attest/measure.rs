@@ -80,13 +80,7 @@ pub(super) fn measure(args: &MeasureArgs) -> Result<Shown, Failure> {
         show(&mut shown, "rtmr2", json!(boot.rtmr2));
     }
     if let Some(log) = &args.event_log {
-        let content = read(log)?;
-        let is_json = content.trim_ascii_start().starts_with(b"[");
-        let log = if is_json {
-            EventLog::from_json(&content)
-        } else {
-            EventLog::from_ccel(&content)
-        };
+        let log = EventLog::parse(&read(log)?);
         let registers: [Measurement; 4] = log.map_err(|why| refused(&why))?.replay();
         for (index, register) in registers.into_iter().enumerate() {
             show(&mut shown, &format!("rtmr{index}"), json!(register));
