@@ -38,21 +38,23 @@ impl Disposal {
     /// Arranges for the lock's data to be erased if its group stops while nobody holds the lock.
     /// Returns `None` if the node has no `TokenFloor` to keep later tokens from going backwards.
     pub(super) fn new<S: State>(network: &Network, shared: &Replicated<S>) -> Option<Self> {
-        let floor = network.groups().token_floor()?;
+        let floor = network.groups().token_floor();
+        // In a zone, the last member must also erase a lock that others have held, or they could
+        // not open it again. Its own floor would not cover their tokens.
+        let is_guarded = network.groups().is_guarded();
         // Erase only if `min_voters` is 1. A higher value asks for protection from split brain,
         // which depends on the stored state.
-        if shared.group.config().consensus().min_voters == 1 {
-            let (store, floor) = (Arc::clone(&shared.store), Arc::clone(&floor));
-            // In a zone, the last member must also erase a lock that others have held, or they could
-            // not open it again. Its own floor does not cover their tokens.
-            let is_guarded = network.groups().is_guarded();
+        if shared.group.config().consensus().min_voters == 1 && (is_guarded || floor.is_some()) {
+            let (store, floor) = (Arc::clone(&shared.store), floor.clone());
             shared.group.dispose_if(move |last| {
                 let content = store.read();
+                let covers = |floor: &TokenFloor| latest_token(&content) <= floor.get();
                 content.version == last.as_u64()
                     && content.state.len() == 0
-                    && (is_guarded || latest_token(&content) <= floor.get())
+                    && (is_guarded || floor.as_deref().is_some_and(covers))
             });
         }
+        let floor = floor?;
         let inherited = floor.get();
         Some(Self { floor, inherited })
     }

@@ -8,7 +8,7 @@ pub(super) enum Disposal {
     Keep,
     /// This node's copy is erased.
     Erase,
-    /// The only copy of a guarded group is erased on purpose, so the group may be bootstrapped again.
+    /// The only copy of a guarded group is erased on purpose, so it may be bootstrapped again.
     Release,
 }
 
