@@ -112,7 +112,7 @@ pub struct Config {
     /// Whether to fail this member's pending proposals when its lineage loses a merge. Set it if
     /// commands refer to state that the merge replaces, such as leases. Default: `false`.
     pub merge_fails_proposals: bool,
-    /// Whether the hosts may roll back or copy disks. Every process must then have a new `peer` key,
+    /// Whether hosts may roll back or copy disks. Every process must then have a new `peer` key,
     /// and starts a lineage only with a [`Permit`](super::Permit), by order or as a tie-breaker.
     /// All members of a group must agree on this. Default: `false`.
     pub guarded: bool,

@@ -58,6 +58,8 @@ struct Run {
     promised: Vec<u64>,
     /// For each command in flight, the length of `promised` when it was proposed.
     pending: BTreeMap<u64, usize>,
+    /// When the clients stop writing.
+    busy_until: Nanos,
 }
 
 /// Runs a seed, and returns the number of acknowledged writes.
@@ -105,6 +107,7 @@ impl Run {
             copies: Vec::new(),
             promised: Vec::new(),
             pending: BTreeMap::new(),
+            busy_until: Nanos::MAX,
         }
     }
 
@@ -167,7 +170,7 @@ impl Run {
         let until = self.world.now() + time;
         while let left @ 1.. = until.saturating_sub(self.world.now()) {
             if let Some(node) = self.victim() {
-                if self.rng.chance(100) {
+                if self.rng.chance(100) && self.world.now() < self.busy_until {
                     self.propose(node)?;
                 }
                 if self.rng.chance(20) {
@@ -208,9 +211,13 @@ impl Run {
     /// Waits until `holds` returns `true`, and returns whether it did within `limit`.
     fn wait(&mut self, limit: Nanos, holds: impl Fn(&Self) -> bool) -> Result<bool, Failure> {
         let until = self.world.now() + limit;
+        // Simulated nodes keep only their latest snapshot, so constant writes could make every
+        // attempt to fetch one fail.
+        self.busy_until = self.world.now() + limit / 4;
         while !holds(self) && self.world.now() < until {
             self.pass(100 * MILLI)?;
         }
+        self.busy_until = Nanos::MAX;
         Ok(holds(self))
     }
 

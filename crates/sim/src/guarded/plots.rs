@@ -13,8 +13,9 @@ use {
     std::collections::BTreeSet,
 };
 
-/// The time in which a killed voter must be replaced: its link and the death timeout expire.
-const REPLACEMENT: Nanos = 15 * SECOND;
+/// The time in which a killed voter must be replaced. It covers the loss of its link, the death
+/// timeout, and a second offer of a snapshot.
+const REPLACEMENT: Nanos = 20 * SECOND;
 /// The time allowed for a group to resume or to gather its members.
 const SETTLE: Nanos = 40 * SECOND;
 

@@ -448,8 +448,8 @@ impl Core {
     /// A member of an unsealed lineage still has its log and promised nothing by retiring. It
     /// becomes a follower again, since an election may need its vote. A sealed lineage can commit
     /// nothing more, so after a long wait each writer starts its own lineage from the sealed log.
-    /// Those lineages merge as usual, and operation ids deduplicate their common commands. A guarded
-    /// member waits for an order instead.
+    /// Those lineages merge as usual, and operation ids deduplicate their common commands.
+    /// A guarded member waits for an order instead.
     pub(crate) fn give_up_waiting(&mut self, out: &mut Outputs) -> bool {
         let Role::Retired(retired) = &self.role else {
             return false;
