@@ -16,7 +16,7 @@
 //! | [`snp`] | AMD Secure Encrypted Virtualization with Secure Nested Paging |
 //! | [`cca`] | Arm Confidential Compute Architecture; checked with vectors only |
 //! | [`tsm`] | requesting evidence through the kernel; the only I/O in this crate |
-//! | `testing` | a simulated vendor and its devices; requires the `testing` feature |
+//! | `testing` | a simulated vendor, its devices and its server on loopback; requires the `testing` feature |
 //!
 //! Evidence does not prove that the peer's key has never left the machine. For that, the attested
 //! program must generate the key itself; see [`KeyOrigin`].

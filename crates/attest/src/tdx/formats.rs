@@ -77,19 +77,17 @@ impl Collateral {
     pub fn all_from_json(json: &[u8]) -> Result<Vec<Self>, Refusal> {
         check_size(json, MAX_BUNDLE)?;
         let json = strip_bom_bytes(json).trim_ascii();
-        let unreadable = |why| malformed(format!("the collateral cannot be read: {why}"));
-        let one = |json: &[u8]| {
-            check_size(json, MAX_COLLATERAL)?;
-            Self::new(serde_json::from_slice(json).map_err(unreadable)?)
-        };
         let all = if json.starts_with(b"[") {
-            let all: Vec<&RawValue> = serde_json::from_slice(json).map_err(unreadable)?;
-            let all = all.iter().map(|json| one(json.get().as_bytes()));
+            let all: Vec<&RawValue> =
+                serde_json::from_slice(json).map_err(|why| unreadable(&why))?;
+            let all = all
+                .iter()
+                .map(|json| Self::from_object(json.get().as_bytes()));
             all.collect::<Result<_, _>>()?
         } else if json.starts_with(&[0xff, 0xfe]) || json.starts_with(&[0xfe, 0xff]) {
             return Err(malformed("the collateral is in UTF-16; save it as UTF-8"));
         } else {
-            let object = Object(serde_json::from_slice(json).map_err(unreadable)?);
+            let object = Object(serde_json::from_slice(json).map_err(|why| unreadable(&why))?);
             if object.find(&["tcbInfo", "enclaveIdentity"]).is_some() {
                 return Err(malformed(
                     "this is one answer of Intel's service, and collateral consists of four; \
@@ -103,7 +101,7 @@ impl Collateral {
             }
             match object.find(&["collaterals"]) {
                 Some(bundle) => from_bundle(&Object::of(bundle)?)?,
-                None => vec![one(json)?],
+                None => vec![Self::from_object(json)?],
             }
         };
         if all.is_empty() {
@@ -111,6 +109,17 @@ impl Collateral {
         }
         Ok(all)
     }
+
+    /// Parses only what [`Collateral::to_json`] writes. A small bundle can expand to many families,
+    /// so peers are limited to this form.
+    pub(super) fn from_object(json: &[u8]) -> Result<Self, Refusal> {
+        check_size(json, MAX_COLLATERAL)?;
+        Self::new(serde_json::from_slice(json).map_err(|why| unreadable(&why))?)
+    }
+}
+
+fn unreadable(why: &serde_json::Error) -> Refusal {
+    malformed(format!("the collateral cannot be read: {why}"))
 }
 
 fn check_size(json: &[u8], limit: usize) -> Result<(), Refusal> {

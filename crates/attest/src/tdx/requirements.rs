@@ -34,7 +34,9 @@ pub struct Requirements {
     out_of_date: TimeDelta,
     /// The date of the oldest TCB level that is accepted although it is out of date, and until when.
     levels: Option<(DateTime<Utc>, DateTime<Utc>)>,
-    memory_faults: bool,
+    /// The attributes that a guest must have.
+    required: u64,
+    /// The attributes that a guest may have.
     attributes: u64,
 }
 
@@ -52,7 +54,7 @@ impl Requirements {
         relaunch: false,
         out_of_date: TimeDelta::zero(),
         levels: None,
-        memory_faults: false,
+        required: NO_MEMORY_FAULTS,
         attributes: ALLOWED,
     };
 
@@ -108,7 +110,7 @@ impl Requirements {
     /// private memory, so the measured software must be built to withstand that.
     #[must_use]
     pub const fn allow_memory_faults(mut self) -> Self {
-        self.memory_faults = true;
+        self.required &= !NO_MEMORY_FAULTS;
         self
     }
 
@@ -135,7 +137,7 @@ impl Requirements {
             .derive(self.out_of_date.num_seconds().to_le_bytes())
             .derive(self.attributes.to_le_bytes());
         // These are left out unless they are set, so that the ids of existing policies stay.
-        if self.memory_faults {
+        if self.required & NO_MEMORY_FAULTS == 0 {
             signature = signature.derive("memory faults");
         }
         if let Some(times) = self.levels {
@@ -151,7 +153,7 @@ impl Requirements {
 
     /// Returns whether the quote lacks `SEPT_VE_DISABLE` and is allowed to.
     pub(super) fn excuses_memory_faults(&self, quote: &Quote) -> bool {
-        self.memory_faults && quote.attributes() & NO_MEMORY_FAULTS == 0
+        (self.required | quote.attributes()) & NO_MEMORY_FAULTS == 0
     }
 
     pub(super) fn check_guest(&self, quote: &Quote) -> Result<(), Refusal> {
@@ -166,7 +168,7 @@ impl Requirements {
         if has_service_guest && !self.allows_service_guest() {
             return Err(Refusal::ServiceGuest);
         }
-        if attributes & NO_MEMORY_FAULTS == 0 && !self.memory_faults {
+        if self.required & !attributes & NO_MEMORY_FAULTS != 0 {
             return Err(Refusal::MemoryFaults);
         }
         match attributes & !self.attributes {

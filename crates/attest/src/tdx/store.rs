@@ -156,7 +156,7 @@ impl CollateralStore {
                 return Ok(false);
             }
         }
-        let taken = self.take_offer(Collateral::from_json(json)?, now);
+        let taken = self.take_offer(Collateral::from_object(json)?, now);
         if let Err(Refusal::CollateralFromTheFuture(_)) = taken {
             // The collateral is not valid yet but may be soon. Forget its hash, so that the next
             // offer of the same collateral is not ignored as a duplicate.
@@ -255,7 +255,7 @@ impl CollateralStore {
         let (times, retired): (Vec<_>, Vec<_>) = saved.retired.into_iter().unzip();
         let [own, offered, retired] = [saved.collateral, saved.offered, retired].map(|all| {
             let read = |json: &String| {
-                let collateral = Collateral::from_json(json.as_bytes())?;
+                let collateral = Collateral::from_object(json.as_bytes())?;
                 collateral.check_signatures(&self.anchor)?;
                 Ok(collateral)
             };

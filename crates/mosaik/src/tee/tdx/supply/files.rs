@@ -53,7 +53,9 @@ impl Files {
             let known = before.remove(&file);
             match load_file(&file, known, store) {
                 Ok(read) => {
-                    read.1.iter().for_each(|why| note(&file, why));
+                    for why in &read.1 {
+                        note(&file, why);
+                    }
                     self.read.insert(file, read);
                 }
                 Err(why) => note(&file, &why.to_string()),
