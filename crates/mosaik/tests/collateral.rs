@@ -152,6 +152,23 @@ async fn a_writer_that_opens_before_its_collateral_arrives_votes() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_wait_for_the_first_collateral_instead_of_refusing_each_other() {
+    let (world, (first, second)) = (World::new(), crate::support::two_nodes().await);
+    world.server.set_fault(Some(Fault::Hang));
+    let maps = [&first, &second].map(|node| {
+        world.attest(node);
+        let config = CollectionConfig::default().with_consensus(together(2));
+        Map::<u8, u8>::writer_with_config(node, "map", config.require_ticket(world.policy()))
+    });
+    until("a request hangs", || world.server.requests() > 0).await;
+    world.server.set_fault(None);
+    for map in &maps {
+        within("online", map.when().online()).await;
+        succeeds("it is written", map.insert(1, 1)).await;
+    }
+}
+
 #[tokio::test]
 async fn renewal_brings_revocations_which_outlast_a_restart_without_the_server() {
     let (world, id, [directory]) = (World::new(), network_id(), data_dirs());

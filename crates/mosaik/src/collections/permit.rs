@@ -7,7 +7,7 @@ use {
     crate::{
         discovery::Discovery,
         network::Network,
-        tickets::{Policy, TicketValidator},
+        tickets::{Denial, Policy, TicketValidator},
     },
     core::time::Duration,
     parking_lot::Mutex,
@@ -42,7 +42,10 @@ impl Permit {
         }
         match self.policy.admit_now(&self.discovery.my_info()) {
             Ok(_) => true,
-            Err(why) => matches!(why.label(), "no_collateral" | "collateral_expired"),
+            Err(why) => matches!(
+                why.label(),
+                "undecided" | "no_collateral" | "collateral_expired"
+            ),
         }
     }
 
@@ -54,7 +57,8 @@ impl Permit {
         if self.granted.lock().as_ref().is_some_and(is_fresh) {
             return true;
         }
-        let is_granted = self.policy.admit_now(&self.discovery.my_info()).is_ok();
+        let verdict = self.policy.admit_now(&self.discovery.my_info());
+        let is_granted = verdict.is_ok() || verdict == Err(Denial::UNDECIDED);
         *self.granted.lock() = is_granted.then(Instant::now);
         is_granted
     }

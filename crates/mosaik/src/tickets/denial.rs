@@ -23,6 +23,10 @@ impl Denial {
     pub(super) const MISSING: Self =
         Self::fixed("missing", "the peer has no ticket of the required class");
     pub(crate) const EXPIRED: Self = Self::fixed("expired", "the peer's ticket has expired");
+    /// The validator is fetching what it needs. A [`Policy`](super::Policy) asks again instead of
+    /// refusing the peer, so a validator may say this for a few seconds only.
+    pub(crate) const UNDECIDED: Self =
+        Self::fixed("undecided", "the ticket cannot be verified yet");
 
     /// Creates a denial from a one-word metric label and an explanation for operators. A long
     /// explanation is truncated, since it may contain text from the peer.

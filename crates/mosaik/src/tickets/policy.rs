@@ -36,6 +36,8 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
 /// since a ticket may become valid later, and to all verdicts of validators that do not
 /// report changes.
 const VERDICT_TTL: Duration = Duration::from_secs(2);
+/// How soon a validator is asked again after [`Denial::UNDECIDED`].
+const UNDECIDED_TTL: Duration = Duration::from_millis(50);
 /// Interval at which callers must recheck admitted peers even without a notification, to catch
 /// clock jumps, suspends and unreported validator changes.
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -173,6 +175,16 @@ impl Policy {
 
     /// Returns the verdict on a peer, waiting for the validators if necessary.
     pub(crate) async fn admit(&self, peer: &PeerInfo) -> Verdict {
+        loop {
+            let verdict = self.ask(peer).await;
+            if is_decided(&verdict) {
+                return verdict;
+            }
+            tokio::time::sleep(UNDECIDED_TTL).await;
+        }
+    }
+
+    async fn ask(&self, peer: &PeerInfo) -> Verdict {
         let (to, mut verdict) = oneshot::channel();
         if let Some(known) = self.look_up(peer, Some(to)) {
             return known;
@@ -189,10 +201,11 @@ impl Policy {
     }
 
     /// Blocking version of [`Policy::admit`], for synchronous public APIs. Never call it from the
-    /// library's own tasks.
+    /// library's own tasks. It can return [`Denial::UNDECIDED`], because waiting could block the
+    /// runtime on which the validator's work runs.
     pub(crate) fn admit_now(&self, peer: &PeerInfo) -> Verdict {
         loop {
-            if let Some(known) = self.known(peer) {
+            if let Some(known) = self.look_up(peer, None) {
                 return known;
             }
             let mut state = self.0.state.lock();
@@ -207,12 +220,12 @@ impl Policy {
     /// returns `None`. The caller should ask again after the next [update](Policy::updates) or
     /// [`RECHECK_INTERVAL`], and meanwhile not disconnect a peer that it admitted earlier.
     pub(crate) fn known(&self, peer: &PeerInfo) -> Option<Verdict> {
-        self.look_up(peer, None)
+        self.look_up(peer, None).filter(is_decided)
     }
 
     /// Like [`Policy::known`], but ignores the predicate.
     pub(crate) fn known_by_tickets(&self, peer: &PeerInfo) -> Option<Verdict> {
-        self.look_up_tickets(peer, None)
+        self.look_up_tickets(peer, None).filter(is_decided)
     }
 
     /// Notifies when a verdict may have changed.
@@ -271,6 +284,10 @@ impl Policy {
     }
 }
 
+fn is_decided(verdict: &Verdict) -> bool {
+    *verdict != Err(Denial::UNDECIDED)
+}
+
 impl Inner {
     /// Returns whether the running validation is overdue, and reports that at intervals.
     fn is_stalled(&self, state: &mut State) -> bool {
@@ -296,7 +313,12 @@ impl Inner {
     /// Returns whether a cached verdict can be used without revalidating.
     fn is_fresh(&self, answer: &CachedVerdict, peer: &PeerInfo) -> bool {
         let may_last = !self.needs_polling && self.still_admits(answer, peer);
-        may_last || self.is_current(answer, peer) && answer.cached_at.elapsed() < VERDICT_TTL
+        let ttl = if is_decided(&answer.verdict) {
+            VERDICT_TTL
+        } else {
+            UNDECIDED_TTL
+        };
+        may_last || self.is_current(answer, peer) && answer.cached_at.elapsed() < ttl
     }
 
     /// Returns whether a cached verdict admits the peer and has not expired.
@@ -384,6 +406,7 @@ impl Inner {
                 .is_some_and(|known| known.label() == why.label())
         };
         if let Err(why) = verdict
+            && is_decided(verdict)
             && !was_known(why)
             && !(self.is_optional && *why == Denial::MISSING)
         {

@@ -21,7 +21,7 @@
 //! # Collateral
 //!
 //! The admitting node needs Intel's [`Collateral`] for its peers' processors. It fetches it in the
-//! background when the first peer of a family arrives, which is refused until then, and renews it
+//! background when the first peer of a family arrives, which waits for up to 5 s, and renews it
 //! twice a day. A node with a data directory keeps it there. Missing or expiring collateral is
 //! logged as a warning.
 //!

@@ -40,6 +40,7 @@ impl Attests for Tdx {
                 tracing::debug!(peer = %peer.id().fmt_short(), %why, "collateral rejected");
             }
         }
+        let version = self.collateral().version();
         let admission = self.check(ticket, peer.id().as_bytes(), peer.network_id(), now);
         let needs_collateral = match &admission {
             // This spares parsing the certificates each time an admitted peer is checked again.
@@ -53,7 +54,12 @@ impl Attests for Tdx {
         };
         if needs_collateral {
             let quote = Quote::parse(Ticket::decode(ticket)?.evidence())?;
-            supply.want(&quote, self.collateral().anchor());
+            let is_awaited = supply.want(&quote, self.collateral().anchor());
+            // The collateral may have arrived since the check.
+            let has_arrived = || self.collateral().version() != version;
+            if admission.is_err() && (is_awaited || has_arrived()) {
+                return Err(Denial::UNDECIDED);
+            }
         }
         let admission = admission?;
         Ok(Machine {

@@ -6,6 +6,8 @@ use {
     std::{collections::BTreeMap, time::Instant},
 };
 
+/// How long peers wait for the first attempt. It is half of the default handshake timeout.
+const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The delay after a first failure. It doubles with each further one.
 const MIN_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
@@ -30,6 +32,8 @@ pub(super) struct Schedule {
 struct Wanted {
     used: Instant,
     due: Instant,
+    /// Until when peers wait for the first attempt, if it has not ended.
+    awaited_until: Option<Instant>,
     /// The delay after the last attempt and its error, if it failed.
     failure: Option<(Duration, String)>,
     /// When the last warning was given, and whether the collateral was missing then.
@@ -63,10 +67,17 @@ impl Schedule {
             self.wanted.entry(family).or_insert(Wanted {
                 used: now,
                 due: now,
+                awaited_until: Some(now + MAX_WAIT),
                 failure: None,
                 warned: None,
             });
         }
+    }
+
+    /// Returns whether peers should wait for the family's collateral instead of being refused.
+    pub(super) fn is_awaited(&self, family: Family, now: Instant) -> bool {
+        let until = self.wanted.get(&family).and_then(|it| it.awaited_until);
+        until.is_some_and(|until| now < until)
     }
 
     /// Forgets delays and errors, because the server has changed.
@@ -94,7 +105,7 @@ impl Schedule {
     pub(super) fn succeeded(&mut self, family: Family, left: Duration, now: Instant) {
         if let Some(wanted) = self.wanted.get_mut(&family) {
             wanted.due = now + (left / 2).clamp(MIN_DELAY, RENEWAL_INTERVAL);
-            wanted.failure = None;
+            (wanted.failure, wanted.awaited_until) = (None, None);
         }
     }
 
@@ -110,6 +121,7 @@ impl Schedule {
             let last = wanted.failure.as_ref();
             let delay = last.map_or(MIN_DELAY, |(last, _)| MAX_RETRY_DELAY.min(*last * 2));
             (wanted.due, wanted.failure) = (now + delay, Some((delay, error)));
+            wanted.awaited_until = None;
         }
     }
 

@@ -102,14 +102,17 @@ impl Supply {
     }
 
     /// Starts looking after the collateral of the quote's family, if a genuine processor signed the
-    /// quote. Anybody can write any family into a forged one.
-    pub(in crate::tee::tdx) fn want(&self, quote: &Quote, anchor: &TrustAnchor) {
-        if let Ok(family) = quote.check_origin(anchor).and_then(|()| quote.family())
-            && !self.touch(family)
-        {
-            self.schedule.lock().want(family, Instant::now());
+    /// quote. Anybody can write any family into a forged one. Returns whether to wait for it.
+    pub(in crate::tee::tdx) fn want(&self, quote: &Quote, anchor: &TrustAnchor) -> bool {
+        let Ok(family) = quote.check_origin(anchor).and_then(|()| quote.family()) else {
+            return false;
+        };
+        let (mut schedule, now) = (self.schedule.lock(), Instant::now());
+        if !schedule.touch(family, now) {
+            schedule.want(family, now);
             self.wake.notify_one();
         }
+        schedule.is_awaited(family, now)
     }
 
     async fn work(self: Arc<Self>, store: CollateralStore) {
