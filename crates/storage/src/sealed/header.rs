@@ -23,7 +23,7 @@ pub(super) struct Run {
 pub(super) struct Header {
     /// Identifies the process that wrote the header.
     pub(super) writer: Id,
-    /// Grows with each change.
+    /// Grows with each header that the process writes.
     pub(super) version: u64,
     /// Oldest first.
     pub(super) runs: Vec<Run>,

@@ -8,11 +8,12 @@
 //! algorithm; both come from the [`Cipher`].
 
 mod header;
+mod seal;
 mod store;
 
 pub use store::Sealed;
 
-use bytes::Bytes;
+use {bytes::Bytes, mosaik_protocol::store::StoreError};
 
 /// Authenticated encryption with associated data.
 pub trait Cipher: Send + Sync {
@@ -36,6 +37,13 @@ pub enum CipherError {
     /// The record was altered, or was sealed with another key or context.
     #[error("the record was altered or belongs elsewhere")]
     NotAuthentic,
+}
+
+impl CipherError {
+    /// Returns whether a [`Sealed`] store has refused a record because of this error.
+    pub fn has_caused(self, error: &StoreError) -> bool {
+        matches!(error, StoreError::Corrupt { what, .. } if *what == self.to_string())
+    }
 }
 
 /// The first byte of a sealed hard state. No version of the plain format starts with it.

@@ -278,7 +278,7 @@ fn accept(forged: &Content, cipher: &Arc<Tags>) -> Option<Result<Content, StoreE
     Some(opened.and_then(|_| Content::read(&mut store)))
 }
 
-// Guarantees: Z3
+// Guarantees: A2
 #[test]
 fn records_of_different_histories_cannot_be_combined() {
     let (mut accepted, mut refused) = (0, 0);
@@ -340,7 +340,7 @@ fn records_of_different_histories_cannot_be_combined() {
     assert!(accepted > 500 && refused > 2_000, "{accepted} {refused}");
 }
 
-// Guarantees: Z3
+// Guarantees: A2
 #[test]
 fn a_changed_moved_or_plain_record_is_refused() {
     let (mut rng, cipher) = (Prng::new(1), Arc::default());
@@ -385,7 +385,7 @@ fn a_changed_moved_or_plain_record_is_refused() {
     assert!(checked > 100, "{checked}");
 }
 
-// Guarantees: Z4
+// Guarantees: A3
 #[test]
 fn a_process_notices_that_its_own_writes_were_rolled_back() {
     for seed in 0..200 {
@@ -417,6 +417,33 @@ fn a_process_notices_that_its_own_writes_were_rolled_back() {
         assert!(
             error.to_string().contains("rolled back"),
             "seed {seed}: {error}"
+        );
+    }
+}
+
+// Guarantees: A3
+#[test]
+fn a_process_notices_a_hidden_log_and_its_state_from_before_a_reset() {
+    for seed in 0..200 {
+        let (mut rng, cipher) = (Prng::new(seed), Arc::default());
+        let mut guest = Guest::start(MemoryStore::default(), MemoryStore::default(), &cipher, 0);
+        (0..12).for_each(|_| guest.step(&mut rng));
+        let state = guest.model.load(GROUP).expect("loaded").expect("there");
+        if seed % 2 == 0 {
+            let earlier = guest.disk.get().clone();
+            guest.write(WriteBatch::new(GROUP).remove().create(Incarnation(2)));
+            (0..rng.below(3)).for_each(|_| guest.step(&mut rng));
+            *guest.disk.get() = earlier;
+        } else if state.last.index > state.snapshot.map_or(0, |it| it.last.index) {
+            let hide = WriteBatch::new(GROUP).compact_through(state.last.index);
+            guest.disk.write(hide).expect("written");
+        } else {
+            continue;
+        }
+        let opened = guest.sealed.open(GROUP, Incarnation(1));
+        assert!(
+            matches!(opened, Err(StoreError::Corrupt { .. })),
+            "seed {seed}: {opened:?}"
         );
     }
 }
