@@ -17,8 +17,9 @@ use {
 /// ```
 /// use mosaik_attest::tdx::Tdx;
 ///
-/// # let (kernel, files) = ("00".repeat(48), "11".repeat(48));
+/// # let [firmware, kernel, files] = ["00", "11", "22"].map(|byte| byte.repeat(48));
 /// let policy = Tdx::new()
+///     .require_mrtd(firmware.as_str())
 ///     .require_rtmr1(kernel.as_str())
 ///     .require_rtmr2(files.as_str());
 /// ```

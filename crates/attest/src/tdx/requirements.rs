@@ -34,8 +34,6 @@ pub struct Requirements {
     out_of_date: TimeDelta,
     /// The date of the oldest TCB level that is accepted although it is out of date, and until when.
     levels: Option<(DateTime<Utc>, DateTime<Utc>)>,
-    /// The attributes that a guest must have.
-    required: u64,
     /// The attributes that a guest may have.
     attributes: u64,
 }
@@ -54,7 +52,6 @@ impl Requirements {
         relaunch: false,
         out_of_date: TimeDelta::zero(),
         levels: None,
-        required: NO_MEMORY_FAULTS,
         attributes: ALLOWED,
     };
 
@@ -106,14 +103,6 @@ impl Requirements {
         self
     }
 
-    /// Accepts guests without `SEPT_VE_DISABLE`. Their host can raise an exception at any access to
-    /// private memory, so the measured software must be built to withstand that.
-    #[must_use]
-    pub const fn allow_memory_faults(mut self) -> Self {
-        self.required &= !NO_MEMORY_FAULTS;
-        self
-    }
-
     /// Accepts guests to which **any** service guest (service TD) is bound. The host chooses the
     /// service guest, and the policy does not check it. Migratable guests are still refused.
     #[must_use]
@@ -136,10 +125,7 @@ impl Requirements {
             .derive(flags)
             .derive(self.out_of_date.num_seconds().to_le_bytes())
             .derive(self.attributes.to_le_bytes());
-        // These are left out unless they are set, so that the ids of existing policies stay.
-        if self.required & NO_MEMORY_FAULTS == 0 {
-            signature = signature.derive("memory faults");
-        }
+        // This is left out unless it is set, so that the ids of existing policies stay.
         if let Some(times) = self.levels {
             let [dated, until] = <[_; 2]>::from(times).map(|time| time.timestamp().to_le_bytes());
             signature = signature.derive("levels").derive(dated).derive(until);
@@ -149,11 +135,6 @@ impl Requirements {
 
     pub(super) const fn allows_service_guest(&self) -> bool {
         self.attributes & SERVICE_GUEST != 0
-    }
-
-    /// Returns whether the quote lacks `SEPT_VE_DISABLE` and is allowed to.
-    pub(super) fn excuses_memory_faults(&self, quote: &Quote) -> bool {
-        (self.required | quote.attributes()) & NO_MEMORY_FAULTS == 0
     }
 
     pub(super) fn check_guest(&self, quote: &Quote) -> Result<(), Refusal> {
@@ -168,7 +149,7 @@ impl Requirements {
         if has_service_guest && !self.allows_service_guest() {
             return Err(Refusal::ServiceGuest);
         }
-        if self.required & !attributes & NO_MEMORY_FAULTS != 0 {
+        if attributes & NO_MEMORY_FAULTS == 0 {
             return Err(Refusal::MemoryFaults);
         }
         match attributes & !self.attributes {

@@ -21,19 +21,17 @@ use {
 const GENERATION_SIZE: usize = 512;
 
 /// The default `dcap-qvl` configuration, with a cache of valid signatures added.
-///
-/// With `IS_PATCHED`, it verifies a quote that [`with_sept_ve_disable`] has changed.
-pub(super) struct CachingVerifier<const IS_PATCHED: bool>;
+pub(super) struct CachingVerifier;
 
-impl<const IS_PATCHED: bool> Config for CachingVerifier<IS_PATCHED> {
+impl Config for CachingVerifier {
     type Crypto = Self;
     type SigEncoder = DerSigEncoder;
     type X509 = X509CertBackend;
 }
 
-impl<const IS_PATCHED: bool> CryptoProvider for CachingVerifier<IS_PATCHED> {
+impl CryptoProvider for CachingVerifier {
     fn sig_algo() -> &'static dyn SignatureVerificationAlgorithm {
-        if IS_PATCHED { &Unpatching } else { &EcdsaP256 }
+        &EcdsaP256
     }
 
     fn sha256(data: &[u8]) -> [u8; 32] {
@@ -78,54 +76,6 @@ impl SignatureVerificationAlgorithm for EcdsaP256 {
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         RingCrypto::sig_algo().signature_alg_id()
-    }
-}
-
-/// Returns a copy of a TDX quote, or of its signed part, with the attribute `SEPT_VE_DISABLE` set
-/// to `value`. Returns `None` for every other message that verification checks a signature of:
-/// certificates, lists and JSON begin differently, and the enclave's report is shorter.
-///
-/// `dcap-qvl` rejects quotes without the attribute and has no option to allow them. It is given a
-/// copy with the attribute, and [`Unpatching`] checks the signature against the original.
-pub(super) fn with_sept_ve_disable(quote: &[u8], value: bool) -> Option<Vec<u8>> {
-    const SHORTEST: usize = 48 + 584;
-    const MASK: u8 = 1 << 4;
-    let body = match quote.get(..SHORTEST)? {
-        [4, 0, 2, 0, 0x81, 0, 0, 0, ..] => 48,
-        [5, 0, 2, 0, 0x81, 0, 0, 0, ..] => 48 + 6,
-        _ => return None,
-    };
-    let mut copy = quote.to_vec();
-    // The attributes follow 120 bytes about the TDX module, and this one is their bit 28.
-    let byte = &mut copy[body + 120 + 3];
-    *byte = if value { *byte | MASK } else { *byte & !MASK };
-    Some(copy)
-}
-
-#[derive(Debug)]
-struct Unpatching;
-
-impl SignatureVerificationAlgorithm for Unpatching {
-    fn verify_signature(
-        &self,
-        public_key: &[u8],
-        message: &[u8],
-        signature: &[u8],
-    ) -> Result<(), InvalidSignature> {
-        let original = with_sept_ve_disable(message, false);
-        EcdsaP256.verify_signature(
-            public_key,
-            original.as_deref().unwrap_or(message),
-            signature,
-        )
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        EcdsaP256.public_key_alg_id()
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        EcdsaP256.signature_alg_id()
     }
 }
 

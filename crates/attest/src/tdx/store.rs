@@ -81,7 +81,7 @@ impl CollateralStore {
         if let TrustAnchor::Test(_) = anchor {
             tracing::warn!(
                 root = %anchor.fingerprint(),
-                "a TEST ROOT is trusted for attestation: whoever has its key can forge any evidence"
+                "a TEST ROOT is trusted for attestation: anyone with its key can forge any evidence"
             );
         }
         Self {
@@ -120,6 +120,7 @@ impl CollateralStore {
     /// Fails if the collateral does not chain to the trust anchor, is not valid at `now` or has a
     /// lower evaluation number than collateral that was added before. In the last case its
     /// revocation lists are still taken if they are newer.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn add(&self, collateral: Collateral, now: DateTime<Utc>) -> Result<bool, Refusal> {
         collateral.check_time(now)?;
         self.check(&collateral)?;

@@ -4,7 +4,7 @@ use {
     super::{
         Collateral, Measurements, Quote, Requirements, TrustAnchor,
         explain::{check_signature, explain},
-        signatures::{CachingVerifier, with_sept_ve_disable},
+        signatures::CachingVerifier,
     },
     crate::Refusal,
     chrono::{DateTime, Utc},
@@ -63,20 +63,10 @@ pub(super) fn verify_with_history(
     // Let `dcap-qvl` check only signatures, dates, revocation and TCB levels. The remaining checks
     // follow below, where they produce typed refusals.
     let everything = QuotePolicy::claims_only(seconds);
-    let verifier = QuoteVerifier::<CachingVerifier<false>>::new_with_config(anchor.der().to_vec())
+    let verifier = QuoteVerifier::<CachingVerifier>::new_with_config(anchor.der().to_vec())
         .allow_service_td(requirements.allows_service_guest());
-    let is_excused = requirements.excuses_memory_faults(quote);
-    let patched = is_excused.then(|| with_sept_ve_disable(quote.as_bytes(), true));
-    let source = collateral.source();
-    let claims = match patched.flatten() {
-        Some(patched) => (verifier.with_config::<CachingVerifier<true>>()).verify_with_policy(
-            &patched,
-            source,
-            seconds,
-            &everything,
-        ),
-        None => verifier.verify_with_policy(quote.as_bytes(), source, seconds, &everything),
-    };
+    let claims =
+        verifier.verify_with_policy(quote.as_bytes(), collateral.source(), seconds, &everything);
     let claims = claims.map_err(|why| {
         explain(
             quote,

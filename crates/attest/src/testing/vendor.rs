@@ -514,21 +514,17 @@ mod tests {
     }
 
     #[test]
-    fn service_guests_and_memory_faults_are_allowed_individually() {
+    fn allowing_a_service_guest_allows_nothing_else() {
         let (vendor, now) = (Vendor::new(), Utc::now());
         let collateral = vendor.publish(&Publication::at(now));
         let service = || Requirements::DEFAULT.allow_service_guest();
-        let faults = Requirements::DEFAULT.allow_memory_faults();
-        let both = || service().allow_memory_faults();
         for (attributes, requirements, expected) in [
             (1 << 28, Requirements::DEFAULT, Err(Refusal::ServiceGuest)),
-            (1 << 28, faults, Err(Refusal::ServiceGuest)),
             (1 << 28, service(), Ok(1 << 28)),
             (1 << 28 | 1 << 17, service(), Ok(1 << 28 | 1 << 17)),
             (0, service(), Err(Refusal::MemoryFaults)),
-            (0, both(), Ok(0)),
-            (1 << 29, both(), Err(Refusal::Migratable)),
-            (1, both(), Err(Refusal::Debug)),
+            (1 << 29, service(), Err(Refusal::Migratable)),
+            (1, service(), Err(Refusal::Debug)),
         ] {
             let quote = quote_with_service_guest(&vendor, attributes);
             let claims = verify(&quote, &collateral, &vendor.anchor(), now, &requirements);

@@ -387,32 +387,6 @@ fn bundles_are_read_and_other_files_are_named() {
 }
 
 #[test]
-fn a_guest_that_may_lack_sept_ve_disable_must_still_sign_its_attributes() {
-    let vendor = Vendor::new();
-    let collateral = vendor.publish(&set(17, start()));
-    let requirements = Requirements::DEFAULT.allow_memory_faults();
-    let check = |quote: &[u8]| {
-        let quote = Quote::parse(quote)?;
-        let claims = verify(
-            &quote,
-            &collateral,
-            &vendor.anchor(),
-            start(),
-            &requirements,
-        );
-        claims.map(|claims| claims.attributes)
-    };
-    for attributes in [0, 1 << 28] {
-        let mut quote = vendor.device().with_attributes(attributes).quote(&[0; 64]);
-        assert_eq!(check(&quote), Ok(attributes));
-        quote[48 + 123] ^= 1 << 4;
-        assert_eq!(check(&quote), Err(Refusal::Signature));
-    }
-    let forged = Vendor::new().device().with_attributes(0).quote(&[0; 64]);
-    assert_eq!(check(&forged), Err(Refusal::QuoteIssuer));
-}
-
-#[test]
 fn only_a_name_or_a_predecessor_changes_how_a_policy_is_signed() {
     let simple = || Tdx::new().require_mrtd([1; 48]);
     let requirements = Requirements::DEFAULT.allow_out_of_date_for(TimeDelta::days(30));
@@ -444,7 +418,6 @@ fn only_a_name_or_a_predecessor_changes_how_a_policy_is_signed() {
         simple().named("b"),
         simple().named("a").with_collateral(test()),
         simple().succeeding(simple()).with_collateral(test()),
-        allowing(Requirements::DEFAULT.allow_memory_faults()),
         allowing(Requirements::DEFAULT.allow_service_guest()),
         allowing(Requirements::DEFAULT.allow_levels_since(start(), day(1))),
     ]

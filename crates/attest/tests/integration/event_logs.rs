@@ -7,7 +7,12 @@ use {
 
 /// Returns a binary log with one event for RTMR1, whose data ends in zeros.
 fn table(digest: Measurement) -> Vec<u8> {
-    let words = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|word| word.to_le_bytes()));
+    let words = |words: &[u32]| {
+        words
+            .iter()
+            .flat_map(|word| word.to_le_bytes())
+            .collect::<Vec<_>>()
+    };
     [
         &words(&[1, 3, 0, 0, 0, 0, 0, 33])[..],
         b"Spec ID Event03\0",

@@ -1,8 +1,8 @@
 //! Verifies evidence from a simulated vendor, and predicts measurements.
 
-mod event_logs;
 mod channels;
 mod collateral;
+mod event_logs;
 mod measured;
 mod snp;
 mod tdx_refusals;
