@@ -93,6 +93,11 @@ fn sockets(address: &EndpointAddr) -> BTreeSet<SocketAddr> {
 async fn wake(links: &Links, slept: Duration) {
     if slept >= LONG_PAUSE_THRESHOLD {
         links.end_dead(PING_TIMEOUT).await;
+        // Packets that were queued during the pause make a dead connection look alive once.
+        let again = links.clone();
+        links.tasks().spawn(async move {
+            again.end_dead(PING_TIMEOUT).await;
+        });
     }
     links.try_again();
     let Some(endpoint) = links.endpoint() else {
