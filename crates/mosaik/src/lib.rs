@@ -57,6 +57,8 @@ pub mod tee;
 pub mod tickets;
 mod transport;
 mod util;
+#[cfg(feature = "zones")]
+pub mod zones;
 
 #[cfg(feature = "tee")]
 pub use tee::snp::NetworkSnpExt;

@@ -2,9 +2,10 @@
 
 use {
     crate::support::{
+        groups::together,
         isolated, named_consumer, network_id, node, node_knowing,
         raw::{self, MOSAIK},
-        start_node, succeeds, until, within,
+        start_node, succeeds, two_nodes, until, within,
     },
     chrono::{TimeDelta, Utc},
     futures::{FutureExt, StreamExt, future::join_all},
@@ -282,6 +283,36 @@ async fn a_call_waits_for_the_quote_instead_of_being_rejected() {
     };
     let (answer, ()) = tokio::join!(succeeds("an answer", caller.call(7)), quotes);
     assert_eq!(answer, 7);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_of_a_group_wait_for_each_others_quotes() {
+    let ((device, policy), (first, second)) = (hardware(), two_nodes().await);
+    let policies = [&first, &second].map(|node| {
+        let device = device.vendor().device().with_quote_time(seconds(1) / 2);
+        node.tdx().with_source(device).install_own_ticket().unwrap();
+        node.tdx().challenge(policy.clone())
+    });
+    for (node, other) in [(&first, &second), (&second, &first)] {
+        node.discovery().feed(other.discovery().me());
+    }
+    let groups = [&first, &second]
+        .into_iter()
+        .zip(policies)
+        .map(|(node, policy)| {
+            let group = node
+                .groups()
+                .with_key("guests")
+                .with_consensus_config(together(2));
+            group.require_ticket(policy).join()
+        });
+    let groups: Vec<_> = groups.collect();
+    let online = join_all(groups.iter().map(|group| group.when().online()));
+    tokio::select! {
+        _ = within("the group forms", online) => {}
+        _ = groups[0].when().refused() => panic!("the first member was refused"),
+        _ = groups[1].when().refused() => panic!("the second member was refused"),
+    }
 }
 
 #[tokio::test]

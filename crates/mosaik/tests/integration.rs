@@ -26,3 +26,5 @@ mod snp;
 mod streams;
 mod support;
 mod tickets;
+#[cfg(all(feature = "zones", feature = "tee-testing"))]
+mod zones;

@@ -21,7 +21,9 @@ const LAYERS: &[&[&str]] = &[
     &["collections"],
     &["ext"],
     &["deployments"],
-    &["tee", "declare", "fuzzing"],
+    &["tee", "declare"],
+    &["zones"],
+    &["fuzzing"],
     &["lib"],
 ];
 

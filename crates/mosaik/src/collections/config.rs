@@ -79,9 +79,14 @@ impl CollectionConfig {
 }
 
 /// Warns if `consensus` allows a split brain, once per process for each consequence `what`.
-pub(super) fn warn_if_split_brain_possible(consensus: &ConsensusConfig, what: &'static str) {
+/// A zone (`is_guarded`) starts each collection only once.
+pub(super) fn warn_if_split_brain_possible(
+    consensus: &ConsensusConfig,
+    is_guarded: bool,
+    what: &'static str,
+) {
     static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-    if consensus.min_voters < 2 && WARNED.lock().insert(what) {
+    if consensus.min_voters < 2 && !is_guarded && WARNED.lock().insert(what) {
         tracing::warn!(
             "{what}: set `min_voters` to more than half of all writers' nodes, so that writers that \
              cannot see each other do not begin two collections"
@@ -196,9 +201,10 @@ mod tests {
         };
         tracing::subscriber::with_default(logger.finish(), || {
             for _ in 0..3 {
-                warn_if_split_brain_possible(&voters(1), "first risk");
-                warn_if_split_brain_possible(&voters(1), "second risk");
-                warn_if_split_brain_possible(&voters(2), "no risk");
+                warn_if_split_brain_possible(&voters(1), false, "first risk");
+                warn_if_split_brain_possible(&voters(1), false, "second risk");
+                warn_if_split_brain_possible(&voters(2), false, "no risk");
+                warn_if_split_brain_possible(&voters(1), true, "no risk");
             }
         });
         let log = fs::read_to_string(path).unwrap();

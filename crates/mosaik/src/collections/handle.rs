@@ -180,7 +180,7 @@ macro_rules! single {
                 config: CollectionConfig,
                 role: Role,
             ) -> Self {
-                $kind::check_config(role, &config);
+                $kind::check_config(network, role, &config);
                 let opening = Opening::new(store, config);
                 let of = (type_names::rough::<T>(), Schema::of::<T>());
                 Self {

@@ -10,6 +10,7 @@ use {
     },
     core::time::Duration,
     iroh::endpoint::ApplicationClose,
+    mosaik_primitives::Limits,
 };
 
 #[derive(Clone)]
@@ -55,6 +56,12 @@ impl Admission {
         let (members, writers) = (self.members.admit(peer), self.writers.admit(peer));
         // Discard the results: the policies cache them, and `Admission::of` reads them from there.
         drop(tokio::join!(members, writers));
+    }
+
+    /// Like [`Admission::asked`], but also waits a few seconds for a challenge to be answered.
+    pub(crate) async fn answered(&self, peer: &PeerInfo, limits: &Limits) {
+        let members = self.members.admit_when_decided(peer, limits);
+        drop(tokio::join!(members, self.writers.admit(peer)));
     }
 
     /// Returns how long until the tickets must be checked again: when they expire, but no later

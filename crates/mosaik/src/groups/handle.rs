@@ -103,6 +103,11 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.leadership.borrow().leader
     }
 
+    /// Returns whether the group is in a trust zone.
+    pub(crate) fn is_guarded(&self) -> bool {
+        self.0.is_guarded
+    }
+
     /// Returns this node's bonds: its authenticated sessions with other members of the group.
     pub fn bonds(&self) -> Bonds<M> {
         self.0.shared.bonds.bonds()

@@ -18,6 +18,7 @@ use {
         replica::{MachineFactory, Outlet, Replica},
         setup::{Join, Shared, SharedGuard},
         status::is_forming,
+        store::NodeStore,
         sync::LogReplaySync,
         token_floor::TokenFloor,
         warden::Warden,
@@ -31,11 +32,9 @@ use {
     core::{any::Any, fmt, time::Duration},
     mosaik_primitives::ShortFmtExt,
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
-    mosaik_storage::DiskStore,
     parking_lot::Mutex,
     std::{
         collections::HashMap,
-        path::Path,
         sync::{
             Arc, Weak,
             atomic::{AtomicU32, Ordering},
@@ -154,6 +153,24 @@ impl Overview {
         group.remove_member(peer).await
     }
 
+    /// Returns how many voters can fail, counting only `me` and those that it is connected to.
+    /// Unlike the leader's figure, this never includes a voter that died before `me` started.
+    #[cfg(feature = "zones")]
+    pub(crate) fn can_lose(&self, me: &PeerId) -> u32 {
+        let (status, bonds) = (
+            self.shared.status.lock().clone(),
+            self.shared.bonds.bonds::<super::NoOp>(),
+        );
+        let is_alive = |peer: &PeerId| peer == me || bonds.contains_peer(peer);
+        let alive = status
+            .voters()
+            .filter(|voter| is_alive(&voter.peer))
+            .count();
+        let spare = alive.saturating_sub(status.voters().count() / 2 + 1) as u32;
+        let confirmed = status.can_lose.filter(|_| status.is_membership_committed);
+        spare.min(confirmed.unwrap_or(0))
+    }
+
     /// See [`Group::recover`].
     pub(crate) fn recover(&self) {
         if self.is_guarded {
@@ -188,11 +205,12 @@ impl Groups {
         discovery: &Discovery,
         config: Config,
         departure_window: Duration,
-        store: Option<DiskStore>,
-        data_dir: Option<&Path>,
+        store: Option<NodeStore>,
         warden: Option<Arc<dyn Warden>>,
     ) -> Self {
         let durable = store.is_some();
+        let data_dir = store.as_ref().map(|store| store.inner().directory());
+        let token_floor = data_dir.and_then(TokenFloor::open).map(Arc::new);
         let inbox = Arc::<Inbox>::default();
         let slots = Arc::<AtomicU32>::default();
         let driver = Driver::new(
@@ -218,7 +236,7 @@ impl Groups {
             departure_window,
             durable,
             warden,
-            token_floor: data_dir.and_then(TokenFloor::open).map(Arc::new),
+            token_floor,
             joined: Mutex::default(),
             joins: watch::Sender::new(false),
         }))
@@ -259,7 +277,7 @@ impl Groups {
     /// Passes the owner's order to this node's member of `group`: unless it finds a leader, it
     /// continues from the best log in reach, or bootstraps the group if there is none. Returns
     /// `false` if this node does not run the group.
-    #[cfg_attr(not(feature = "zones"), allow(dead_code))]
+    #[cfg(feature = "zones")]
     pub(crate) fn recover_by_order(&self, group: &GroupId) -> bool {
         let joined = self.0.joined.lock();
         let running = joined.get(group).filter(|joined| joined.live().is_some());

@@ -14,7 +14,7 @@ use {
         metrics::Metrics,
         results::Awaited,
         status::{GroupStatus, Role},
-        store::Saved,
+        store::{NodeStore, Saved},
         when::{Leadership, Progress},
     },
     crate::{transport::close::Cancelled, util::PeerId},
@@ -24,7 +24,6 @@ use {
     mosaik_protocol::consensus::{
         self, CommittedEntry, LogIndex, Member, Outcome, ReadOutcome, SnapshotMeta,
     },
-    mosaik_storage::DiskStore,
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock},
     tokio::sync::{broadcast, watch},
@@ -95,7 +94,7 @@ pub(crate) struct SaveRequest {
     slot: Slot,
     attempt: u64,
     pub(crate) group: Digest,
-    store: Option<DiskStore>,
+    store: Option<NodeStore>,
     inbox: Arc<Inbox>,
     saved: Result<Saved, SaveError>,
 }
@@ -104,7 +103,7 @@ impl SaveRequest {
     pub(crate) const fn new(
         (slot, attempt): (Slot, u64),
         group: Digest,
-        store: DiskStore,
+        store: NodeStore,
         inbox: Arc<Inbox>,
     ) -> Self {
         Self {
@@ -118,7 +117,7 @@ impl SaveRequest {
     }
 
     /// Takes the store handle. Drop it before reporting the result, so that the store can close.
-    pub(crate) const fn take_store(&mut self) -> Option<DiskStore> {
+    pub(crate) const fn take_store(&mut self) -> Option<NodeStore> {
         self.store.take()
     }
 
@@ -141,7 +140,7 @@ impl Drop for SaveRequest {
 }
 
 pub(crate) struct StoredState {
-    pub(crate) store: DiskStore,
+    pub(crate) store: NodeStore,
     pub(crate) group: Digest,
     pub(crate) chunks: u32,
     /// The state reflects at least the entries up to this index.

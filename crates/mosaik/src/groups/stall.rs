@@ -100,8 +100,7 @@ impl fmt::Display for Stall {
             return write!(
                 f,
                 "no reachable member has its state, and the zone does not permit it to start empty. \
-                 Start or reconnect its members. If they are gone for good, or if the zone is new, \
-                 {remedy}"
+                 Start or reconnect its members. If they are gone for good, {remedy}"
             );
         }
         if self.missing.is_empty() {

@@ -4,11 +4,11 @@
 //! after the clock was set back, this bound keeps its new tokens above its old ones.
 
 use {
+    crate::util::replace_file,
     core::sync::atomic::{AtomicU64, Ordering},
     parking_lot::Mutex,
     std::{
-        fs::{self, File},
-        io::{self, Write},
+        fs, io,
         path::{Path, PathBuf},
     },
 };
@@ -63,15 +63,7 @@ impl TokenFloor {
             return Ok(());
         }
         let wanted = self.wanted.load(Ordering::Acquire);
-        let path = self.directory.join(FILE);
-        let staged = path.with_extension("new");
-        let mut file = File::create(&staged)?;
-        writeln!(file, "{wanted}")?;
-        mosaik_storage::sync_file(&file)?;
-        fs::rename(staged, path)?;
-        if cfg!(unix) {
-            mosaik_storage::sync_file(&File::open(&self.directory)?)?;
-        }
+        replace_file(&self.directory.join(FILE), format!("{wanted}\n").as_bytes())?;
         self.stored.store(wanted, Ordering::Release);
         Ok(())
     }

@@ -4,11 +4,14 @@ use {
     super::{error::Error, handle::Network, identity, relay, store::DamagedData},
     crate::{
         discovery::{self, Validators},
-        functions, groups, streams,
+        functions,
+        groups::{self, NodeStore, Warden},
+        streams,
         tickets::TicketValidator,
         transport::Preset,
         util::NetworkId,
     },
+    core::fmt,
     iroh::{RelayMode, SecretKey},
     mosaik_primitives::Limits,
     rustls_pki_types::CertificateDer,
@@ -51,9 +54,27 @@ pub struct NetworkConfig {
     pub limits: Limits,
     /// The validators that every peer must satisfy.
     pub(super) validators: Validators,
+    /// Whether `secret_key` was generated at this start, and is stored nowhere.
+    pub(super) is_key_ephemeral: bool,
+    /// Set for the network of a zone.
+    pub(super) guard: Option<Guard>,
     /// The address at which metrics are served over HTTP.
     #[cfg(feature = "prometheus")]
     pub prometheus_addr: Option<SocketAddr>,
+}
+
+/// What protects the groups of a zone from the host.
+#[derive(Clone)]
+pub(crate) struct Guard {
+    pub(crate) warden: Arc<dyn Warden>,
+    /// Takes the place of a data directory, which would hold the node's key and a control socket.
+    pub(crate) store: Option<NodeStore>,
+}
+
+impl fmt::Debug for Guard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Guard").finish_non_exhaustive()
+    }
 }
 
 /// Builds a [`Network`]. Only the network id is required.
@@ -235,6 +256,8 @@ impl NetworkBuilder {
                 None => Vec::new(),
             },
             addresses: self.addresses,
+            is_key_ephemeral: self.secret_key.is_none() && self.data_dir.is_none(),
+            guard: None,
             secret_key: match (self.secret_key, &self.data_dir) {
                 (Some(key), _) => key,
                 (None, Some(directory)) => identity::load(directory).map_err(Error::DataDir)?,

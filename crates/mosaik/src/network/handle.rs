@@ -31,6 +31,7 @@ use {
     },
     core::time::Duration,
     iroh::RelayMode,
+    mosaik_storage::Sealed,
     std::{
         net::SocketAddr,
         path::{Path, PathBuf},
@@ -182,15 +183,18 @@ impl Network {
         }
         let streams = Streams::start(&links, &discovery, streams_config);
         let functions = Functions::start(&links, &discovery, functions_config);
-        let store = opened.as_ref().map(|opened| opened.store.clone());
+        let plain = opened
+            .as_ref()
+            .map(|opened| Sealed::new(opened.store.clone(), None));
+        let guard = config.guard.clone();
+        let (store, warden) = guard.map_or((plain, None), |it| (it.store, Some(it.warden)));
         let groups = Groups::start(
             &links,
             &discovery,
             groups_config,
             departure_window,
             store,
-            config.data_dir.as_deref(),
-            None,
+            warden,
         );
         let set_aside = opened.as_ref().and_then(|opened| opened.set_aside.clone());
         super::control::start(&links, &groups, opened);

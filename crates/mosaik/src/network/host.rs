@@ -30,9 +30,11 @@ impl Host {
     /// Lists a node until its tasks are cancelled.
     pub(super) fn register(config: &NetworkConfig, tasks: &Tasks) {
         let absolute = |path: PathBuf| path::absolute(&path).unwrap_or(path);
+        let store = config.guard.as_ref().and_then(|guard| guard.store.as_ref());
+        let of_zone = store.map(|store| store.inner().directory().to_owned());
         let host = Arc::new(Self {
             preset: config.preset,
-            data_dir: config.data_dir.clone().map(absolute),
+            data_dir: config.data_dir.clone().map(absolute).or(of_zone),
             tasks: tasks.clone(),
         });
         let mut running = RUNNING.lock();

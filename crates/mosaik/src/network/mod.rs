@@ -21,6 +21,9 @@ mod shutdown;
 mod status;
 mod store;
 
+#[cfg(feature = "zones")]
+pub(crate) use {builder::Guard, store::open_strictly};
+
 pub use {
     crate::{
         transport::{CloseReason, LinkError, PeerPath, Preset, UnknownPreset},

@@ -65,6 +65,15 @@ pub(super) async fn open(
     opened.map_err(Error::DataDir)?
 }
 
+/// Opens the store of a data directory, and refuses a damaged one.
+#[cfg(feature = "zones")]
+pub(crate) async fn open_strictly(
+    directory: PathBuf,
+    network: NetworkId,
+) -> Result<DiskStore, Error> {
+    Ok(open(directory, DamagedData::Refuse, network).await?.store)
+}
+
 fn open_now(
     directory: PathBuf,
     damaged: DamagedData,

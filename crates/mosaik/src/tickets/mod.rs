@@ -34,6 +34,8 @@ pub use chrono::Duration;
 pub use chrono::Duration as ChronoDuration;
 #[cfg(feature = "tdx")]
 pub use mosaik_attest::tdx::Tdx;
+#[cfg(feature = "zones")]
+pub(crate) use validator::judge;
 pub use {
     crate::{
         ext::{

@@ -41,6 +41,8 @@ const UNDECIDED_TTL: Duration = Duration::from_millis(50);
 /// Interval at which callers must recheck admitted peers even without a notification, to catch
 /// clock jumps, suspends and unreported validator changes.
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// A policy logs at most one denial as a warning in this time, and the others as information.
+const DENIAL_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// Capacity of the verdict cache, and of the validation queue.
 const MAX_PEERS: usize = 65_536;
 /// To batch wake-ups while the validation queue is not empty, watchers are notified only
@@ -91,6 +93,7 @@ struct State {
     busy_since: Option<Instant>,
     /// When a timeout was last logged.
     warned_at: Option<Instant>,
+    warned_of_denial: Option<Instant>,
 }
 
 struct CachedVerdict {
@@ -310,6 +313,20 @@ impl Inner {
         true
     }
 
+    /// Returns whether a denial points to a problem, and none was logged as one lately. A peer
+    /// lacks its ticket for a moment whenever it starts, and strangers must not flood the log.
+    fn is_worth_a_warning(&self, why: &Denial) -> bool {
+        if self.is_optional || [Denial::MISSING, Denial::PENDING].contains(why) {
+            return false;
+        }
+        let warned_at = &mut self.state.lock().warned_of_denial;
+        let is_due = warned_at.is_none_or(|at| at.elapsed() >= DENIAL_WARNING_INTERVAL);
+        if is_due {
+            *warned_at = Some(Instant::now());
+        }
+        is_due
+    }
+
     /// Returns whether a cached verdict can be used without revalidating.
     fn is_fresh(&self, answer: &CachedVerdict, peer: &PeerInfo) -> bool {
         let may_last = !self.needs_polling && self.still_admits(answer, peer);
@@ -412,7 +429,11 @@ impl Inner {
         {
             self.refused.count(why.label());
             let (peer, owner) = (id.fmt_short(), self.owner);
-            tracing::info!(%peer, %why, "not admitted by {owner}");
+            if self.is_worth_a_warning(why) {
+                tracing::warn!(%peer, %why, "not admitted by {owner}");
+            } else {
+                tracing::info!(%peer, %why, "not admitted by {owner}");
+            }
         }
         for one in waiting {
             // The caller may have stopped waiting.

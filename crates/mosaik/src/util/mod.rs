@@ -1,6 +1,7 @@
 //! Parts that every layer may use: ids, retry delays, quotas, and helpers for metrics and logs.
 
 pub mod backoff;
+mod file;
 mod ids;
 pub(crate) mod late;
 mod log_once;
@@ -9,7 +10,10 @@ mod short;
 mod timeouts;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
+#[cfg(feature = "zones")]
+pub(crate) use timeouts::blocking;
 pub(crate) use {
+    file::replace_file,
     late::{ByReason, metrics},
     log_once::LogOnce,
     mosaik_primitives::backoff::Backoff,

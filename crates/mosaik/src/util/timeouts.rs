@@ -64,6 +64,20 @@ impl BlockingCalls {
     }
 }
 
+/// Runs blocking work, and passes on its panic.
+#[cfg(feature = "zones")]
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work)
+        .await
+        .map_err(tokio::task::JoinError::try_into_panic)
+    {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and will drop this task.
+        Err(Err(_)) => core::future::pending().await,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use {super::*, std::sync::mpsc};

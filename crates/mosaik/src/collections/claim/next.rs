@@ -67,7 +67,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         policy: RetryPolicy,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         let consensus = self.shared.group.config().consensus();
-        warn_if_split_brain_possible(consensus, "two workers can have the same job");
+        let is_guarded = self.shared.group.is_guarded();
+        warn_if_split_brain_possible(consensus, is_guarded, "two workers can have the same job");
         // The job is chosen from the local replica, which may lag.
         self.shared.refreshed().await?;
         if self.is_fenced_out() {

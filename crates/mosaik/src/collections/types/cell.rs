@@ -51,7 +51,7 @@ handle!(Cell [T: Value] [T] T);
 single!(Cell, CellReader, CellKind, "cell");
 
 impl CellKind {
-    const fn check_config(_: Role, _: &CollectionConfig) {}
+    const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
 }
 
 impl<T: Value> Cell<T, WRITER> {

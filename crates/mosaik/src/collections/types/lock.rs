@@ -103,7 +103,12 @@ impl Lock {
         config: impl Into<CollectionConfig>,
     ) -> Self {
         let config = config.into();
-        warn_if_split_brain_possible(&config.consensus, "two nodes can have the same lock");
+        let is_guarded = network.groups().is_guarded();
+        warn_if_split_brain_possible(
+            &config.consensus,
+            is_guarded,
+            "two nodes can have the same lock",
+        );
         let opening = Opening::new(store_id.into(), config);
         let of = ("one holder".to_owned(), Schema::none());
         let shared = Replicated::open(network, Role::Writer, opening, of, Lease::default());

@@ -56,10 +56,10 @@ single!(Once, OnceReader, OnceKind, "value");
 
 impl OnceKind {
     /// Warns if the settings allow two different values to be written.
-    fn check_config(role: Role, config: &CollectionConfig) {
+    fn check_config(network: &Network, role: Role, config: &CollectionConfig) {
         if role == Role::Writer {
             let what = "a value that is written once can be written twice";
-            warn_if_split_brain_possible(&config.consensus, what);
+            warn_if_split_brain_possible(&config.consensus, network.groups().is_guarded(), what);
         }
     }
 }

@@ -17,6 +17,7 @@ use {
             lanes::{Frame, Hello, LaneSender},
         },
         peer::PeerInfo,
+        tickets::Denial,
         transport::{
             close::{self, ProtocolViolation, UnexpectedClose, groups as reasons},
             links::Links,
@@ -268,6 +269,8 @@ impl Member {
         };
         match self.admission.of(&info) {
             None => HelloDecision::NeedsValidation(info),
+            // A refusal would make the peer report that it has no ticket.
+            Some(Err(why)) if why == Denial::PENDING => HelloDecision::NeedsValidation(info),
             Some(Ok(rights)) => HelloDecision::Accepted(rights),
             Some(Err(why)) => HelloDecision::Refused(not_allowed(&why)),
         }
@@ -290,9 +293,13 @@ impl Member {
             return;
         }
         let (admission, inbox) = (self.admission.clone(), Arc::clone(&io.inbox));
-        let slot = self.slot;
+        let (slot, limits) = (self.slot, io.links.limits().clone());
         io.links.tasks().spawn(async move {
-            admission.asked(&info).await;
+            // An existing bond must end at once, so only a hello waits for a pending challenge.
+            match hello {
+                Some(_) => admission.answered(&info, &limits).await,
+                None => admission.asked(&info).await,
+            }
             inbox.notify(Command::Validated { peer, slot });
         });
     }

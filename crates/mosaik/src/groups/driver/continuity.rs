@@ -35,7 +35,16 @@ impl Member {
             lacks_ticket: io.discovery.lacks_ticket(),
             is_guarded: io.warden.is_some(),
         });
-        if let Some(stall) = self.stall.as_ref().filter(|_| self.low_space.is_none()) {
+        // A guest that has not joined its zone yet logs what it is waiting for by itself.
+        let is_joining = io
+            .warden
+            .as_ref()
+            .is_some_and(|warden| !warden.is_unlocked());
+        if let Some(stall) = self
+            .stall
+            .as_ref()
+            .filter(|_| self.low_space.is_none() && !is_joining)
+        {
             tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
         }
         self.publish_stall(io);
@@ -108,7 +117,11 @@ impl Member {
             .disk
             .as_ref()
             .expect("only members on disk set data aside");
-        let (store, slot, inbox) = (disk.reader(), self.slot, Arc::clone(&io.inbox));
+        let (store, slot, inbox) = (
+            disk.reader().inner().clone(),
+            self.slot,
+            Arc::clone(&io.inbox),
+        );
         io.spawn_blocking(move || {
             let name = format!("{}-{slot}", wall_clock().0);
             let to = store.directory().join("set-aside").join(name);

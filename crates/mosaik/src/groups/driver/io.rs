@@ -50,6 +50,8 @@ pub(super) struct Io {
     pub(super) holders: Holders,
     /// If set, all groups are guarded.
     pub(super) warden: Option<Arc<dyn Warden>>,
+    /// The incarnation with which the last guarded member started.
+    pub(super) incarnation: u64,
     /// The groups whose request for a permit the warden has yet to answer.
     pub(super) asking: HashSet<Digest>,
     /// Whether the network has begun to close.
@@ -84,6 +86,7 @@ impl Io {
             presence: None,
             holders: Holders::default(),
             warden: None,
+            incarnation: 0,
             asking: HashSet::new(),
             is_closing: false,
         }

@@ -143,13 +143,20 @@ impl Member {
         io: &mut Io,
     ) -> Result<Self, NotStarted> {
         let commands = restored.snapshot.as_ref().map(|meta| meta.commands);
-        if let Store::Disk(log) = &store {
-            // The incarnation is a timestamp. Keep it from decreasing if the clock was set back.
-            join.core.incarnation = join.core.incarnation.max(log.incarnation());
-        } else {
-            join.core.process = Some(io.process());
-        }
         join.core.guarded = io.warden.is_some();
+        match &store {
+            Store::Memory(_) => join.core.process = Some(io.process()),
+            // The incarnation is a timestamp. Keep it from decreasing if the clock was set back.
+            Store::Disk(log) => {
+                join.core.incarnation = join.core.incarnation.max(log.incarnation());
+            }
+        }
+        if join.core.guarded {
+            // The host chooses both the clock and the disk, and could make a member that has lost its
+            // log return under its old name. The step leaves room for the core's own renewals.
+            io.incarnation += 1 << 34;
+            join.core.incarnation = io.incarnation;
+        }
         let carrier = join.machine.carrier();
         join.core.merge_fails_proposals = carrier.is_some_and(|carrier| carrier.has_leases());
         let observes = join.core.preference == consensus::Preference::Observer;

@@ -301,6 +301,10 @@ impl Member {
                 return;
             }
             CoreEvent::Stalled(ref stall) => return self.on_stall(stall.as_ref(), io),
+            CoreEvent::LastCopy if io.warden.is_some() && io.disk.is_some() => {
+                // This is a zone's register, which the owner restores from the disks.
+                return;
+            }
             CoreEvent::LastCopy => {
                 tracing::warn!(
                     group = ?self.config.group_id(),

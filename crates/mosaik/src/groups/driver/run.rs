@@ -96,7 +96,7 @@ impl Driver {
         config: Config,
         departure_window: Duration,
         slots: Arc<AtomicU32>,
-        store: Option<DiskStore>,
+        store: Option<store::NodeStore>,
     ) -> Self {
         let io = Io::new(
             inbox,
@@ -327,18 +327,18 @@ impl Driver {
             self.settling.insert(join.slot, join);
             return;
         }
-        let mut reader = disk.reader().essential();
+        let mut reader = disk.reader().map(DiskStore::essential);
         let inbox = Arc::clone(&self.io.inbox);
         self.io.spawn_blocking(move || {
             let (id, fresh) = (*join.config.group_id(), join.core.incarnation);
-            let opened = reader.place().and_then(|place| {
+            let opened = reader.inner().place().and_then(|place| {
                 let mut opened = store::open(&mut reader, id, fresh)?;
                 opened.restored.place = place;
-                opened.restored.backup = reader.copy_id();
+                opened.restored.backup = reader.inner().copy_id();
                 // The core detects a copied store when the saved location fingerprint,
                 // `hard.place`, differs from the actual one, `place`. A backup may have no saved
                 // fingerprint (0), so give it one that differs.
-                if reader.is_copy()
+                if reader.inner().is_copy()
                     && let Some(hard) = &mut opened.restored.hard_state
                     && hard.place == 0
                 {

@@ -8,14 +8,17 @@ use {
         self, Entry, HardState, LogIndex, Position, Restored, Term, Token, Write,
     },
     mosaik_storage::{
-        Completion, DiskStore, GroupState, Incarnation, LogStore, Shortage, SnapshotMeta,
-        StoreError, SubmitError, WriteBatch,
+        Completion, DiskStore, GroupState, Incarnation, LogStore, Sealed, Shortage, SnapshotMeta,
+        StoreError, SubmitError, WriteBatch, is_sealed,
     },
     std::{
         collections::{HashMap, VecDeque},
         path::Path,
     },
 };
+
+/// A handle to the node's store, which encrypts its records if the node is a member of a zone.
+pub(crate) type NodeStore = Sealed<DiskStore>;
 
 /// Bytes of a log read at a time when a member starts.
 const READ_BYTES: usize = 8 << 20;
@@ -46,7 +49,7 @@ struct Waiting {
 
 #[derive(Debug)]
 pub(crate) struct Disk {
-    store: DiskStore,
+    store: NodeStore,
     waiting: HashMap<u64, Waiting>,
     /// Batches waiting for capacity in the store's queue.
     overflow: VecDeque<(WriteBatch, Waiting)>,
@@ -57,9 +60,9 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    pub(crate) fn new(store: DiskStore) -> Self {
+    pub(crate) fn new(store: NodeStore) -> Self {
         Self {
-            store: store.essential(),
+            store: store.map(DiskStore::essential),
             waiting: HashMap::new(),
             overflow: VecDeque::new(),
             refused: Vec::new(),
@@ -67,16 +70,16 @@ impl Disk {
         }
     }
 
-    pub(crate) fn reader(&self) -> DiskStore {
+    pub(crate) fn reader(&self) -> NodeStore {
         self.store.clone()
     }
 
     pub(crate) fn directory(&self) -> &Path {
-        self.store.directory()
+        self.store.inner().directory()
     }
 
     pub(crate) fn shortage(&self) -> Option<Shortage> {
-        self.store.shortage()
+        self.store.inner().shortage()
     }
 
     pub(crate) fn is_writing(&self) -> bool {
@@ -257,6 +260,9 @@ pub(crate) fn open(
         position: format!("group {group}"),
         what: what.to_owned(),
     };
+    if state.hard_state.as_deref().is_some_and(is_sealed) {
+        return Err(unreadable("the store belongs to a zone, and is encrypted"));
+    }
     let hard_state = state
         .hard_state
         .clone()
@@ -270,6 +276,9 @@ pub(crate) fn open(
         .transpose()
         .map_err(|_| unreadable("snapshot"))?;
     let entries = read_all(store, group, &state)?;
+    if entries.len() as u64 != state.last.index - state.base.index {
+        return Err(unreadable("log entries are missing"));
+    }
     let log = DiskLog {
         group,
         incarnation: state.incarnation,
@@ -310,7 +319,7 @@ fn read_all(
 
 /// Reads log entries. May block.
 pub(crate) fn fetch(
-    store: &mut DiskStore,
+    store: &mut NodeStore,
     group: Digest,
     range: (LogIndex, LogIndex),
     max_bytes: usize,

@@ -8,7 +8,7 @@ mod memory;
 
 pub(crate) use {
     chunks::{ChunkReader, ChunkWriter, Saved},
-    disk::{Disk, DiskLog, Done, Opened, Purpose, fetch, open},
+    disk::{Disk, DiskLog, Done, NodeStore, Opened, Purpose, fetch, open},
 };
 use {
     memory::MemoryLog,

@@ -8,7 +8,9 @@ use {
     crate::{
         discovery::Validators,
         functions::Functions,
-        network::{DamagedData, Error, Network, NetworkBuilder, NetworkConfig, relay},
+        network::{
+            DamagedData, Error, Network, NetworkBuilder, NetworkConfig, builder::Guard, relay,
+        },
         tickets::TicketValidator,
         transport::Preset,
         util::{NetworkId, PeerId},
@@ -48,6 +50,8 @@ pub(in crate::network) struct Inherited {
     relay_roots: Vec<CertificateDer<'static>>,
     addresses: BTreeSet<SocketAddr>,
     limits: Limits,
+    #[cfg_attr(not(feature = "zones"), expect(dead_code))]
+    is_key_ephemeral: bool,
 }
 
 impl Inherited {
@@ -69,6 +73,7 @@ impl Inherited {
                 .map(with_free_port)
                 .collect(),
             limits: config.limits.clone(),
+            is_key_ephemeral: config.is_key_ephemeral,
         }
     }
 
@@ -127,7 +132,14 @@ impl Network {
             parent_node: self.local().id(),
             secret: None,
             validators: Validators::default(),
+            guard: None,
         }
+    }
+
+    /// Returns whether this node generated its key at this start, and has stored it nowhere.
+    #[cfg(feature = "zones")]
+    pub(crate) fn has_ephemeral_key(&self) -> bool {
+        self.inherited().is_key_ephemeral
     }
 }
 
@@ -142,6 +154,7 @@ pub struct DerivedBuilder {
     parent_node: PeerId,
     secret: Option<Secret>,
     validators: Validators,
+    guard: Option<Guard>,
 }
 
 impl DerivedBuilder {
@@ -198,6 +211,19 @@ impl DerivedBuilder {
         self
     }
 
+    #[cfg(feature = "zones")]
+    pub(crate) const fn id(&self) -> NetworkId {
+        self.id
+    }
+
+    /// Makes this the network of a zone, whose members satisfy `validator` on both networks.
+    #[cfg(feature = "zones")]
+    pub(crate) fn guarded(mut self, validator: impl TicketValidator + Clone, guard: Guard) -> Self {
+        self.network = self.network.require_ticket(validator.clone());
+        self.guard = Some(guard);
+        self.require_ticket(validator)
+    }
+
     /// Starts the network. Like [`NetworkBuilder::build`], this does not wait for other members.
     pub async fn build(self) -> Result<Network, Error> {
         if self.parent.closed().now_or_never().is_some() {
@@ -210,6 +236,7 @@ impl DerivedBuilder {
             return Err(DeriveError::KeyOfParent.into());
         }
         config.relay_roots = self.relay_roots;
+        config.guard = self.guard;
         if let Some(key) = &key {
             config.validators.0.push(Arc::new(key.validator()));
         }

@@ -135,7 +135,7 @@ impl NetworkSnpOps<'_> {
         {
             Ok(_) => {}
             Err(why @ Refusal::OtherKey) => {
-                tracing::warn!(%why, "ignoring the supplied certificate")
+                tracing::warn!(%why, "ignoring the supplied certificate");
             }
             Err(why) => return Err(NetworkSnpError::Certificate(why)),
         }

@@ -5,6 +5,7 @@ use {
     crate::{
         discovery::Discovery,
         peer::{PeerEntry, Ticket, TicketClass},
+        util::replace_file,
     },
     chrono::Utc,
     core::time::Duration,
@@ -61,7 +62,8 @@ pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
         let version = store.version();
         if written != Some(version) {
             let (saved, path) = (store.save(), file.clone());
-            let done = tokio::task::spawn_blocking(move || replace(&path, saved.as_bytes())).await;
+            let done =
+                tokio::task::spawn_blocking(move || replace_file(&path, saved.as_bytes())).await;
             match done {
                 Ok(Ok(())) => written = Some(version),
                 Ok(Err(why)) => {
@@ -74,13 +76,4 @@ pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Replaces the file atomically.
-fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = fs::File::create(&new)?;
-    io::Write::write_all(&mut file, content)?;
-    mosaik_storage::sync_file(&file)?;
-    fs::rename(&new, path)
 }

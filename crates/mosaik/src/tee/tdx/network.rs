@@ -197,7 +197,10 @@ impl Issuer {
     fn quote(&self, report_data: &[u8; 64]) -> Result<Quote, NetworkTdxError> {
         match self.source.platform() {
             Ok(Platform::Tdx) => {}
-            Ok(_) | Err(QuoteGenerationError::Unsupported(_)) => {
+            Ok(_) => return Err(NetworkTdxError::TdxUnsupported),
+            Err(why @ QuoteGenerationError::Unsupported(_)) => {
+                // The released error has no room for the cause.
+                tracing::warn!("{why}");
                 return Err(NetworkTdxError::TdxUnsupported);
             }
             Err(why) => return Err(why.into()),

@@ -284,7 +284,7 @@ impl Inner {
         let peer = link.peer();
         let mut peers = self.peers.lock();
         let warned_at = &mut peers.known.entry(peer).or_default().warned_at;
-        // Rate-limit the warning, since whoever stole the key can keep reconnecting.
+        // Rate-limit the warning, since an attacker with the key can keep reconnecting.
         if warned_at.is_some_and(|since| since.elapsed() < WARN_INTERVAL) {
             return;
         }
@@ -292,7 +292,8 @@ impl Inner {
         drop(peers);
         tracing::warn!(
             peer = %peer.fmt_short(),
-            "closed an unattested connection of an attested peer; its key may be stolen"
+            "closed an unattested connection of an attested peer; unless the peer has just restarted, \
+             its key may be stolen"
         );
     }
 

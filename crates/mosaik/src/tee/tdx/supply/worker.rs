@@ -162,8 +162,14 @@ impl Supply {
                 self.schedule.lock().succeeded(family, left, now);
             }
             Err(why) => {
-                if !matches!(why, FetchError::Setting(_)) {
-                    tracing::info!(%family, %why, "failed to fetch collateral");
+                match &why {
+                    FetchError::Setting(_) => {}
+                    FetchError::Answer(Refusal::CollateralRolledBack { .. }) => tracing::warn!(
+                        %family, %why,
+                        "the server's collateral is not used. If this node was given Intel's early \
+                         set by mistake, stop it and delete its saved collateral"
+                    ),
+                    _ => tracing::info!(%family, %why, "failed to fetch collateral"),
                 }
                 let retry_after = match &why {
                     FetchError::Request { retry_after, .. } => *retry_after,
@@ -187,7 +193,8 @@ impl Supply {
         };
         service.ok_or_else(|| {
             FetchError::Setting(
-                "no server is set, and Intel's is the default only under the preset `internet`"
+                "fetching is off, or no server is set; Intel's is the default only under the preset \
+                 `internet`"
                     .into(),
             )
         })
