@@ -17,6 +17,8 @@ pub(crate) mod relay;
 pub(crate) mod serve;
 pub(crate) mod subscribe;
 pub(crate) mod ticket;
+#[cfg(feature = "attest")]
+pub(crate) mod zone;
 
 use {
     crate::{demo, failure::Failure},
@@ -88,6 +90,10 @@ pub(crate) enum Command {
     #[cfg(feature = "attest")]
     #[command(subcommand)]
     Attest(attest::AttestCommand),
+    /// Own a trust zone: create it, sign and publish its manifests, found it and recover it.
+    #[cfg(feature = "attest")]
+    #[command(subcommand, after_help = zone::HELP)]
+    Zone(zone::ZoneCommand),
     /// Issue and verify tickets, which admit peers.
     #[command(subcommand)]
     Ticket(ticket::TicketCommand),

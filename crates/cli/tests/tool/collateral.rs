@@ -53,6 +53,13 @@ fn collateral_is_written_only_if_all_of_it_is_genuine() {
         "chains to the trust anchor",
     );
 
+    says(
+        "verify quote --collateral out --test-root root",
+        0,
+        "genuine",
+    );
+    says("verify root", 1, "invalid quote");
+
     says(&format!("{fetch} quote ffffffffffff"), 1, "404");
     says(&format!("{fetch} qoute"), 2, "neither a file nor a family");
     says(

@@ -23,3 +23,5 @@ mod relay;
 mod suspended;
 mod tickets;
 mod tool;
+#[cfg(feature = "attest")]
+mod zones;

@@ -6,7 +6,7 @@ use {
     clap::Args,
     mosaik::{
         network::Preset,
-        tdx::{CollateralService, CollateralStore, Family, TrustAnchor},
+        tdx::{CollateralService, CollateralStore, Family},
     },
     serde_json::json,
     std::{
@@ -35,7 +35,8 @@ pub(crate) struct CollateralArgs {
     /// The server's certificate or its authority's, in PEM or DER [default: `MOSAIK_PCCS_CA` if set]
     #[arg(long, value_name = "FILE")]
     server_ca: Option<PathBuf>,
-    /// Fetch Intel's newest set, which demands security updates before the standard set does.
+    /// Fetch Intel's newest set, which demands security updates before the standard set does. A
+    /// node that has used it refuses the standard set until that catches up.
     #[arg(long)]
     early: bool,
     /// Expect collateral of a simulated vendor with this root certificate (DER) instead of Intel's.
@@ -49,8 +50,7 @@ pub(super) async fn collateral(args: &CollateralArgs) -> Result<Shown, Failure> 
     let families = args.subjects.iter().map(|subject| family(subject));
     let families = families.collect::<Result<BTreeSet<_>, _>>()?;
     let service = service(args)?;
-    let root = args.test_root.as_deref().map(read).transpose()?;
-    let store = CollateralStore::new(root.map_or(TrustAnchor::Intel, TrustAnchor::Test));
+    let store = CollateralStore::new(super::anchor(args.test_root.as_deref())?);
     for &family in &families {
         let failed =
             |why: &dyn ToString| Failure::new(format!("family {family}: {}", why.to_string()));

@@ -11,6 +11,7 @@ use {
     clap::{Args, Subcommand},
     collateral::{COLLATERAL_HELP, CollateralArgs, collateral},
     measure::{MEASURE_HELP, MeasureArgs, measure},
+    mosaik::tdx::TrustAnchor,
     serde_json::Value,
     std::{
         fs,
@@ -37,6 +38,9 @@ pub(crate) enum AttestCommand {
         /// TDX: Intel's collateral for the family of processors, in JSON.
         #[arg(long, value_name = "FILE")]
         collateral: Option<PathBuf>,
+        /// TDX: trust a simulated vendor with this root certificate (DER) instead of Intel.
+        #[arg(long, value_name = "FILE", requires = "collateral")]
+        test_root: Option<PathBuf>,
         #[command(flatten)]
         snp: snp::VerifyArgs,
         /// Verify as of this Unix time instead of now.
@@ -68,11 +72,19 @@ pub(crate) async fn run(command: &AttestCommand) -> Result<(), Failure> {
         AttestCommand::Verify {
             file,
             collateral,
+            test_root,
             snp,
             at,
             form,
         } => (
-            verify(&read(file)?, collateral.as_deref(), snp, *at).await?,
+            verify(
+                &read(file)?,
+                collateral.as_deref(),
+                test_root.as_deref(),
+                snp,
+                *at,
+            )
+            .await?,
             form,
         ),
         AttestCommand::Certificate(args) => (snp::certificate(args).await?, &args.form),
@@ -108,6 +120,7 @@ fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
 async fn verify(
     bytes: &[u8],
     collateral: Option<&Path>,
+    test_root: Option<&Path>,
     snp: &snp::VerifyArgs,
     at: Option<u64>,
 ) -> Result<Shown, Failure> {
@@ -125,12 +138,20 @@ async fn verify(
         (false, Some(collateral)) => tdx::verify_quote(
             bytes,
             &read(collateral)?,
+            &anchor(test_root)?,
             at.unwrap_or_else(SystemTime::now),
         ),
-        (false, None) => Err(Failure::usage(
-            "this is not an SEV-SNP report, and a TDX quote needs --collateral",
-        )),
+        (false, None) => {
+            // Name a file that is no evidence at all, instead of asking for collateral for it.
+            tdx::inspect(bytes)?;
+            Err(Failure::usage("a TDX quote needs --collateral"))
+        }
     }
+}
+
+fn anchor(test_root: Option<&Path>) -> Result<TrustAnchor, Failure> {
+    let root = test_root.map(read).transpose()?;
+    Ok(root.map_or(TrustAnchor::Intel, TrustAnchor::Test))
 }
 
 type Shown = serde_json::Map<String, Value>;

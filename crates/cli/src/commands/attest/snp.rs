@@ -32,7 +32,7 @@ pub(crate) struct VerifyArgs {
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
     /// SEV-SNP: accept reports signed with a cloud provider's key (VLEK) from this authority: the chain at
-    /// vlek/v1/PRODUCT/cert_chain of AMD's key service.
+    /// `vlek/v1/PRODUCT/cert_chain` of AMD's key service.
     #[arg(long, value_name = "FILE")]
     vlek_authority: Option<PathBuf>,
     #[command(flatten)]

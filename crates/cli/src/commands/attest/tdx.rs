@@ -68,6 +68,7 @@ pub(super) fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
 pub(super) fn verify_quote(
     bytes: &[u8],
     collateral: &[u8],
+    anchor: &TrustAnchor,
     at: SystemTime,
 ) -> Result<Shown, Failure> {
     let (quote, _) = quote_in(bytes)?;
@@ -76,8 +77,13 @@ pub(super) fn verify_quote(
     let family = quote.family().ok();
     let collateral = all.iter().find(|one| Some(one.processors()) == family);
     let collateral = collateral.unwrap_or(&all[0]);
-    let (intel, requirements) = (TrustAnchor::Intel, Requirements::DEFAULT);
-    let claims = verify(&quote, collateral, &intel, at.into(), &requirements);
+    let claims = verify(
+        &quote,
+        collateral,
+        anchor,
+        at.into(),
+        &Requirements::DEFAULT,
+    );
     let claims: Claims = claims.map_err(|why| refused(&why))?;
     let mut shown = Shown::new();
     show(&mut shown, "genuine", json!(true));

@@ -5,8 +5,8 @@ use {
     core::fmt::Display,
     mosaik::tickets::{Jwt, KeySet, Revocations},
     std::{
-        fs::File,
-        io::{self, Read},
+        fs::{File, OpenOptions},
+        io::{self, Read, Write},
         path::Path,
     },
 };
@@ -52,7 +52,20 @@ impl Trust {
     }
 }
 
-pub(super) fn in_file(path: &Path, why: impl Display) -> Failure {
+/// Writes a line to a new file that only its owner can read. Fails if the file exists.
+pub(crate) fn create_secret_file(path: &Path, line: &str) -> Result<(), Failure> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.write(true).create_new(true).open(path);
+    let written = file.and_then(|mut file| {
+        writeln!(file, "{line}")?;
+        file.sync_all()
+    });
+    written.map_err(|error| in_file(path, error))
+}
+
+pub(crate) fn in_file(path: &Path, why: impl Display) -> Failure {
     Failure::new(format!("{}: {why}", path.display()))
 }
 

@@ -9,7 +9,7 @@ mod reload;
 
 pub(crate) use {
     args::TicketCommand,
-    files::{Trust, read},
+    files::{Trust, create_secret_file, in_file, read},
 };
 
 use {
@@ -23,7 +23,6 @@ use {
     },
     serde_json::Value,
     std::{
-        fs::OpenOptions,
         io::{self, Write},
         time::SystemTime,
     },
@@ -49,16 +48,7 @@ fn key(args: &KeyArgs) -> Result<(), Failure> {
         return known_key(args);
     }
     let key = EdDsaSigningKey::random();
-    let path = args.file.display();
-    let mut options = OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.write(true).create_new(true).open(&args.file);
-    let written = file.and_then(|mut file| {
-        writeln!(file, "{}", key.to_secret_jwk(&args.id))?;
-        file.sync_all()
-    });
-    written.map_err(|error| Failure::new(format!("{path}: {error}")))?;
+    create_secret_file(&args.file, &key.to_secret_jwk(&args.id))?;
     let public = key.verifying_key().to_jwk(&args.id);
     write(&format!("{{\"keys\": [{public}]}}\n"))
 }
@@ -93,7 +83,7 @@ fn known_key(args: &KeyArgs) -> Result<(), Failure> {
 
 fn issue(args: &IssueArgs) -> Result<(), Failure> {
     let key = SigningKey::from_text(&read(&args.key)?);
-    let key = key.map_err(|why| files::in_file(&args.key, why))?;
+    let key = key.map_err(|why| in_file(&args.key, why))?;
     let mut tickets = JwtTicketBuilder::new(key);
     if let Lifetime(Some(lifetime)) = args.expires_in {
         let lifetime = ChronoDuration::from_std(lifetime);
