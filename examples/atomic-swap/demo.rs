@@ -3,74 +3,13 @@
 use {
     crate::{
         party::{Failure, PAUSE, Party, create_issuer, retry},
+        processes::{Process, Temporary},
         services::{CURRENCIES, Ledger},
     },
-    mosaik::{Digest, deployments::Deployment},
-    std::{
-        env, fs,
-        io::{BufRead, BufReader, Write},
-        path::{Path, PathBuf},
-        process::{Child, ChildStdout, Command, Stdio},
-        time::Duration,
-    },
-    tokio::{task::block_in_place, time::timeout},
+    mosaik::deployments::Deployment,
+    std::{fs, time::Duration},
+    tokio::time::timeout,
 };
-
-/// A party's process, which is killed on drop.
-struct Process {
-    child: Child,
-    output: BufReader<ChildStdout>,
-}
-
-impl Process {
-    fn start(directory: &Path, role: &[&str]) -> Result<Self, Failure> {
-        let mut command = Command::new(env::current_exe()?);
-        command.arg(directory).args(role);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = BufReader::new(child.stdout.take().expect("the output is piped"));
-        Ok(Self { child, output })
-    }
-
-    fn order(&mut self, order: &str) -> Result<(), Failure> {
-        let input = self.child.stdin.as_mut().expect("the input is piped");
-        Ok(writeln!(input, "{order}")?)
-    }
-
-    /// Shows the next line that contains `marker`, and checks that it starts with `expected`.
-    fn expect(&mut self, marker: &str, expected: &str) -> Result<(), Failure> {
-        let mut lines = (&mut self.output).lines();
-        let is_last =
-            |line: &Result<String, _>| line.as_ref().map_or(true, |it| it.contains(marker));
-        let line = block_in_place(|| lines.find(is_last)).ok_or("a party has exited")??;
-        println!("{line}");
-        if !line.starts_with(expected) {
-            return Err(format!("expected `{expected}`").into());
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
-            eprintln!("failed to kill a party: {error}");
-        }
-    }
-}
-
-/// A directory that is removed on drop.
-struct Temporary(PathBuf);
-
-impl Drop for Temporary {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
-            eprintln!("failed to remove {}: {error}", self.0.display());
-        }
-    }
-}
 
 /// Prints each ledger's money, and checks it against Alice's balance, Bob's, and the sum held.
 async fn audit(auditor: &Party, expected: [[u64; 3]; 2]) -> Result<(), Failure> {
@@ -90,9 +29,7 @@ async fn audit(auditor: &Party, expected: [[u64; 3]; 2]) -> Result<(), Failure> 
 }
 
 pub(crate) async fn run() -> Result<(), Failure> {
-    let directory = env::temp_dir().join(format!("swap-{:.8}", Digest::random().to_string()));
-    fs::create_dir(&directory)?;
-    let directory = &Temporary(directory);
+    let directory = &Temporary::new("swap")?;
     create_issuer(&directory.0)?;
     let start = |role: &[&str]| Process::start(&directory.0, role);
     let _ledgers = [start(&["euros"])?, start(&["dollars"])?];

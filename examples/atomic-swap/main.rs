@@ -20,6 +20,8 @@ mod coordinator;
 mod demo;
 mod ledger;
 mod party;
+#[path = "../processes.rs"]
+mod processes;
 mod services;
 mod user;
 
