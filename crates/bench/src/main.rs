@@ -18,6 +18,7 @@ mod streams;
 mod suite;
 mod tickets;
 mod together;
+mod zones;
 
 use {
     core::time::Duration,

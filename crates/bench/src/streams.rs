@@ -75,8 +75,18 @@ pub(crate) struct Stage<D: Datum> {
 impl<D: Numbered> Stage<D> {
     /// Starts the nodes; returns when every consumer is subscribed.
     pub(crate) async fn set(consumers: usize, buffer: usize) -> Self {
-        let stream = Digest::from("mosaik-bench/stream");
-        let hub = nodes::start(None).await;
+        let mut nodes = vec![nodes::start(None).await];
+        for _ in 0..consumers {
+            nodes.push(nodes::start(Some(&nodes[0])).await);
+        }
+        let others: Vec<_> = nodes[1..].iter().collect();
+        let stage = Self::between(&nodes[0], &others, buffer).await;
+        Self { nodes, ..stage }
+    }
+
+    /// Like [`Stage::set`], on nodes that the caller starts and closes.
+    pub(crate) async fn between(hub: &Network, others: &[&Network], buffer: usize) -> Self {
+        let (stream, consumers) = (Digest::from("mosaik-bench/stream"), others.len());
         let producer = hub
             .streams()
             .producer::<D>()
@@ -86,18 +96,12 @@ impl<D: Numbered> Stage<D> {
             .online_when(move |when| when.minimum_of(consumers))
             .build()
             .expect("the stream has no other producer");
-        let mut stage = Self {
-            nodes: vec![hub],
+        let consume = |node: &&Network| node.streams().consumer().with_stream_id(stream).build();
+        let stage = Self {
+            nodes: Vec::new(),
             producer,
-            consumers: Vec::new(),
+            consumers: others.iter().map(consume).collect(),
         };
-        for _ in 0..consumers {
-            let node = nodes::start(Some(&stage.nodes[0])).await;
-            stage
-                .consumers
-                .push(node.streams().consumer().with_stream_id(stream).build());
-            stage.nodes.push(node);
-        }
         tokio::time::timeout(SETUP_TIMEOUT, stage.producer.when().online())
             .await
             .expect("consumers find the producer in time");

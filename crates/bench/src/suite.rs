@@ -8,7 +8,7 @@ use {
         raw::{raw_rate, raw_round_trip},
         report::{Figure, Goal, Outcome},
         streams::{self, Numbered, Stage},
-        tickets, together,
+        tickets, together, zones,
     },
     core::time::Duration,
     iroh::endpoint::{MtuDiscoveryConfig, QuicTransportConfig, VarInt},
@@ -106,7 +106,8 @@ pub(crate) fn select(names: &[String]) -> Vec<Figure> {
         .chain(collections::FIGURES)
         .chain(functions::FIGURES)
         .chain(tickets::FIGURES)
-        .chain(together::FIGURES);
+        .chain(together::FIGURES)
+        .chain(zones::FIGURES);
     all.filter(wanted).copied().collect()
 }
 
@@ -150,6 +151,7 @@ fn measure_on(runtime: &Runtime, figure: &Figure, window: Duration) -> Outcome {
             .or_else(|| collections::measure(runtime, other, window))
             .or_else(|| functions::measure(runtime, other, window))
             .or_else(|| together::measure(runtime, other, window))
+            .or_else(|| zones::measure(runtime, other, window))
             .unwrap_or_else(|| groups::measure(runtime, other, window)),
     }
 }

@@ -19,7 +19,7 @@ pub(super) const ENTRY_BYTES: usize = size_of::<u64>() + VALUE_BYTES;
 pub(super) const MANY: u64 = 1_000_000;
 pub(super) const BATCH: u64 = 1_000;
 
-pub(super) type Numbers = Map<u64, Bytes>;
+pub(crate) type Numbers = Map<u64, Bytes>;
 
 pub(super) fn value() -> Bytes {
     Bytes::from_static(&[7; VALUE_BYTES])

@@ -5,11 +5,15 @@ mod maps;
 mod restart;
 mod writing;
 
-pub(crate) use restart::{KEEPER, keep_until_killed};
 use {
     crate::report::{Figure, Goal, Outcome},
     core::time::Duration,
     tokio::runtime::Runtime,
+};
+pub(crate) use {
+    maps::Numbers,
+    restart::{KEEPER, keep_until_killed},
+    writing::rate as write_rate,
 };
 
 pub(crate) const FIGURES: &[Figure] = &[

@@ -58,7 +58,7 @@ impl Writing {
     }
 }
 
-async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -> Rate {
+pub(crate) async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -> Rate {
     let writing = Writing::start(maps, tasks, each, u64::MAX);
     let rate = writing.counter.rate(window).await;
     writing.stop().await;
