@@ -1,8 +1,8 @@
 //! Randomized runs of a guarded group on hostile hosts.
 //!
 //! Each simulated node is one process with a key of its own, and starts from a copy of an earlier
-//! node's disk or from nothing. A run follows one [`Plot`]. In all of them, an acknowledged command
-//! must be in the log of every later acknowledgement, unless an order has given it up.
+//! node's disk or from nothing. A run follows one of three plots. In all of them, an acknowledged
+//! command must be in the log of every later acknowledgement, unless an order has given it up.
 
 mod plots;
 mod warden;
