@@ -37,7 +37,7 @@ const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
 /// Maximum number of unidirectional streams per connection. They carry gossip, and the segments of
 /// sub-streams.
 const UNI_STREAMS: u32 = 256;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the RTT assumed before one is measured. It determines the first retransmission delay,
 /// and how long closing waits for a dead peer (about nine times this value).

@@ -6,7 +6,7 @@
 //! ([`Links::connectivity`]). Tickets need no handling, because they expire by the wall clock.
 
 use {
-    super::{links::Links, relay},
+    super::{endpoint::IDLE_TIMEOUT, links::Links, relay},
     core::time::Duration,
     futures::StreamExt,
     iroh::{EndpointAddr, Watcher},
@@ -48,6 +48,11 @@ impl Clocks {
         let wall = now.wall.duration_since(self.wall).unwrap_or_default();
         monotonic.max(wall).saturating_sub(wanted)
     }
+
+    /// Returns whether QUIC's idle timeout, which follows the monotonic clock, has passed.
+    fn idle_timeout_passed(&self, now: &Self) -> bool {
+        now.monotonic.saturating_duration_since(self.monotonic) >= IDLE_TIMEOUT
+    }
 }
 
 /// Watches for system sleep and new local addresses until the network closes.
@@ -64,6 +69,11 @@ pub(crate) async fn watch(links: Links) {
             () = tokio::time::sleep(CHECK_INTERVAL) => {
                 let now = Clocks::now();
                 let slept = clocks.paused_for(&now, CHECK_INTERVAL);
+                if clocks.idle_timeout_passed(&now) {
+                    // A packet that was queued during the pause can keep our end of a connection
+                    // open after the peer's end has timed out without notice.
+                    links.end_all();
+                }
                 clocks = now;
                 if slept >= PAUSE_THRESHOLD {
                     tracing::info!(?slept, "woke up, connecting again");
@@ -93,11 +103,6 @@ fn sockets(address: &EndpointAddr) -> BTreeSet<SocketAddr> {
 async fn wake(links: &Links, slept: Duration) {
     if slept >= LONG_PAUSE_THRESHOLD {
         links.end_dead(PING_TIMEOUT).await;
-        // Packets that were queued during the pause make a dead connection look alive once.
-        let again = links.clone();
-        links.tasks().spawn(async move {
-            again.end_dead(PING_TIMEOUT).await;
-        });
     }
     links.try_again();
     let Some(endpoint) = links.endpoint() else {
@@ -130,5 +135,22 @@ mod tests {
         assert_eq!(after(1, 3_600), 3_599, "the machine slept");
         assert_eq!(after(61, 61), 60, "the process was stopped");
         assert_eq!(after(1, -3_600), 0, "the clock was set back");
+    }
+
+    #[test]
+    fn only_a_stopped_process_outlasts_the_idle_timeout() {
+        let before = Clocks::now();
+        let passed = |monotonic, wall| {
+            before.idle_timeout_passed(&Clocks {
+                monotonic: before.monotonic + monotonic,
+                wall: before.wall + wall,
+            })
+        };
+        assert!(passed(IDLE_TIMEOUT, IDLE_TIMEOUT));
+        assert!(!passed(IDLE_TIMEOUT / 2, IDLE_TIMEOUT / 2));
+        assert!(
+            !passed(CHECK_INTERVAL, 100 * IDLE_TIMEOUT),
+            "connections within a machine that slept stay open"
+        );
     }
 }

@@ -85,7 +85,11 @@ pub(super) async fn watch(links: Links) {
 }
 
 impl Links {
-    /// Pings all peers and closes unresponsive connections. Used after a long local pause.
+    /// Pings all peers after a long local pause, and closes the connections that are unresponsive
+    /// or whose round-trip time is above `max_wait`.
+    ///
+    /// A packet that is acknowledged across the pause counts as one long round trip. QUIC then
+    /// waits as long to resend a lost packet, so a new connection recovers much sooner.
     pub(crate) async fn end_dead(&self, max_wait: Duration) {
         let received = |conn: &Conn| conn.connection.stats().udp_rx.datagrams;
         let before: Vec<_> = self
@@ -98,10 +102,18 @@ impl Links {
         }
         tokio::time::sleep(max_wait).await;
         for (before, conn) in before {
-            if received(&conn) == before {
+            if received(&conn) == before || conn.path().1 > max_wait {
                 conn.set_lost();
                 close(&conn.connection, UnexpectedClose::REASON);
             }
+        }
+    }
+
+    /// Closes every connection as lost.
+    pub(crate) fn end_all(&self) {
+        for conn in self.connections() {
+            conn.set_lost();
+            close(&conn.connection, UnexpectedClose::REASON);
         }
     }
 
