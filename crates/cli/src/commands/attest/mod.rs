@@ -14,6 +14,7 @@ use {
     mosaik::tdx::TrustAnchor,
     serde_json::Value,
     std::{
+        fmt::Write as _,
         fs,
         io::{self, Write},
         path::{Path, PathBuf},
@@ -162,6 +163,13 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
 
 fn refused(why: &impl ToString) -> Failure {
     Failure::new(why.to_string())
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
+        text
+    })
 }
 
 fn show(shown: &mut Shown, name: &str, value: Value) {

@@ -1,7 +1,7 @@
 //! Inspects and verifies SEV-SNP reports, and fetches their certificates.
 
 use {
-    super::{FormArgs, Shown, read, refused, show},
+    super::{FormArgs, Shown, hex, read, refused, show},
     crate::failure::Failure,
     clap::Args,
     mosaik::{
@@ -18,7 +18,7 @@ use {
     },
     serde_json::json,
     std::{
-        fmt::{Display, Write as _},
+        fmt::Display,
         fs,
         path::{Path, PathBuf},
         time::SystemTime,
@@ -115,13 +115,6 @@ fn report_in(bytes: &[u8]) -> Result<(Report, Option<Statement>), Refusal> {
         return Err(Refusal::ReportData);
     }
     Ok((report, Some(statement.clone())))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-        text
-    })
 }
 
 /// Shows the fields whose layout depends on the product line.

@@ -1,13 +1,13 @@
 //! Inspects and verifies TDX quotes.
 
 use {
-    super::{Shown, refused, show},
+    super::{Shown, hex, refused, show},
     crate::failure::Failure,
     mosaik::tdx::{
         Claims, Collateral, Measurements, Quote, Requirements, TdxTicket, TrustAnchor, verify,
     },
     serde_json::json,
-    std::{fmt::Write as _, time::SystemTime},
+    std::time::SystemTime,
 };
 
 /// Parses either a bare quote or a ticket that contains one.
@@ -57,10 +57,7 @@ pub(super) fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
     }
     let attributes = format!("{:#018x}", quote.attributes());
     show(&mut shown, "attributes", json!(attributes));
-    let mut report_data = String::new();
-    for byte in quote.report_input_data() {
-        write!(report_data, "{byte:02x}").expect("writing to a string cannot fail");
-    }
+    let report_data = hex(&quote.report_input_data()[..]);
     show(&mut shown, "report_data", json!(report_data));
     Ok(shown)
 }
