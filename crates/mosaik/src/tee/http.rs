@@ -3,6 +3,11 @@
 //! The client makes one attempt and follows no redirect. Retrying is left to the caller, and so is
 //! checking the content, which the vendor signs.
 
+#![cfg_attr(
+    not(feature = "tdx"),
+    allow(dead_code, reason = "SEV-SNP uses only a part")
+)]
+
 use {
     crate::transport::proxy::Proxies,
     chrono::{DateTime, Utc},
