@@ -17,6 +17,7 @@ mod refusal;
 pub mod relay;
 mod signed;
 mod text;
+mod transaction;
 pub mod types;
 mod verified;
 mod wallet;
@@ -27,6 +28,7 @@ pub use {
     ledger::Ledger,
     refusal::Refusal,
     signed::{MAX_SIGNED_BYTES, Nep413, Signed},
+    transaction::{FunctionCall, SignedTransaction, Transaction},
     types::*,
     verified::Verified,
     wallet::Wallet,

@@ -3,6 +3,7 @@
 use {
     crate::{
         signed::{Nep413, Signed},
+        text,
         types::{AccountId, Hash, Payload, PublicKey, Signature},
     },
     core::fmt,
@@ -25,6 +26,20 @@ impl Wallet {
         Self { key, account }
     }
 
+    /// Reads a secret key as NEAR's tools write it: `ed25519:`, then the secret and the public key
+    /// in base58. Returns `None` if the text is malformed or the two keys do not belong together.
+    pub fn from_text(text: &str) -> Option<Self> {
+        let pair = text::base58::<64>(text.strip_prefix("ed25519:")?)?;
+        let key = SigningKey::from_keypair_bytes(&pair).ok()?;
+        Some(Self::from_secret(key.as_bytes()))
+    }
+
+    /// Returns the secret key in the format that [`Self::from_text`] reads.
+    pub fn secret_text(&self) -> String {
+        let pair = bs58::encode(self.key.to_keypair_bytes()).into_string();
+        format!("ed25519:{pair}")
+    }
+
     /// Returns the implicit account of the wallet's key.
     pub fn account(&self) -> &AccountId {
         &self.account
@@ -32,7 +47,11 @@ impl Wallet {
 
     /// Returns the wallet's public key.
     pub fn public_key(&self) -> PublicKey {
-        PublicKey::Ed25519(self.key.verifying_key().to_bytes())
+        PublicKey::Ed25519(self.key_bytes())
+    }
+
+    pub(crate) fn key_bytes(&self) -> [u8; 32] {
+        self.key.verifying_key().to_bytes()
     }
 
     /// Signs `payload` according to NEP-413, as NEAR wallets do.
@@ -50,13 +69,18 @@ impl Wallet {
         })
     }
 
+    /// Signs a hash, such as that of a transaction.
+    pub(crate) fn sign_hash(&self, hash: Hash) -> [u8; 64] {
+        self.key.sign(&hash.0).to_bytes()
+    }
+
     /// Signs a NEP-413 message without validating its contents.
     pub fn sign_message(&self, payload: Nep413) -> Signed {
-        let Hash(hash) = payload.hash();
+        let signature = self.sign_hash(payload.hash());
         Signed::Nep413 {
             payload,
             public_key: self.public_key(),
-            signature: Signature::Ed25519(self.key.sign(&hash).to_bytes()),
+            signature: Signature::Ed25519(signature),
         }
     }
 }

@@ -78,6 +78,41 @@ impl Ledger {
         Ok(())
     }
 
+    /// Authorizes or revokes `key` for `account`, whether or not the account had the key.
+    pub fn set_key(&mut self, account: &AccountId, key: PublicKey, allowed: bool) {
+        if self.has_key(account, &key) == allowed {
+            return;
+        }
+        let keys = &mut self.accounts.entry(account.clone()).or_default().keys;
+        // By default, a key may sign only for the account derived from it. Store an entry only if
+        // the permission differs from that default.
+        if keys.remove(&key).is_none() {
+            keys.insert(key, allowed);
+        }
+    }
+
+    /// Replaces a balance and adjusts the supply. The balance is lowered to fit if the supply
+    /// would overflow.
+    pub fn set_balance(&mut self, account: &AccountId, token: &TokenId, amount: u128) {
+        let before = self.balance(account, token);
+        if amount > before {
+            let more = (amount - before).min(u128::MAX - self.supply.get(token));
+            self.supply.add(token, more).expect("the sum was limited");
+            self.credit(account, token, more);
+        } else if let Some(account) = self.accounts.get_mut(account) {
+            let less = before - amount;
+            let taken = account.balances.take(token, less);
+            taken
+                .and(self.supply.take(token, less))
+                .expect("no balance exceeds the supply");
+        }
+    }
+
+    /// Sets the fee charged on trades, and the account that receives it.
+    pub fn set_fee(&mut self, fee: Fee, collector: AccountId) {
+        (self.fee, self.collector) = (fee, collector);
+    }
+
     /// Sets the current salt. The previous salt stays valid until it is revoked.
     pub fn change_salt(&mut self, salt: Salt) {
         self.former_salts
@@ -133,6 +168,26 @@ impl Ledger {
         self.fee
     }
 
+    /// Returns the account that receives the fee.
+    pub fn collector(&self) -> &AccountId {
+        &self.collector
+    }
+
+    /// Returns the contract's account.
+    pub fn contract(&self) -> &AccountId {
+        &self.contract
+    }
+
+    /// Returns the salt for new nonces.
+    pub fn salt(&self) -> Salt {
+        self.salt
+    }
+
+    /// Returns whether nonces may embed `salt`.
+    pub fn is_valid_salt(&self, salt: Salt) -> bool {
+        salt == self.salt || self.former_salts.contains(&salt)
+    }
+
     /// Simulates a batch at `now_ms` without changing the ledger. The batch need not sum to zero.
     pub fn simulate(&self, batch: &[Verified], now_ms: u64) -> Result<Outcome, Refusal> {
         let mut run = Batch::new(self, Deadline::from_millis(now_ms));
@@ -184,14 +239,7 @@ impl Ledger {
                 .expect("what was withdrawn had been deposited");
         }
         for ((account, key), allowed) in effects.keys {
-            let keys = &mut self.accounts.entry(account.clone()).or_default().keys;
-            // By default, a key may sign only for the account derived from it. Store an entry only
-            // if the permission differs from that default.
-            if allowed == (key.implicit_account() == account) {
-                keys.remove(&key);
-            } else {
-                keys.insert(key, allowed);
-            }
+            self.set_key(&account, key, allowed);
         }
     }
 
@@ -202,7 +250,8 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn use_nonce(&mut self, account: &AccountId, nonce: Nonce) {
+    /// Marks a nonce as used.
+    pub fn use_nonce(&mut self, account: &AccountId, nonce: Nonce) {
         self.accounts
             .entry(account.clone())
             .or_default()
