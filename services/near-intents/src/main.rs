@@ -16,6 +16,7 @@
 
 mod auctioneer;
 mod council;
+mod credentials;
 mod demo;
 mod file;
 mod gateway;
@@ -27,6 +28,7 @@ mod meter;
 mod node;
 mod nodes;
 mod relayer;
+mod simulated;
 mod solver;
 mod user;
 
@@ -93,6 +95,11 @@ enum Role {
         #[command(flatten)]
         gateway: gateway::Settings,
     },
+    /// Serve a simulated NEAR chain over JSON-RPC, for demos and tests
+    Chain {
+        #[command(flatten)]
+        chain: simulated::Settings,
+    },
     /// Run a demo user that makes three swaps
     User {
         #[command(flatten)]
@@ -134,6 +141,7 @@ async fn main() -> ExitCode {
                 fund,
             } => relayer::run(&node, settlements, &fund).await,
             Role::Gateway { node, gateway } => gateway::run(&node, &gateway).await,
+            Role::Chain { chain } => simulated::run(chain).await,
             Role::User { node, again } => user::run(&node, again).await,
             Role::Traders { node, plan } => load::trade(&node, &plan).await,
         }
