@@ -12,15 +12,18 @@
 
 pub mod auction;
 mod fee;
+mod format;
 pub mod ledger;
 mod refusal;
 pub mod relay;
 mod signed;
 mod text;
+mod ton;
 mod transaction;
 pub mod types;
 mod verified;
 mod wallet;
+mod webauthn;
 
 pub use {
     auction::Auction,
@@ -28,8 +31,10 @@ pub use {
     ledger::Ledger,
     refusal::Refusal,
     signed::{MAX_SIGNED_BYTES, Nep413, Signed},
+    ton::{TonAddress, TonConnect},
     transaction::{FunctionCall, SignedTransaction, Transaction},
     types::*,
     verified::Verified,
     wallet::Wallet,
+    webauthn::WebAuthn,
 };

@@ -3,6 +3,7 @@
 use {
     crate::refusal::Refusal,
     crate::types::{AccountId, Deadline, Hash, Intent, Nonce, Payload, PublicKey, Signature},
+    crate::{ton::TonConnect, webauthn::WebAuthn},
     k256::ecdsa::{self, RecoveryId},
     serde::{Deserialize, Serialize},
     sha2::{Digest, Sha256},
@@ -57,6 +58,11 @@ pub enum Signed {
         /// The signature over the hash of the prefixed text.
         signature: Signature,
     },
+    /// Passkeys.
+    #[serde(rename = "webauthn")]
+    WebAuthn(WebAuthn),
+    /// TON wallets.
+    TonConnect(TonConnect),
 }
 
 /// The NEP-413 envelope that NEAR wallets sign.
@@ -122,7 +128,9 @@ impl Signed {
             Self::Erc191 { payload, .. }
             | Self::Tip191 { payload, .. }
             | Self::RawEd25519 { payload, .. }
-            | Self::Sep53 { payload, .. } => payload,
+            | Self::Sep53 { payload, .. }
+            | Self::WebAuthn(WebAuthn { payload, .. })
+            | Self::TonConnect(TonConnect { payload, .. }) => payload,
         }
     }
 
@@ -142,7 +150,10 @@ impl Signed {
             Self::Tip191 { payload, .. } => prefixed("\x19TRON Signed Message:\n", payload)
                 .finalize()
                 .into(),
-            Self::RawEd25519 { payload, .. } => Sha256::digest(payload).into(),
+            Self::RawEd25519 { payload, .. } | Self::WebAuthn(WebAuthn { payload, .. }) => {
+                Sha256::digest(payload).into()
+            }
+            Self::TonConnect(message) => message.hash().0,
             Self::Sep53 { payload, .. } => {
                 let hash = Sha256::new().chain_update("Stellar Signed Message:\n");
                 hash.chain_update(payload).finalize().into()
@@ -165,7 +176,13 @@ impl Signed {
                 public_key,
                 signature,
                 ..
-            } => ed25519(public_key, signature, &hash.0),
+            }
+            | Self::TonConnect(TonConnect {
+                public_key,
+                signature,
+                ..
+            }) => ed25519(public_key, signature, &hash.0),
+            Self::WebAuthn(assertion) => assertion.signer(hash),
             Self::RawEd25519 {
                 payload,
                 public_key,
@@ -202,15 +219,12 @@ impl Signed {
                     intents: message.intents,
                 })
             }
-            Self::Erc191 { payload, .. }
-            | Self::Tip191 { payload, .. }
-            | Self::RawEd25519 { payload, .. }
-            | Self::Sep53 { payload, .. } => serde_json::from_str(payload),
+            _ => serde_json::from_str(self.text()),
         }
     }
 }
 
-fn ed25519(key: &PublicKey, signature: &Signature, message: &[u8]) -> Option<PublicKey> {
+pub(crate) fn ed25519(key: &PublicKey, signature: &Signature, message: &[u8]) -> Option<PublicKey> {
     let (PublicKey::Ed25519(bytes), Signature::Ed25519(signature)) = (key, signature) else {
         return None;
     };

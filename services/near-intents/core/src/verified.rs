@@ -2,13 +2,20 @@
 
 use {
     crate::{
+        format::{self, Extras},
         refusal::Refusal,
         signed::{Nep413, Signed},
-        types::{Hash, Nonce, Payload, PublicKey, Signature},
+        ton::{TonAddress, TonConnect},
+        types::{Amount, Hash, Intent, Nonce, Payload, PublicKey, Signature, TokenId},
+        webauthn::WebAuthn,
     },
     core::fmt,
     serde::{Deserialize, Deserializer, Serialize, Serializer, de},
-    std::{borrow::Cow, sync::Arc},
+    std::{
+        borrow::Cow,
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
 };
 
 /// A fully parsed message whose signature is valid for its key.
@@ -52,6 +59,23 @@ impl Verified {
         }
     }
 
+    /// Checks that the verifier contract can parse the message.
+    ///
+    /// [`Self::new`] and deserialization are more lenient, so that stored messages stay readable:
+    /// they skip fields such as `memo` and `referral`, and accept a deadline in seconds. Fails with
+    /// [`Refusal::Malformed`].
+    pub fn check_format(&self) -> Result<(), Refusal> {
+        format::check(self.0.signed.text())?;
+        match &self.0.signed {
+            Signed::TonConnect(message)
+                if message.timestamp > self.0.payload.deadline.to_millis() / 1000 =>
+            {
+                Err(Refusal::malformed(&"the timestamp is after the deadline"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn read(signed: Signed, hash: Hash, key: PublicKey) -> Result<Self, Refusal> {
         let payload = signed.payload().map_err(|why| Refusal::malformed(&why))?;
         Ok(Self(Arc::new(Inner {
@@ -81,6 +105,99 @@ impl Verified {
     pub fn payload(&self) -> &Payload {
         &self.0.payload
     }
+
+    /// Returns every token whose balance in the signer's account the message reads or changes,
+    /// including wrapped NEAR if it pays a deposit.
+    pub fn tokens(&self) -> BTreeSet<TokenId> {
+        let payload = &self.0.payload;
+        let tokens = |intent| Intent::tokens(intent, &payload.signer_id);
+        let mut tokens: BTreeSet<_> = payload.intents.iter().flat_map(tokens).collect();
+        // A message whose deposits cannot be parsed is refused before it reads a balance.
+        if self
+            .attached_deposits()
+            .is_ok_and(|deposits| !deposits.is_empty())
+        {
+            tokens.insert(TokenId::wrapped_near());
+        }
+        tokens
+    }
+
+    /// Returns the signer's key and the keys that the message adds or removes.
+    pub fn keys(&self) -> BTreeSet<PublicKey> {
+        let changed =
+            self.0
+                .payload
+                .intents
+                .iter()
+                .filter_map(|intent| match intent {
+                    Intent::AddPublicKey { public_key }
+                    | Intent::RemovePublicKey { public_key } => Some(*public_key),
+                    _ => None,
+                });
+        changed.chain([self.0.key]).collect()
+    }
+
+    /// Returns whether a transfer in the message may be refunded after the batch has executed.
+    ///
+    /// A transfer with a `msg` calls its receiver, and the contract takes back the tokens if that
+    /// call fails or declines them. The ledger and [`Payload::gifts_to`] treat it as final. Also
+    /// returns `true` if the contract could not parse the intents.
+    pub fn may_be_refunded(&self) -> bool {
+        let calls = |extras| matches!(extras, Extras::Transfer { msg: Some(_), .. });
+        self.has(|intent| matches!(intent, Intent::Transfer { .. }))
+            && format::extras(self.0.signed.text()).map_or(true, |mut all| all.any(calls))
+    }
+
+    /// Returns the name of the signing standard, or else of the first kind of intent or token, that
+    /// the first release of this crate could not decode or refused as unsupported.
+    ///
+    /// A log written by that release replays to the same state only if such messages stay refused.
+    pub fn unknown_to_first_release(&self) -> Option<&'static str> {
+        match self.0.signed {
+            Signed::WebAuthn(_) => return Some("webauthn"),
+            Signed::TonConnect(_) => return Some("ton_connect"),
+            _ => {}
+        }
+        self.0
+            .payload
+            .intents
+            .iter()
+            .find_map(|intent| match intent {
+                Intent::StorageDeposit { .. } => Some("storage_deposit"),
+                Intent::SetAuthByPredecessorId { .. } => Some("set_auth_by_predecessor_id"),
+                Intent::AuthCall { .. } => Some("auth_call"),
+                Intent::ImtMint { .. } => Some("imt_mint"),
+                Intent::ImtBurn { .. } => Some("imt_burn"),
+                Intent::TokenDiff { diff } if diff.iter().any(|(token, _)| token.is_imt()) => {
+                    Some("imt")
+                }
+                Intent::Transfer { tokens, .. }
+                    if tokens.iter().any(|(token, _)| token.is_imt()) =>
+                {
+                    Some("imt")
+                }
+                _ => None,
+            })
+    }
+
+    /// Returns the non-zero deposits of the message's `auth_call` intents, by the intent's index.
+    pub(crate) fn attached_deposits(&self) -> Result<BTreeMap<usize, Amount>, Refusal> {
+        if !self.has(|intent| matches!(intent, Intent::AuthCall { .. })) {
+            return Ok(BTreeMap::new());
+        }
+        let deposit = |(index, extras)| match extras {
+            Extras::AuthCall {
+                attached_deposit, ..
+            } if attached_deposit.0 > 0 => Some((index, attached_deposit)),
+            _ => None,
+        };
+        let extras = format::extras(self.0.signed.text())?;
+        Ok(extras.enumerate().filter_map(deposit).collect())
+    }
+
+    fn has(&self, kind: impl Fn(&Intent) -> bool) -> bool {
+        self.0.payload.intents.iter().any(kind)
+    }
 }
 
 impl fmt::Debug for Verified {
@@ -94,6 +211,8 @@ impl fmt::Debug for Verified {
 
 /// The compact form in which group members send and store a message. It has no field names
 /// or base58, and always includes the public key, to save recovering it from the signature.
+///
+/// Variants are identified by their position, so new ones must go last.
 #[derive(Serialize, Deserialize)]
 enum Stored<'s> {
     Nep413 {
@@ -108,6 +227,15 @@ enum Stored<'s> {
     Tip191(Cow<'s, str>, PublicKey, Signature),
     RawEd25519(Cow<'s, str>, PublicKey, Signature),
     Sep53(Cow<'s, str>, PublicKey, Signature),
+    WebAuthn(Cow<'s, WebAuthn>),
+    TonConnect {
+        address: TonAddress,
+        domain: Cow<'s, str>,
+        timestamp: u64,
+        payload: Cow<'s, str>,
+        public_key: PublicKey,
+        signature: Signature,
+    },
 }
 
 impl Serialize for Verified {
@@ -136,6 +264,15 @@ impl Serialize for Verified {
             Signed::Sep53 {
                 payload, signature, ..
             } => Stored::Sep53(payload.into(), key, *signature),
+            Signed::WebAuthn(assertion) => Stored::WebAuthn(Cow::Borrowed(assertion)),
+            Signed::TonConnect(message) => Stored::TonConnect {
+                address: message.address,
+                domain: (&message.domain).into(),
+                timestamp: message.timestamp,
+                payload: (&message.payload).into(),
+                public_key: key,
+                signature: message.signature,
+            },
         };
         stored.serialize(to)
     }
@@ -202,6 +339,28 @@ impl<'de> Deserialize<'de> for Verified {
                     },
                     public_key,
                 )
+            }
+            Stored::WebAuthn(assertion) => {
+                let key = assertion.public_key;
+                (Signed::WebAuthn(assertion.into_owned()), key)
+            }
+            Stored::TonConnect {
+                address,
+                domain,
+                timestamp,
+                payload,
+                public_key,
+                signature,
+            } => {
+                let message = TonConnect {
+                    address,
+                    domain: domain.into_owned(),
+                    timestamp,
+                    payload: payload.into_owned(),
+                    public_key,
+                    signature,
+                };
+                (Signed::TonConnect(message), public_key)
             }
         };
         let hash = signed.hash();

@@ -60,9 +60,6 @@ pub(super) struct Batch<'l> {
 }
 
 impl<'l> Batch<'l> {
-    /// The contract of wrapped NEAR, which pays for storage and native withdrawals.
-    const WRAPPED_NEAR: &'static str = "nep141:wrap.near";
-
     pub(super) fn new(ledger: &'l Ledger, now: Deadline) -> Self {
         Self {
             ledger,
@@ -78,6 +75,7 @@ impl<'l> Batch<'l> {
     pub(super) fn execute(&mut self, signed: &Verified) -> Result<(), Refusal> {
         let (payload, key) = (signed.payload(), signed.key());
         let signer = &payload.signer_id;
+        let attached = signed.attached_deposits()?;
         if payload.verifying_contract != self.ledger.contract {
             return Err(Refusal::WrongContract);
         }
@@ -88,8 +86,9 @@ impl<'l> Batch<'l> {
             return Err(Refusal::UnknownKey(signer.clone(), key));
         }
         self.use_nonce(signer, payload.nonce, payload.deadline)?;
-        for intent in &payload.intents {
+        for (index, intent) in payload.intents.iter().enumerate() {
             self.run(signer, intent)?;
+            self.pay_deposit(signer, attached.get(&index).copied())?;
         }
         self.executed.push(signed.clone());
         Ok(())
@@ -197,7 +196,7 @@ impl<'l> Batch<'l> {
                 ..
             } => {
                 self.withdraw(signer, &TokenId::nep141(token), *amount)?;
-                self.pay_storage(signer, *storage_deposit)
+                self.pay_deposit(signer, *storage_deposit)
             }
             Intent::NftWithdraw {
                 token,
@@ -207,7 +206,7 @@ impl<'l> Batch<'l> {
             } => {
                 let token = TokenId::nep171(token, token_id).map_err(|_| Refusal::InvalidIntent)?;
                 self.withdraw(signer, &token, Amount(1))?;
-                self.pay_storage(signer, *storage_deposit)
+                self.pay_deposit(signer, *storage_deposit)
             }
             Intent::MtWithdraw {
                 token,
@@ -223,10 +222,10 @@ impl<'l> Batch<'l> {
                     let token = TokenId::nep245(token, id).map_err(|_| Refusal::InvalidIntent)?;
                     self.withdraw(signer, &token, *amount)?;
                 }
-                self.pay_storage(signer, *storage_deposit)
+                self.pay_deposit(signer, *storage_deposit)
             }
-            Intent::NativeWithdraw { amount, .. } => {
-                self.withdraw(signer, &wrapped_near(), *amount)
+            Intent::NativeWithdraw { amount, .. } | Intent::StorageDeposit { amount, .. } => {
+                self.withdraw(signer, &TokenId::wrapped_near(), *amount)
             }
             Intent::AddPublicKey { public_key } => self.add_key(signer, *public_key),
             Intent::RemovePublicKey { public_key } => {
@@ -238,11 +237,19 @@ impl<'l> Batch<'l> {
                     .insert((signer.clone(), *public_key), false);
                 Ok(())
             }
-            Intent::StorageDeposit { .. } => Err(Refusal::Unsupported("storage_deposit".into())),
-            Intent::SetAuthByPredecessorId { .. } => {
-                Err(Refusal::Unsupported("set_auth_by_predecessor_id".into()))
+            Intent::SetAuthByPredecessorId { .. } | Intent::AuthCall { .. } => Ok(()),
+            // `Effects` cannot express an increase in supply.
+            Intent::ImtMint { .. } => Err(Refusal::Unsupported("imt_mint".into())),
+            Intent::ImtBurn { minter_id, tokens } => {
+                if tokens.is_empty() {
+                    return Err(Refusal::InvalidIntent);
+                }
+                for (id, amount) in tokens {
+                    let token = TokenId::imt(minter_id, id).map_err(|_| Refusal::InvalidIntent)?;
+                    self.withdraw(signer, &token, *amount)?;
+                }
+                Ok(())
             }
-            Intent::AuthCall { .. } => Err(Refusal::Unsupported("auth_call".into())),
         }
     }
 
@@ -285,9 +292,9 @@ impl<'l> Batch<'l> {
             .ok_or(Refusal::Balance)
     }
 
-    fn pay_storage(&mut self, signer: &AccountId, deposit: Option<Amount>) -> Result<(), Refusal> {
+    fn pay_deposit(&mut self, signer: &AccountId, deposit: Option<Amount>) -> Result<(), Refusal> {
         deposit.map_or(Ok(()), |deposit| {
-            self.withdraw(signer, &wrapped_near(), deposit)
+            self.withdraw(signer, &TokenId::wrapped_near(), deposit)
         })
     }
 
@@ -315,8 +322,4 @@ impl<'l> Batch<'l> {
         *balance = balance.checked_add(amount).ok_or(Refusal::Balance)?;
         Ok(())
     }
-}
-
-fn wrapped_near() -> TokenId {
-    Batch::WRAPPED_NEAR.parse().expect("a token id")
 }

@@ -1,8 +1,9 @@
 //! [`Payload`]: the contents of a signed message, including its [`Intent`]s.
 
 use {
-    super::{AccountId, Amount, Amounts, Deadline, Deltas, Nonce, PublicKey},
-    serde::{Deserialize, Serialize},
+    super::{AccountId, Amount, Amounts, Deadline, Deltas, Nonce, PublicKey, TokenId},
+    serde::{Deserialize, Deserializer, Serialize},
+    std::collections::BTreeMap,
 };
 
 /// An account's list of intents, executed in order and atomically.
@@ -119,11 +120,14 @@ pub enum Intent {
         /// The amount, in yoctoNEAR.
         amount: Amount,
     },
-    /// Pay for an account's storage in another contract. The ledger does not support this.
+    /// Pay for an account's storage in another contract, in wrapped NEAR.
+    #[serde(deserialize_with = "storage_deposit")]
     StorageDeposit {
         /// The contract.
         contract_id: AccountId,
-        /// The account whose storage is paid for.
+        /// The account whose storage is paid for. In JSON, `account_id` is read as well, but the
+        /// contract does not accept that name.
+        #[serde(rename = "deposit_for_account_id")]
         account_id: AccountId,
         /// The amount, in yoctoNEAR.
         amount: Amount,
@@ -138,16 +142,126 @@ pub enum Intent {
         /// The key.
         public_key: PublicKey,
     },
-    /// Set whether the account may act without signed intents. The ledger does not support this.
+    /// Set whether the account may act without signed intents. The ledger executes only signed
+    /// intents, so it does not record the setting.
     SetAuthByPredecessorId {
         /// Whether unsigned calls from the account are allowed.
         enabled: bool,
     },
-    /// Call another contract on the account's behalf. The ledger does not support this.
+    /// Call another contract on the account's behalf. The ledger debits the `attached_deposit` in
+    /// the signed text, in wrapped NEAR, but does not make the call.
     AuthCall {
         /// The contract.
         contract_id: AccountId,
         /// The message passed to the contract.
         msg: String,
     },
+    /// Create tokens `imt:<signer>:<token>`. The ledger does not support this.
+    ImtMint {
+        /// The recipient.
+        receiver_id: AccountId,
+        /// The amount of each token, by its id among the signer's tokens.
+        tokens: BTreeMap<String, Amount>,
+    },
+    /// Destroy tokens `imt:<minter>:<token>`.
+    ImtBurn {
+        /// The account that minted the tokens.
+        minter_id: AccountId,
+        /// The amount of each token, by its id among the minter's tokens.
+        tokens: BTreeMap<String, Amount>,
+    },
+}
+
+impl Intent {
+    /// Returns the tokens whose balance in the signer's account the intent's fields affect. Ids
+    /// that are too long are left out, because no account can hold such a token.
+    pub(crate) fn tokens(&self, signer: &AccountId) -> Vec<TokenId> {
+        let deposit = |deposit: &Option<Amount>| deposit.map(|_| TokenId::wrapped_near());
+        let minted = |minter, tokens: &BTreeMap<String, Amount>| {
+            tokens
+                .keys()
+                .flat_map(|id| TokenId::imt(minter, id))
+                .collect()
+        };
+        match self {
+            Self::TokenDiff { diff } => diff.iter().map(|(token, _)| token.clone()).collect(),
+            Self::Transfer { tokens, .. } => {
+                tokens.iter().map(|(token, _)| token.clone()).collect()
+            }
+            Self::FtWithdraw {
+                token,
+                storage_deposit,
+                ..
+            } => {
+                let tokens = [TokenId::nep141(token)].into_iter();
+                tokens.chain(deposit(storage_deposit)).collect()
+            }
+            Self::NftWithdraw {
+                token,
+                token_id,
+                storage_deposit,
+                ..
+            } => {
+                let tokens = TokenId::nep171(token, token_id).into_iter();
+                tokens.chain(deposit(storage_deposit)).collect()
+            }
+            Self::MtWithdraw {
+                token,
+                token_ids,
+                storage_deposit,
+                ..
+            } => {
+                let tokens = token_ids.iter().flat_map(|id| TokenId::nep245(token, id));
+                tokens.chain(deposit(storage_deposit)).collect()
+            }
+            Self::NativeWithdraw { .. } | Self::StorageDeposit { .. } => {
+                vec![TokenId::wrapped_near()]
+            }
+            Self::ImtMint {
+                receiver_id,
+                tokens,
+            } if receiver_id == signer => minted(signer, tokens),
+            Self::ImtBurn { minter_id, tokens } => minted(minter_id, tokens),
+            Self::ImtMint { .. }
+            | Self::AddPublicKey { .. }
+            | Self::RemovePublicKey { .. }
+            | Self::SetAuthByPredecessorId { .. }
+            | Self::AuthCall { .. } => Vec::new(),
+        }
+    }
+}
+
+/// Reads the fields of [`Intent::StorageDeposit`] under either name of the account. An alias would
+/// refuse a message that has both names, which the contract accepts and stored logs may contain.
+fn storage_deposit<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<(AccountId, AccountId, Amount), D::Error> {
+    #[derive(Deserialize)]
+    struct Current {
+        contract_id: AccountId,
+        deposit_for_account_id: AccountId,
+        amount: Amount,
+    }
+
+    #[derive(Deserialize)]
+    struct Former {
+        contract_id: AccountId,
+        account_id: AccountId,
+        amount: Amount,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(
+        untagged,
+        expecting = "expected a valid `contract_id`, `deposit_for_account_id` and `amount`"
+    )]
+    enum Fields {
+        Current(Current),
+        Former(Former),
+    }
+
+    Ok(match Fields::deserialize(from)? {
+        Fields::Current(it) => (it.contract_id, it.deposit_for_account_id, it.amount),
+        Fields::Former(it) => (it.contract_id, it.account_id, it.amount),
+    })
 }

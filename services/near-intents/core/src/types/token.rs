@@ -8,7 +8,7 @@ use {
 };
 
 /// A token on NEAR, written `nep141:<contract>`, `nep171:<contract>:<token>` or
-/// `nep245:<contract>:<token>`.
+/// `nep245:<contract>:<token>`, or a token minted inside the verifier, `imt:<minter>:<token>`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenId(Arc<str>);
 
@@ -19,7 +19,8 @@ pub enum Standard {
     Nep141,
     /// Non-fungible tokens.
     Nep171,
-    /// A NEP-245 multi-token contract, which manages balances of many different tokens.
+    /// A NEP-245 multi-token contract, which manages balances of many different tokens. The
+    /// verifier is such a contract for `imt:` tokens.
     Nep245,
 }
 
@@ -42,6 +43,20 @@ impl TokenId {
         format!("nep245:{contract}:{token}").parse()
     }
 
+    /// Returns the id of a token minted inside the verifier. Fails if `token` is too long.
+    pub fn imt(minter: &AccountId, token: &str) -> Result<Self, Malformed> {
+        format!("imt:{minter}:{token}").parse()
+    }
+
+    /// Returns the id of wrapped NEAR, which pays for deposits and native withdrawals.
+    pub(crate) fn wrapped_near() -> Self {
+        Self("nep141:wrap.near".into())
+    }
+
+    pub(crate) fn is_imt(&self) -> bool {
+        self.0.starts_with("imt:")
+    }
+
     /// Returns the full id as a string.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -49,9 +64,9 @@ impl TokenId {
 
     /// Returns the standard that the token's contract follows.
     pub fn standard(&self) -> Standard {
-        match self.0.as_bytes()[..6] {
-            [.., b'1', b'4', b'1'] => Standard::Nep141,
-            [.., b'1', b'7', b'1'] => Standard::Nep171,
+        match self.0.get(..6) {
+            Some("nep141") => Standard::Nep141,
+            Some("nep171") => Standard::Nep171,
             _ => Standard::Nep245,
         }
     }
@@ -64,7 +79,7 @@ impl FromStr for TokenId {
         let (standard, rest) = text.split_once(':').ok_or(Malformed::TokenId)?;
         let contract = match standard {
             "nep141" => rest,
-            "nep171" | "nep245" => {
+            "nep171" | "nep245" | "imt" => {
                 let (contract, token) = rest.split_once(':').ok_or(Malformed::TokenId)?;
                 if token.len() > Self::MAX_TOKEN {
                     return Err(Malformed::TokenId);
@@ -105,6 +120,7 @@ mod tests {
             Standard::Nep171
         );
         assert_eq!(parse("nep245:abc:é").unwrap().standard(), Standard::Nep245);
+        assert_eq!(parse("imt:abc:x").unwrap().standard(), Standard::Nep245);
         let long = format!("nep171:abc:{}", "x".repeat(128));
         for bad in [
             "",
@@ -113,6 +129,7 @@ mod tests {
             "nep141:A",
             "nep141:abc:x",
             "nep171:abc",
+            "imt:abc",
             "x:abc",
             &long,
         ] {

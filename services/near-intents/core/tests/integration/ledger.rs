@@ -1,6 +1,7 @@
 //! Checks that the ledger follows the rules of the verifier contract.
 
 use {
+    super::parsers::with_intents,
     crate::common::{
         START_MS, account, contract, diff, eth, gift, near, nonce, payload, sign, signed, usdc,
         wallet,
@@ -10,6 +11,7 @@ use {
         Versioned, ledger::InvariantViolated,
     },
     serde_json::json,
+    std::collections::BTreeSet,
 };
 
 const SALT: Salt = Salt([1, 2, 3, 4]);
@@ -310,7 +312,10 @@ fn refusals_have_the_phrases_that_clients_look_for() {
         (with(vec![diff(&[])]), "invalid intent"),
         (with(vec![gift(&alice, &usdc(), 1)]), "invalid intent"),
         (
-            with(vec![Intent::SetAuthByPredecessorId { enabled: true }]),
+            with(vec![Intent::ImtMint {
+                receiver_id: account("bob.near"),
+                tokens: [("gold".into(), Amount(1))].into(),
+            }]),
             "unsupported intent",
         ),
     ] {
@@ -373,4 +378,112 @@ fn salts_are_valid_until_revoked() {
         ledger.execute(&with(SALT, 2), START_MS).unwrap_err(),
         Refusal::InvalidSalt
     );
+}
+
+#[test]
+fn every_kind_of_intent_debits_exactly_the_tokens_that_it_names() {
+    let held = [
+        "nep141:wrap.near",
+        "nep141:usdc.near",
+        "nep245:a.near:x",
+        "imt:a.near:x",
+        "nep171:a.near:x",
+    ]
+    .map(|token| token.parse::<TokenId>().unwrap());
+    let call = |deposit| json!({ "intent": "auth_call", "contract_id": "a.near", "msg": "", "attached_deposit": deposit });
+    let set_auth = json!({ "intent": "set_auth_by_predecessor_id", "enabled": false });
+    let storage = |amount| json!({ "intent": "storage_deposit", "contract_id": "a.near", "deposit_for_account_id": "b.near", "amount": amount });
+    let transfer = |token: &str| json!({ "intent": "transfer", "receiver_id": "b.near", "tokens": { token: "2" } });
+    let trade = |token: &str, delta| json!({ "intent": "token_diff", "diff": { token: delta } });
+    let mut start = ledger(0);
+    for (token, amount) in held[2..].iter().zip([9, 9, 1]) {
+        start.deposit(wallet(1).account(), token, amount).unwrap();
+    }
+    for (intents, debits, new) in [
+        (vec![storage("7")], [7, 0, 0, 0, 0], Some("storage_deposit")),
+        (vec![call("0")], [0; 5], Some("auth_call")),
+        (
+            vec![set_auth, call("3"), call("4")],
+            [7, 0, 0, 0, 0],
+            Some("set_auth_by_predecessor_id"),
+        ),
+        (vec![transfer("nep141:usdc.near")], [0, 2, 0, 0, 0], None),
+        (vec![transfer("imt:a.near:x")], [0, 0, 0, 2, 0], Some("imt")),
+        (
+            vec![json!({ "intent": "imt_burn", "minter_id": "a.near", "tokens": { "x": "4" } })],
+            [0, 0, 0, 4, 0],
+            Some("imt_burn"),
+        ),
+        (
+            vec![json!({ "intent": "native_withdraw", "receiver_id": "b.near", "amount": "5" })],
+            [5, 0, 0, 0, 0],
+            None,
+        ),
+        (
+            vec![
+                json!({ "intent": "ft_withdraw", "token": "usdc.near", "receiver_id": "b.near", "amount": "5" }),
+            ],
+            [0, 5, 0, 0, 0],
+            None,
+        ),
+        (
+            vec![
+                json!({ "intent": "nft_withdraw", "token": "a.near", "receiver_id": "b.near", "token_id": "x", "storage_deposit": "2" }),
+            ],
+            [2, 0, 0, 0, 1],
+            None,
+        ),
+        (
+            vec![
+                json!({ "intent": "mt_withdraw", "token": "a.near", "receiver_id": "b.near", "token_ids": ["x"], "amounts": ["3"], "storage_deposit": "2" }),
+            ],
+            [2, 0, 3, 0, 0],
+            None,
+        ),
+    ] {
+        let message = with_intents(&intents);
+        let mut ledger = start.clone();
+        ledger
+            .execute(std::slice::from_ref(&message), START_MS)
+            .unwrap();
+        let balance = |ledger: &Ledger, token| ledger.balance(wallet(1).account(), token);
+        let debited = held
+            .each_ref()
+            .map(|token| balance(&start, token) - balance(&ledger, token));
+        assert_eq!(debited, debits, "{intents:?}");
+        let named = held.iter().zip(debits).filter(|(_, debit)| *debit > 0);
+        assert_eq!(
+            message.tokens(),
+            named.map(|(token, _)| token.clone()).collect()
+        );
+        assert_eq!(message.unknown_to_first_release(), new);
+    }
+    let swap = with_intents(&[trade("nep141:usdc.near", "-1"), trade("imt:a.near:x", "1")]);
+    assert_eq!(swap.tokens(), [usdc(), held[3].clone()].into());
+    assert_eq!(swap.unknown_to_first_release(), Some("imt"));
+    for (intent, refusal) in [
+        (call("1001"), "insufficient balance"),
+        (call("lots"), "malformed intent"),
+        (storage("1001"), "insufficient balance"),
+        (storage("0"), "invalid intent"),
+    ] {
+        let why = start
+            .execute(&[with_intents(&[intent])], START_MS)
+            .unwrap_err();
+        assert!(why.to_string().contains(refusal), "{why}, not {refusal}");
+    }
+}
+
+#[test]
+fn a_message_names_its_signing_key_and_the_keys_that_it_changes() {
+    let keys = [1, 2, 3].map(|person| wallet(person).public_key());
+    let intents = vec![
+        Intent::AddPublicKey {
+            public_key: keys[1],
+        },
+        Intent::RemovePublicKey {
+            public_key: keys[2],
+        },
+    ];
+    assert_eq!(signed(&wallet(1), 1, intents).keys(), BTreeSet::from(keys));
 }
