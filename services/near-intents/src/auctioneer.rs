@@ -4,24 +4,32 @@
 use {
     crate::{
         Failure,
-        machine::{Machine, Notice, Question, Reply, Seat},
+        admission::{self, Read},
+        council::Council,
+        deployment,
+        failures::FailureLog,
+        machine::{Announced, Machine, Notice, Proposal, Question, Reply, Seat},
         market,
-        messages::{Ask, Asks, Bid, Bids, Open, Opened, Order, Orders, Update, Updates},
+        messages::{Ask, Bid, Open, Order, Update},
         meter,
         node::Node,
     },
     mosaik::{
-        Group, ProducerOf, StreamConsumer, StreamProducer, Weak,
+        Group, Weak,
         futures::StreamExt,
         groups::{Index, QueryResultAt},
+        streams::Producer,
     },
     near_intents_core::{
-        Hash, Signed, Verified,
+        Hash, Refusal, Signed,
         auction::{Command, Status, Terms},
     },
-    std::time::{Duration, Instant},
+    std::{sync::Arc, time::Duration},
     tokio::{
-        sync::broadcast::{Receiver, error::RecvError},
+        sync::{
+            Semaphore,
+            broadcast::{Receiver, error::RecvError},
+        },
         task::JoinSet,
     },
 };
@@ -33,8 +41,9 @@ const TICK_INTERVAL: Duration = Duration::from_millis(20);
 const FOLLOWER_DELAY: Duration = Duration::from_millis(500);
 /// How long the log must be idle before the state digest is printed.
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
-/// The minimum interval between log lines about failed messages.
-const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// The most messages for which the chain is read at once. Anybody who knows the network's name can
+/// send messages, and each reading costs several RPC calls.
+const MAX_READINGS: usize = 16;
 /// The maximum number of messages processed concurrently. Receiving pauses at this limit.
 const MAX_MESSAGES: usize = 10_000;
 
@@ -64,9 +73,11 @@ impl core::fmt::Display for State {
 #[derive(Clone)]
 struct Auctioneer {
     group: Group<Machine>,
-    opened: ProducerOf<Opened>,
-    asks: ProducerOf<Asks>,
-    updates: ProducerOf<Updates>,
+    council: Council,
+    readings: Arc<Semaphore>,
+    opened: Producer<Open>,
+    asks: Producer<Ask>,
+    updates: Producer<Update>,
 }
 
 enum Purpose {
@@ -77,17 +88,18 @@ enum Purpose {
 
 /// Serves until the network closes.
 pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
-    let network = node.join().await?;
-    network.discovery().add_tags("auctioneer");
-    let (machine, notices) = Machine::new(market::rules(), Seat::Auctioneer);
+    let market = node.market()?;
+    let network = node.join("auctioneer").await?;
+    let (council, notices) = node.council(&network, &market, Seat::Auctioneer).await?;
+    let mut served = deployment::serve(&network, &market)?;
     let node = Auctioneer {
-        group: node.group(&network, machine)?,
-        opened: Opened::producer(&network),
-        asks: Asks::producer(&network),
-        updates: Updates::producer(&network),
+        group: council.group.clone(),
+        council,
+        readings: Arc::new(Semaphore::new(MAX_READINGS)),
+        opened: served.opened.clone(),
+        asks: served.asks.clone(),
+        updates: served.updates.clone(),
     };
-    let mut orders = Orders::consumer(&network);
-    let mut bids = Bids::consumer(&network);
     tokio::spawn(node.clone().report_leadership());
     tokio::spawn(node.clone().report_state());
     tokio::spawn(meter::watch(node.group.clone()));
@@ -95,46 +107,25 @@ pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
     tokio::spawn(node.clone().forward_notices(notices));
     // Spawn a task per message, so that one slow query does not delay the other messages.
     let mut messages = JoinSet::new();
-    let mut failures = FailureLog::default();
+    let failures = FailureLog::new("messages");
     loop {
         let has_capacity = messages.len() < MAX_MESSAGES;
         tokio::select! {
-            order = orders.next(), if has_capacity => match order {
+            order = served.orders.next(), if has_capacity => match order {
                 Some(order) => drop(messages.spawn(node.clone().take_order(order))),
                 None => return Ok(()),
             },
-            bid = bids.next(), if has_capacity => match bid {
+            bid = served.bids.next(), if has_capacity => match bid {
                 Some(bid) => drop(messages.spawn(node.clone().take_bid(bid))),
                 None => return Ok(()),
             },
             Some(done) = messages.join_next() => {
                 if let Err(why) = done? {
+                    // Senders retry, but operators may need the cause.
+                    meter::ineffective();
                     failures.add(&why);
                 }
             }
-        }
-    }
-}
-
-/// A rate-limited log of failed messages. Senders retry them, but operators may need the cause.
-#[derive(Default)]
-struct FailureLog {
-    count: u64,
-    reported: Option<Instant>,
-}
-
-impl FailureLog {
-    /// Counts a failure. Logging is rate-limited because a busy group can fail thousands of
-    /// messages for the same reason.
-    fn add(&mut self, why: &Failure) {
-        meter::ineffective();
-        self.count += 1;
-        if self
-            .reported
-            .is_none_or(|reported| reported.elapsed() >= LOG_INTERVAL)
-        {
-            eprintln!("{} messages failed so far; last error: {why}", self.count);
-            self.reported = Some(Instant::now());
         }
     }
 }
@@ -177,9 +168,9 @@ impl Auctioneer {
             if !self.group.is_leader() {
                 continue;
             }
-            let next = self.ask(Question::NextTick).await;
+            let next = self.council.next_tick_ms().await;
             let due = |next_ms| next_ms <= market::now_ms();
-            if matches!(next, Ok(Reply::NextTick(Some(next_ms))) if due(next_ms))
+            if matches!(next, Ok(Some(next_ms)) if due(next_ms))
                 && let Err(why) = self.group.execute(Command::Tick).await
             {
                 eprintln!("failed to commit clock tick: {why}");
@@ -191,14 +182,14 @@ impl Auctioneer {
         loop {
             match notices.recv().await {
                 Ok(Notice::Open(intent)) => self.announce(&intent),
-                Ok(Notice::Asked(request)) => {
+                Ok(Notice::Asked(request, fee)) => {
                     // Best effort: if no solver receives the request, it gets no quotes.
-                    if let Some(ask) = Ask::new(&request, market::rules().fee) {
+                    if let Some(ask) = Ask::new(&request, fee) {
                         drop(self.asks.try_send(ask));
                     }
                 }
                 Ok(Notice::Update(intent, status)) => self.update(intent, status),
-                Ok(Notice::Quoted(_) | Notice::Settled { .. }) => {}
+                Ok(_) => {}
                 Err(RecvError::Lagged(missed)) => eprintln!("lagging: dropped {missed} notices"),
                 Err(RecvError::Closed) => return,
             }
@@ -210,34 +201,29 @@ impl Auctioneer {
         let hash = signed.hash();
         // A user resends an order after missing its status, or because solvers missed the intent.
         // So if the intent is already known, publish its status and announce it again.
-        let known = self.ask(Question::Status(hash)).await?;
-        meter::received(!matches!(&known, Reply::Status(Status::Unknown, _)));
-        match known {
-            Reply::Status(Status::Unknown | Status::Refused(_), _) => {
-                self.propose(hash, signed, Purpose::Publish(order.terms))
-                    .await?;
-            }
-            Reply::Status(status, intent) => {
-                if let Some(intent) = intent {
-                    self.announce(&intent);
-                }
-                self.update(hash, status);
-            }
-            _ => {}
+        let (status, intent) = self.council.status(hash).await?;
+        meter::received(status != Status::Unknown);
+        if let Status::Unknown | Status::Refused(_) = status {
+            return self
+                .propose(hash, signed, Purpose::Publish(order.terms))
+                .await;
         }
+        if let Some(intent) = intent {
+            self.announce(&intent);
+        }
+        self.update(hash, status);
         Ok(())
     }
 
     async fn take_bid(self, bid: Bid) -> Result<(), Failure> {
         let signed = Signed::from_json(&bid.signed)?;
         let hash = signed.hash();
-        let known = self.ask(Question::Knows(hash)).await?;
-        meter::received(matches!(known, Reply::Knows(true)));
-        if let Reply::Knows(false) = known {
-            self.propose(hash, signed, Purpose::Quote(bid.intent))
-                .await?;
+        let is_known = self.council.knows(hash).await?;
+        meter::received(is_known);
+        if is_known {
+            return Ok(());
         }
-        Ok(())
+        self.propose(hash, signed, Purpose::Quote(bid.intent)).await
     }
 
     /// Verifies a message's signature, so that other members need not, and proposes it to the
@@ -246,32 +232,41 @@ impl Auctioneer {
     async fn propose(&self, hash: Hash, signed: Signed, purpose: Purpose) -> Result<(), Failure> {
         if !self.group.is_leader() {
             tokio::time::sleep(FOLLOWER_DELAY).await;
-            if let Reply::Knows(true) = self.ask(Question::Knows(hash)).await? {
+            if self.council.knows(hash).await? {
                 return Ok(());
             }
         }
-        let command = match (Verified::new(signed), purpose) {
-            (Ok(signed), Purpose::Publish(terms)) => Command::Publish { signed, terms },
-            (Ok(signed), Purpose::Quote(subject)) => Command::Quote { subject, signed },
-            (Err(why), _) => {
+        let signed = match admission::verify(signed) {
+            Ok(signed) => signed,
+            Err(why) => {
                 self.update(hash, Status::Refused(why));
                 return Ok(());
             }
         };
-        let done = self.group.execute(command).await;
+        // Older members could not decode it, and may be in the group until it follows a chain.
+        if let Some(kind) = signed.unknown_to_first_release()
+            && self.council.overview(0).await?.chain.is_none()
+        {
+            self.update(hash, Status::Refused(Refusal::Unsupported(kind.into())));
+            return Ok(());
+        }
+        let proposal = match purpose {
+            Purpose::Publish(terms) => Proposal::Publish(vec![signed], terms),
+            Purpose::Quote(subject) => Proposal::Quote(subject, signed),
+        };
+        let verdict = self.council.check(proposal.clone()).await?;
+        if verdict.is_err_and(|why| why.may_be_stale()) {
+            let _permit = self.readings.acquire().await?;
+            // The message is committed whatever the verdict, so that the group records a refusal.
+            let _ = admission::check(&self.council, &proposal, Read::IfRefused).await?;
+        }
+        let done = self.group.execute(proposal.into()).await;
         done.map(drop).map_err(|why| why.to_string().into())
-    }
-
-    async fn ask(&self, question: Question) -> Result<Reply, Failure> {
-        let answer = self.group.query(question, Weak).await;
-        answer
-            .map(QueryResultAt::into)
-            .map_err(|why| why.to_string().into())
     }
 
     /// Announces a pending intent to solvers. This is best effort: the intent is announced again
     /// when the user resends the order.
-    fn announce(&self, intent: &Verified) {
+    fn announce(&self, intent: &Announced) {
         drop(self.opened.try_send(Open::new(intent)));
     }
 

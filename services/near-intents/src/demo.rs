@@ -1,10 +1,11 @@
-//! Runs the whole service on one machine: starts a process per node, forwards their output, and
+//! Runs the whole service on one machine: starts a process per node and one for a simulated
+//! chain, forwards their output, and
 //! kills the leading auctioneer after the first settlement.
 
 use {
     crate::{
         Failure,
-        market::AUCTIONEERS,
+        market::{self, ACCOUNTS, AUCTIONEERS},
         nodes::{Nodes, OutputLine},
         user::SWAPS,
     },
@@ -14,10 +15,26 @@ use {
 /// The demo fails if no node prints anything for this long.
 const OUTPUT_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// The simulated chain loses calls, lags, limits the rate and fails transactions.
+const CHAIN: &str = "chain --listen 127.0.0.1:0 --timeouts 5 --lag 1 --rate 200 --failures 5";
+
 /// Runs the demo, which succeeds if every swap settles and the balances add up. With `stay`, the
 /// user trades indefinitely.
 pub(crate) fn run(stay: bool) -> Result<(), Failure> {
+    // Declared first, so that it is removed only after the nodes have stopped.
+    let directory = tempfile::TempDir::with_prefix("near-intents-")?;
+    let path = |name: &str| directory.path().join(name).into_os_string().into_string();
+    let (Ok(config), Ok(credentials)) = (path("market.toml"), path("relayer.json")) else {
+        return Err("the temporary directory's path is not valid UTF-8".into());
+    };
     let (mut nodes, output) = Nodes::new();
+    let url = start_chain(&mut nodes, &output, &credentials)?;
+    let text = format!(
+        "name = 'demo'\nchain_id = 'simulated'\ncontract = 'intents.near'\n\
+         rpc = ['{url}']\nrpc_timeout_ms = 1000\n"
+    );
+    std::fs::write(&config, text)?;
+    nodes.share(&["--config", &config]);
     for number in 1..=AUCTIONEERS {
         nodes.start(&format!("auctioneer {number}"), &["auctioneer"])?;
     }
@@ -31,13 +48,39 @@ pub(crate) fn run(stay: bool) -> Result<(), Failure> {
     } else {
         &["user"]
     };
-    let relayer: Vec<_> = ["relayer"]
+    let relayer: Vec<_> = ["relayer", "--credentials", &credentials]
         .into_iter()
         .chain(settlements.as_deref())
         .collect();
     let relayer = nodes.start("relayer", &relayer)?;
     let user = nodes.start("user", user)?;
     follow(&mut nodes, &output, relayer, user, stay)
+}
+
+/// Starts the simulated chain, and returns its address.
+fn start_chain(
+    nodes: &mut Nodes,
+    output: &Receiver<OutputLine>,
+    credentials: &str,
+) -> Result<String, Failure> {
+    let wallets = ACCOUNTS.map(|who| market::wallet(nodes.network(), who));
+    let mut arguments: Vec<_> = CHAIN
+        .split(' ')
+        .chain(["--credentials", credentials])
+        .collect();
+    arguments.extend(
+        wallets
+            .iter()
+            .flat_map(|it| ["--fund", it.account().as_str()]),
+    );
+    nodes.spawn("chain", &arguments)?;
+    while let Ok((_, Some(line))) = output.recv_timeout(OUTPUT_TIMEOUT) {
+        if let Some(url) = line.strip_prefix("serves ") {
+            println!("{:<14} is simulated at {url}", "chain");
+            return Ok(url.to_owned());
+        }
+    }
+    Err("the simulated chain did not start".into())
 }
 
 /// Forwards the nodes' output until the user and the relayer exit. Kills the leader after the first

@@ -1,20 +1,28 @@
 //! [`Machine`]: the auction as the state machine of a group.
 
 use {
-    crate::meter::Meter,
+    crate::{
+        market::{self, Market},
+        meter::Meter,
+        waiters::Waiters,
+    },
     mosaik::{
         UniqueId,
         groups::{ApplyContext, LeadershipPreference, LogReplaySync, StateMachine},
     },
     near_intents_core::{
-        AccountId, Amounts, Auction, Hash, Refusal, Verified,
+        AccountId, Auction, Deltas, Fee, Hash, Ledger, Refusal, Verified,
         auction::{
-            Command, Config, Event, Offer, Open, Progress, Request, Settlement, Status, Terms,
+            ChainStatus, Command, Event, Needs, Offer, Open, Parameters, Progress, Reputation,
+            Request, Settlement, Status, Submission, Terms,
         },
     },
     serde::{Deserialize, Serialize},
     std::{
+        cmp::Reverse,
         io::{self, Read, Write},
+        slice,
+        sync::Arc,
         time::SystemTime,
     },
     tokio::sync::broadcast,
@@ -31,16 +39,39 @@ pub(crate) enum Seat {
 /// A notification to this node's tasks about the effect of a committed command.
 #[derive(Clone, Debug)]
 pub(crate) enum Notice {
-    Open(Verified),
-    Asked(Request),
-    /// The request or intent with this hash received a quote, or the request stopped taking quotes.
-    Quoted(Hash),
+    Open(Announced),
+    Asked(Request, Fee),
+    /// A settlement was created.
+    Matched,
+    Wanted(Hash, Arc<Needs>),
+    Answered(Hash),
     Update(Hash, Status),
     Settled {
         intent: Hash,
         quote: Hash,
         transaction: String,
     },
+}
+
+/// A pending intent, with what solvers need to quote for it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Announced {
+    pub(crate) intent: Verified,
+    pub(crate) imbalance: Deltas,
+    pub(crate) fee: Fee,
+}
+
+/// The state of the auction as relayers and gateways need it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Overview {
+    /// `None` until the auction follows the chain.
+    pub(crate) chain: Option<ChainStatus>,
+    pub(crate) fee: Fee,
+    /// The relayer whose lease has not expired.
+    pub(crate) relayer: Option<Hash>,
+    pub(crate) last_relayer: Option<Hash>,
+    /// The ids of the oldest settlements that are not final.
+    pub(crate) unsettled: Vec<Hash>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,11 +81,13 @@ pub(crate) enum Question {
     NextTick,
     /// A page of settlements, given the first index and the maximum count.
     Settlements(u64, usize),
-    Balances(AccountId),
+    HasAccepted(Vec<Verified>),
+    /// The ledger without the open settlements.
+    Ledger,
     /// Whether all balances add up to what was deposited.
     AddsUp,
-    /// The relayer that holds the lease to submit settlements.
-    Relayer,
+    /// The overview, with up to the given count of unsettled settlements.
+    Overview(usize),
     /// The hash of the state, for comparing replicas.
     Digest,
     /// The open requests and intents, up to the given count.
@@ -66,6 +99,16 @@ pub(crate) enum Question {
     Offers(Hash),
     /// Whether the auction would accept this proposal. Nothing is written to the log.
     Check(Proposal),
+    /// The facts on the chain that decide about this proposal.
+    Needs(Proposal),
+    /// The facts to read periodically, for up to the given count of pending intents.
+    Stale(usize),
+    /// These needs, plus the nonces that show which open settlements their balances include.
+    Witnesses(Needs),
+    /// Whether the ledger has these parameters.
+    Agrees(Option<Parameters>),
+    /// The suspended solvers and those with the most wins, up to the given count.
+    Solvers(usize),
 }
 
 /// A command submitted on behalf of a client outside the group.
@@ -73,7 +116,7 @@ pub(crate) enum Question {
 pub(crate) enum Proposal {
     Ask(Request),
     Quote(Hash, Verified),
-    Publish(Verified, Terms),
+    Publish(Vec<Verified>, Terms),
 }
 
 impl From<Proposal> for Command {
@@ -81,7 +124,11 @@ impl From<Proposal> for Command {
         match proposal {
             Proposal::Ask(request) => Self::Ask(request),
             Proposal::Quote(subject, signed) => Self::Quote { subject, signed },
-            Proposal::Publish(signed, terms) => Self::Publish { signed, terms },
+            // Older members understand only the command for a single message.
+            Proposal::Publish(messages, terms) => match <[Verified; 1]>::try_from(messages) {
+                Ok([signed]) => Self::Publish { signed, terms },
+                Err(messages) => Self::PublishBatch { messages, terms },
+            },
         }
     }
 }
@@ -89,16 +136,17 @@ impl From<Proposal> for Command {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// The status, and the intent itself while it is pending.
-    Status(Status, Option<Verified>),
-    Knows(bool),
+    Status(Status, Option<Announced>),
+    Is(bool),
     NextTick(Option<u64>),
     Settlements(Vec<Settlement>),
-    Balances(Amounts),
-    AddsUp(bool),
-    Relayer(Option<Hash>),
+    Ledger(Box<Ledger>),
+    Overview(Overview),
+    Needs(Needs),
+    Solvers(Vec<(AccountId, Reputation)>),
     Digest(Hash),
     Open(Vec<Open>),
-    Settlement(Option<Box<Settlement>>),
+    Settlement(Option<Box<(Settlement, Option<Submission>)>>),
     /// The offers, and whether the request still accepts quotes.
     Offers(Vec<Offer>, bool),
     Check(Result<(), Refusal>),
@@ -109,7 +157,8 @@ pub(crate) enum Reply {
 const NOTICE_CAPACITY: usize = 10_000;
 
 pub(crate) struct Machine {
-    config: Config,
+    market: Arc<Market>,
+    waiters: Waiters,
     auction: Auction,
     seat: Seat,
     notices: broadcast::Sender<Notice>,
@@ -117,12 +166,16 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(config: Config, seat: Seat) -> (Self, broadcast::Receiver<Notice>) {
+    pub(crate) fn new(
+        market: Arc<Market>,
+        seat: Seat,
+        waiters: Waiters,
+    ) -> (Self, broadcast::Receiver<Notice>) {
         let (notices, receiver) = broadcast::channel(NOTICE_CAPACITY);
-        let auction = Auction::new(config.clone());
         let machine = Self {
-            config,
-            auction,
+            auction: market.auction(),
+            market,
+            waiters,
             seat,
             notices,
             meter: Meter::default(),
@@ -130,34 +183,46 @@ impl Machine {
         (machine, receiver)
     }
 
-    fn notify(&self, event: &Event) {
-        // Ignore send errors, because some nodes, such as relayers, have no receiver for notices.
+    fn announced(&self, hash: &Hash) -> Option<Announced> {
+        Some(Announced {
+            intent: self.auction.intent(hash)?.clone(),
+            imbalance: self.auction.imbalance(hash)?.clone(),
+            fee: self.auction.ledger().fee(),
+        })
+    }
+
+    fn notify(&self, event: Event) {
+        // Ignore send errors, which only mean that no task is listening.
         let notify = |notice| drop(self.notices.send(notice));
         let update = |hash: Hash| notify(Notice::Update(hash, self.auction.status(&hash)));
         match event {
-            Event::Published(hash) => {
+            Event::Published(hash) | Event::Reopened(hash) => {
                 // Announce the intent only if it is still pending; it may have matched immediately.
-                if let Some(intent) = self.auction.intent(hash) {
-                    notify(Notice::Open(intent.clone()));
+                if let Some(intent) = self.announced(&hash) {
+                    notify(Notice::Open(intent));
                 }
-                update(*hash);
+                update(hash);
             }
             Event::Asked(id) => {
-                if let Some((request, true)) = self.auction.request(id) {
-                    notify(Notice::Asked(request.clone()));
+                if let Some((request, true)) = self.auction.request(&id) {
+                    notify(Notice::Asked(request.clone(), self.auction.ledger().fee()));
                 }
             }
-            Event::Quoted { subject: id, .. } | Event::Closed(id) => notify(Notice::Quoted(*id)),
+            Event::Quoted { subject: id, .. } | Event::Closed(id) => self.waiters.wake(&id),
             Event::Matched(index) | Event::Progressed(index) => {
-                for settlement in self.auction.settlements(*index, 1) {
-                    if let (Progress::Settled(transaction), [intent, quote]) =
-                        (&settlement.progress, &settlement.members[..])
-                    {
-                        notify(Notice::Settled {
-                            intent: intent.hash(),
-                            quote: quote.hash(),
-                            transaction: transaction.clone(),
-                        });
+                for settlement in self.auction.settlements(index, 1) {
+                    match (&settlement.progress, &settlement.members[..]) {
+                        (Progress::Matched, _) => notify(Notice::Matched),
+                        (Progress::Settled(transaction), [intent, others @ ..]) => {
+                            for quote in others.iter().filter(|other| market::sells(other)) {
+                                notify(Notice::Settled {
+                                    intent: intent.hash(),
+                                    quote: quote.hash(),
+                                    transaction: transaction.clone(),
+                                });
+                            }
+                        }
+                        _ => {}
                     }
                     settlement
                         .members
@@ -166,7 +231,12 @@ impl Machine {
                 }
             }
             Event::Refused { subject, why } => {
-                notify(Notice::Update(*subject, Status::Refused(why.clone())));
+                notify(Notice::Update(subject, Status::Refused(why)));
+            }
+            Event::Wanted { id, needs } => notify(Notice::Wanted(id, Arc::new(needs))),
+            Event::Answered(id) => {
+                self.waiters.wake(&id);
+                notify(Notice::Answered(id));
             }
             _ => {}
         }
@@ -180,8 +250,7 @@ impl StateMachine for Machine {
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
-        // Include the config, because members with different rules would diverge.
-        UniqueId::from("near-intents.auction.1").derive(format!("{:?}", self.config))
+        self.market.signature()
     }
 
     fn apply(&mut self, command: Command, ctx: &dyn ApplyContext) {
@@ -189,29 +258,30 @@ impl StateMachine for Machine {
         let time_ms = time.map_or(0, |time| time.as_millis() as u64);
         for event in self.auction.apply(time_ms, command) {
             self.meter.count(&event, &self.auction);
-            self.notify(&event);
+            self.notify(event);
         }
     }
 
     fn query(&self, question: Question) -> Reply {
         match question {
-            Question::Status(hash) => Reply::Status(
-                self.auction.status(&hash),
-                self.auction.intent(&hash).cloned(),
-            ),
-            Question::Knows(hash) => Reply::Knows(self.auction.knows(&hash)),
+            Question::Status(hash) => {
+                Reply::Status(self.auction.status(&hash), self.announced(&hash))
+            }
+            Question::Knows(hash) => Reply::Is(self.auction.knows(&hash)),
+            Question::HasAccepted(messages) => Reply::Is(self.auction.has_accepted(&messages)),
             Question::NextTick => Reply::NextTick(self.auction.next_tick_ms()),
             Question::Settlements(from, max) => {
                 Reply::Settlements(self.auction.settlements(from, max).cloned().collect())
             }
-            Question::Balances(account) => {
-                Reply::Balances(self.auction.ledger().balances(&account))
-            }
-            Question::AddsUp => Reply::AddsUp(self.auction.adds_up()),
-            Question::Relayer => {
-                let holder = self.auction.relayer();
-                Reply::Relayer(holder.map(|(relayer, _)| relayer))
-            }
+            Question::Ledger => Reply::Ledger(Box::new(self.auction.settled_ledger())),
+            Question::AddsUp => Reply::Is(self.auction.adds_up()),
+            Question::Overview(max) => Reply::Overview(Overview {
+                chain: self.auction.chain().cloned(),
+                fee: self.auction.ledger().fee(),
+                relayer: self.auction.relayer().map(|(relayer, _)| relayer),
+                last_relayer: self.auction.last_relayer(),
+                unsettled: self.auction.unsettled().take(max).collect(),
+            }),
             Question::Digest => Reply::Digest(self.auction.digest()),
             Question::Open(max) => Reply::Open(self.auction.open(max)),
             Question::Latest(max) => {
@@ -219,7 +289,8 @@ impl StateMachine for Machine {
             }
             Question::Settlement(id) => {
                 let settlement = self.auction.settlement(&id).cloned();
-                Reply::Settlement(settlement.map(Box::new))
+                let submission = self.auction.submission(&id).cloned();
+                Reply::Settlement(settlement.map(|found| Box::new((found, submission))))
             }
             Question::Offers(id) => {
                 let is_open = self.auction.request(&id).is_some_and(|(_, open)| open);
@@ -230,15 +301,36 @@ impl StateMachine for Machine {
                 Proposal::Quote(subject, signed) => {
                     self.auction.check_quote(subject, signed).map(drop)
                 }
-                Proposal::Publish(signed, terms) => {
-                    self.auction.check_intent(signed, terms).map(drop)
-                }
+                Proposal::Publish(messages, terms) => self.auction.check_batch(messages, terms),
             }),
+            Question::Needs(proposal) => Reply::Needs(match &proposal {
+                Proposal::Ask(_) => Needs::default(),
+                Proposal::Quote(_, signed) => self.auction.needs(slice::from_ref(signed), &[]),
+                Proposal::Publish(messages, terms) => self.auction.needs(messages, &terms.quotes),
+            }),
+            Question::Stale(max) => Reply::Needs(self.auction.stale(max)),
+            Question::Witnesses(mut needs) => {
+                self.auction.add_witnesses(&mut needs);
+                Reply::Needs(needs)
+            }
+            Question::Agrees(parameters) => {
+                let ledger = self.auction.ledger();
+                Reply::Is(parameters.is_none_or(|read| read.match_ledger(ledger)))
+            }
+            Question::Solvers(max) => {
+                let now_ms = self.auction.now_ms();
+                let mut solvers: Vec<_> = self.auction.solvers().collect();
+                solvers.sort_by_key(|(_, it)| {
+                    Reverse((it.suspended_until_ms > now_ms, it.wins, it.quotes))
+                });
+                let first = solvers.into_iter().take(max);
+                Reply::Solvers(first.map(|(who, it)| (who.clone(), it.clone())).collect())
+            }
         }
     }
 
     fn start_over(&mut self) -> bool {
-        self.auction = Auction::new(self.config.clone());
+        self.auction = self.market.auction();
         self.meter = Meter::default();
         true
     }

@@ -8,16 +8,20 @@
 //! | auctioneer | orders, matches and stores intents, as one of three voters |
 //! | solver | competes for open intents |
 //! | user | signs intents, and resends them until it learns their outcome |
-//! | relayer | submits settlements to the verifier, and reports results and deposits |
+//! | relayer | reads the chain for the auction, and submits settlements to it |
 //! | gateway | serves the central relay's API to wallets and solvers, and a status page |
 //!
-//! `near-intents demo` runs all roles locally, with the relayer simulating the verifier.
+//! `near-intents demo` runs all roles locally, with a simulated chain.
 //! `near-intents load 20000` measures the auctioneers' throughput.
 
+mod admission;
 mod auctioneer;
+mod config;
 mod council;
 mod credentials;
 mod demo;
+mod deployment;
+mod failures;
 mod file;
 mod gateway;
 mod load;
@@ -25,12 +29,14 @@ mod machine;
 mod market;
 mod messages;
 mod meter;
+mod near;
 mod node;
 mod nodes;
 mod relayer;
 mod simulated;
 mod solver;
 mod user;
+mod waiters;
 
 use {
     clap::{Parser, Subcommand},
@@ -78,15 +84,12 @@ enum Role {
         /// The solver's strategy: north or south
         name: String,
     },
-    /// Submit settlements to a simulated verifier
+    /// Read the chain for the auction, and submit settlements to it
     Relayer {
         #[command(flatten)]
         node: Node,
-        /// Check the balances and exit after this many settlements
-        settlements: Option<u64>,
-        /// Give this account an initial balance of every token. Can be repeated
-        #[arg(long, value_name = "ACCOUNT")]
-        fund: Vec<near_intents_core::AccountId>,
+        #[command(flatten)]
+        relayer: relayer::Settings,
     },
     /// Serve the central relay's API to wallets and solvers
     Gateway {
@@ -135,11 +138,7 @@ async fn main() -> ExitCode {
             } => load::run(&plan, kill_leader_every),
             Role::Auctioneer { node } => auctioneer::run(&node).await,
             Role::Solver { node, name } => solver::run(&node, &name).await,
-            Role::Relayer {
-                node,
-                settlements,
-                fund,
-            } => relayer::run(&node, settlements, &fund).await,
+            Role::Relayer { node, relayer } => relayer::run(&node, &relayer).await,
             Role::Gateway { node, gateway } => gateway::run(&node, &gateway).await,
             Role::Chain { chain } => simulated::run(chain).await,
             Role::User { node, again } => user::run(&node, again).await,

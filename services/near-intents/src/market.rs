@@ -1,44 +1,85 @@
-//! The tokens, prices, accounts and auction rules shared by all demo nodes.
+//! [`Market`]: the settings of one market, and the built-in market of the demo.
 
 use {
-    mosaik::UniqueId,
-    near_intents_core::{
-        AccountId, Deadline, Fee, Intent, Nonce, Payload, Salt, TokenId, Versioned, Wallet,
-        auction::Config,
+    crate::{
+        deployment::{Identity, Service},
+        near::Endpoints,
+        simulated,
     },
-    std::time::SystemTime,
+    mosaik::{UniqueId, deployments::Deployment},
+    near_intents_core::{
+        AccountId, Auction, Deadline, Fee, Intent, Nonce, Payload, Salt, TokenId, Verified,
+        Versioned, Wallet,
+        auction::{ChainConfig, Config, Settlement},
+    },
+    std::{
+        borrow::Cow,
+        time::{Duration, SystemTime},
+    },
 };
 
-/// A token and its fixed price.
-pub(crate) struct Asset {
-    pub(crate) symbol: &'static str,
-    id: &'static str,
-    decimals: u32,
-    cents: u128,
+pub(crate) struct Market {
+    /// `None` for the built-in market, which has no configuration file.
+    pub(crate) name: Option<String>,
+    pub(crate) rules: Config,
+    pub(crate) chain: ChainConfig,
+    pub(crate) is_simulated: bool,
+    pub(crate) rpc: Endpoints,
+    /// The gas attached to each transaction.
+    pub(crate) gas_tgas: u64,
+    /// The most settlements that a relayer works on at once.
+    pub(crate) max_in_flight: usize,
+    /// The tokens that are shown by symbol. Others can be traded too.
+    pub(crate) assets: Vec<Asset>,
 }
+
+/// A token, and the price at which the demo's solvers trade it.
+#[derive(Clone)]
+pub(crate) struct Asset {
+    pub(crate) symbol: Cow<'static, str>,
+    pub(crate) id: Cow<'static, str>,
+    pub(crate) decimals: u32,
+    /// Zero if the token has no price.
+    pub(crate) cents: u128,
+}
+
+/// A settlement from its user's point of view.
+pub(crate) struct Summary {
+    pub(crate) user: Option<Verified>,
+    pub(crate) gives: Vec<String>,
+    /// Includes bonuses and the surplus.
+    pub(crate) gets: Vec<String>,
+    /// The other accounts that sell something.
+    pub(crate) others: Vec<AccountId>,
+}
+
+/// The maximum displayed length of untrusted text, in bytes.
+const MAX_TEXT: usize = 200;
 
 pub(crate) const ASSETS: &[Asset; 4] = &[
     Asset {
-        symbol: "USDC",
-        id: "nep141:17208628f84f5d6ad33f0da3bbbeb27ffcb398eac501a31bd6ad2011e36133a1",
+        symbol: Cow::Borrowed("USDC"),
+        id: Cow::Borrowed(
+            "nep141:17208628f84f5d6ad33f0da3bbbeb27ffcb398eac501a31bd6ad2011e36133a1",
+        ),
         decimals: 6,
         cents: 100,
     },
     Asset {
-        symbol: "NEAR",
-        id: "nep141:wrap.near",
+        symbol: Cow::Borrowed("NEAR"),
+        id: Cow::Borrowed("nep141:wrap.near"),
         decimals: 24,
         cents: 250,
     },
     Asset {
-        symbol: "wETH",
-        id: "nep141:eth.bridge.near",
+        symbol: Cow::Borrowed("wETH"),
+        id: Cow::Borrowed("nep141:eth.bridge.near"),
         decimals: 18,
         cents: 300_000,
     },
     Asset {
-        symbol: "stNEAR",
-        id: "nep141:meta-pool.near",
+        symbol: Cow::Borrowed("stNEAR"),
+        id: Cow::Borrowed("nep141:meta-pool.near"),
         decimals: 24,
         cents: 320,
     },
@@ -58,12 +99,12 @@ impl Asset {
         whole * 10_u128.pow(self.decimals)
     }
 
-    /// Converts `amount` to its value in the asset `to`, or returns `None` on overflow.
+    /// Converts `amount` to its value in the asset `to`, or returns `None` on overflow or without prices.
     pub(crate) fn convert(&self, amount: u128, to: &Self) -> Option<u128> {
         let up = 10_u128.pow(to.decimals.saturating_sub(self.decimals));
         let down = 10_u128.pow(self.decimals.saturating_sub(to.decimals));
         let cents = amount.checked_mul(up)?.checked_mul(self.cents)?;
-        Some(cents / to.cents / down)
+        Some(cents.checked_div(to.cents).filter(|_| self.cents > 0)? / down)
     }
 
     /// Formats an amount as whole tokens, followed by the symbol.
@@ -71,13 +112,123 @@ impl Asset {
         let whole = amount as f64 / 10_f64.powi(self.decimals.cast_signed());
         format!("{whole:.4} {}", self.symbol)
     }
+}
 
-    pub(crate) fn of(token: &TokenId) -> Option<&'static Self> {
-        ASSETS.iter().find(|asset| asset.id == token.as_str())
+impl Market {
+    pub(crate) fn built_in() -> Self {
+        Self {
+            name: None,
+            rules: rules(),
+            chain: ChainConfig::default(),
+            is_simulated: true,
+            rpc: Endpoints {
+                urls: Vec::new(),
+                chain_id: simulated::CHAIN_ID.into(),
+                timeout: Duration::from_secs(10),
+            },
+            gas_tgas: 300,
+            max_in_flight: 64,
+            assets: ASSETS.to_vec(),
+        }
+    }
+
+    /// Creates the auction's initial state.
+    pub(crate) fn auction(&self) -> Auction {
+        match self.name {
+            Some(_) => Auction::on_chain(self.rules.clone(), self.chain.clone()),
+            // Its stored log may begin with commands from before auctions followed a chain.
+            None => Auction::new(self.rules.clone()),
+        }
+    }
+
+    /// Identifies the state machine. It includes the rules, because members with different rules
+    /// would diverge.
+    pub(crate) fn signature(&self) -> UniqueId {
+        let auction = UniqueId::from("near-intents.auction.1");
+        match Identity::of(self) {
+            Some(identity) => auction.derive(Service::deployment_id(&identity).to_string()),
+            // Stored groups are found by this text, so `Config`'s `Debug` output must not change.
+            None => auction.derive(format!("{:?}", self.rules)),
+        }
+    }
+
+    pub(crate) fn asset(&self, token: &TokenId) -> Option<&Asset> {
+        self.assets.iter().find(|asset| asset.id == token.as_str())
+    }
+
+    pub(crate) fn symbol(&self, token: &TokenId) -> String {
+        shortened(self.asset(token).map_or(token.as_str(), |it| &it.symbol))
+    }
+
+    pub(crate) fn show(&self, token: &TokenId, amount: u128) -> String {
+        match self.asset(token) {
+            Some(asset) => asset.show(amount),
+            None => format!("{amount} {}", self.symbol(token)),
+        }
+    }
+
+    pub(crate) fn summarize(&self, settlement: &Settlement) -> Summary {
+        let members = &settlement.members;
+        let user = members.iter().find(|one| sells(one)).or(members.first());
+        let (mut gives, mut gets, mut others) = (Vec::new(), Vec::new(), Vec::new());
+        if let Some(user) = user.map(Verified::payload) {
+            let payloads = || members.iter().map(Verified::payload);
+            let gifts: Vec<_> =
+                (payloads().filter_map(|it| it.gifts_to(&user.signer_id))).collect();
+            for (token, delta) in user.trades().unwrap_or_default().iter() {
+                let amount = delta.unsigned_abs();
+                if delta < 0 {
+                    gives.push(self.show(token, amount));
+                } else {
+                    let extra = gifts.iter().map(|gifts| gifts.get(token));
+                    gets.push(self.show(token, extra.fold(amount, u128::saturating_add)));
+                }
+            }
+            let sellers = members.iter().filter(|one| sells(one));
+            let sellers = sellers.map(|one| &one.payload().signer_id);
+            others.extend(sellers.filter(|one| **one != user.signer_id).cloned());
+        }
+        Summary {
+            user: user.cloned(),
+            gives,
+            gets,
+            others,
+        }
+    }
+
+    /// Builds a payload for a demo `wallet` with a fresh nonce, valid for `valid_ms`.
+    pub(crate) fn payload(&self, wallet: &Wallet, intents: Vec<Intent>, valid_ms: u64) -> Payload {
+        let deadline = Deadline::from_millis(now_ms().saturating_add(valid_ms));
+        let mut nonce = Nonce(*UniqueId::random().as_bytes());
+        // The demo's roles do not read the chain, so they know only the built-in chain's salt.
+        if self.name.is_none() {
+            let (salt, random) = (Salt::default(), nonce.0[..15].try_into().expect("15 bytes"));
+            nonce = Nonce::versioned(Versioned { salt, deadline }, random);
+        }
+        Payload {
+            signer_id: wallet.account().clone(),
+            verifying_contract: self.rules.contract.clone(),
+            deadline,
+            nonce,
+            intents,
+        }
     }
 }
 
-/// Returns the auction's configuration: the live contract's fee and the default timings.
+/// Returns whether the message's trades give anything away.
+pub(crate) fn sells(message: &Verified) -> bool {
+    let trades = message.payload().trades().unwrap_or_default();
+    trades.iter().any(|(_, delta)| delta < 0)
+}
+
+/// Shortens untrusted text, and keeps it from controlling a terminal.
+pub(crate) fn shortened(text: &str) -> String {
+    let end = text.floor_char_boundary(MAX_TEXT);
+    let more = if end < text.len() { "…" } else { "" };
+    text[..end].replace(char::is_control, " ") + more
+}
+
+/// Returns the built-in market's rules: the live contract's fee and the default timings.
 pub(crate) fn rules() -> Config {
     let account = |name: &str| -> AccountId { name.parse().expect("an account") };
     Config {
@@ -94,26 +245,6 @@ pub(crate) fn wallet(network: &str, who: &str) -> Wallet {
 pub(crate) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| since.as_millis() as u64)
-}
-
-/// Builds a payload for `wallet` that is valid for one minute.
-pub(crate) fn payload(wallet: &Wallet, intents: Vec<Intent>) -> Payload {
-    payload_for(wallet, intents, 60_000)
-}
-
-/// Builds a payload for `wallet` with a fresh nonce, valid for `valid_ms`.
-pub(crate) fn payload_for(wallet: &Wallet, intents: Vec<Intent>, valid_ms: u64) -> Payload {
-    let deadline = Deadline::from_millis(now_ms().saturating_add(valid_ms));
-    let mut random = [0; 15];
-    random.copy_from_slice(&UniqueId::random().as_bytes()[..15]);
-    let salt = Salt::default();
-    Payload {
-        signer_id: wallet.account().clone(),
-        verifying_contract: rules().contract,
-        deadline,
-        nonce: Nonce::versioned(Versioned { salt, deadline }, random),
-        intents,
-    }
 }
 
 #[cfg(test)]

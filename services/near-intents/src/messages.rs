@@ -1,8 +1,9 @@
 //! The streams between users, solvers and auctioneers, and their message types.
 
 use {
+    crate::machine::Announced,
     near_intents_core::{
-        Amount, Fee, Hash, Verified,
+        Amount, Fee, Hash,
         auction::{Exact, Request, Status, Terms},
     },
     serde::{Deserialize, Serialize},
@@ -28,6 +29,9 @@ pub(crate) struct Open {
     pub(crate) intent: Hash,
     /// The signed intent as JSON. Solvers must verify it before bidding.
     pub(crate) signed: String,
+    /// The contract's fee in millionths, unless the auctioneer is too old to say.
+    #[serde(default)]
+    pub(crate) fee_pips: Option<u32>,
 }
 
 /// Announces a quote request from a user who has not signed yet. Solvers can filter on any field.
@@ -89,7 +93,7 @@ impl Ask {
 }
 
 impl Open {
-    pub(crate) fn new(intent: &Verified) -> Self {
+    pub(crate) fn new(Announced { intent, fee, .. }: &Announced) -> Self {
         let trades = intent.payload().trades().unwrap_or_default();
         let first = |sign: i128| trades.iter().find(|(_, delta)| delta.signum() == sign);
         let name = |side: Option<(&near_intents_core::TokenId, i128)>| {
@@ -101,6 +105,7 @@ impl Open {
             get: name(first(1)),
             intent: intent.hash(),
             signed: intent.signed().to_json(),
+            fee_pips: Some(fee.pips()),
         }
     }
 }

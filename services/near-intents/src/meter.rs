@@ -5,7 +5,7 @@
 
 use {
     crate::machine::Machine,
-    metrics::{counter, histogram},
+    metrics::{counter, gauge, histogram},
     mosaik::{Group, groups::Event as GroupEvent},
     near_intents_core::{
         Auction, Hash, Refusal,
@@ -59,6 +59,7 @@ impl Meter {
                     progressed(settlement, now_ms);
                 }
             }
+            Event::Suspended(_) => counter!("near_intents_suspensions_total").increment(1),
             Event::Unbalanced(_) => {
                 counter!("near_intents_invariant_violations_total").increment(1);
             }
@@ -99,18 +100,19 @@ fn progressed(settlement: &Settlement, now_ms: u64) {
 }
 
 /// Returns how much extra the user received, as a percentage of the amount that the user asked for.
-/// Returns `None` unless the settlement has two parties and the user buys one token.
+/// Returns `None` unless the first member buys one token from a counterparty.
 fn improvement(settlement: &Settlement) -> Option<f64> {
-    let [user, other] = &settlement.members[..] else {
-        return None;
-    };
+    let (user, others) = (settlement.members.split_first()).filter(|it| !it.1.is_empty())?;
     let trades = user.payload().trades()?;
     let mut bought = trades.iter().filter(|(_, delta)| *delta > 0);
     let (Some((token, asked)), None) = (bought.next(), bought.next()) else {
         return None;
     };
-    let gifts = other.payload().gifts_to(&user.payload().signer_id)?;
-    Some(gifts.get(token) as f64 / asked as f64 * 100.0)
+    let gifts = others
+        .iter()
+        .filter_map(|other| other.payload().gifts_to(&user.payload().signer_id));
+    let extra: f64 = gifts.map(|gifts| gifts.get(token) as f64).sum();
+    Some(extra / asked as f64 * 100.0)
 }
 
 /// Counts a message received by this node. If `is_known`, also counts it as a duplicate.
@@ -124,6 +126,16 @@ pub(crate) fn received(is_known: bool) {
 /// Counts a message that failed, for example because the group was leaderless or overloaded.
 pub(crate) fn ineffective() {
     counter!("near_intents_ineffective_total").increment(1);
+}
+
+/// Counts an attempt to call NEAR's JSON-RPC. It has `failed` if no usable answer came.
+pub(crate) fn rpc_attempt(method: &'static str, failed: bool) {
+    counter!("near_intents_rpc_calls_total", "method" => method).increment(1);
+    counter!("near_intents_rpc_failures_total", "method" => method).increment(failed.into());
+}
+
+pub(crate) fn chain_usable(is_usable: bool) {
+    gauge!("near_intents_chain_usable").set(u8::from(is_usable));
 }
 
 pub(crate) fn answered(status: u16) {

@@ -1,9 +1,17 @@
 //! [`Node`]: the options for joining the network and the auction's group.
 
 use {
-    crate::{Failure, file, machine::Machine, market},
-    mosaik::{Group, GroupKey, Network, groups::ConsensusConfig, network::Preset},
-    std::{net::SocketAddr, num::NonZero, path::PathBuf},
+    crate::{
+        Failure, config,
+        council::Council,
+        deployment, file,
+        machine::{Machine, Notice, Seat},
+        market::{self, Market},
+        waiters::Waiters,
+    },
+    mosaik::{GroupKey, Network, groups::ConsensusConfig, network::Preset},
+    std::{net::SocketAddr, num::NonZero, path::PathBuf, sync::Arc},
+    tokio::sync::broadcast::Receiver,
 };
 
 /// The command-line options common to all roles.
@@ -11,6 +19,9 @@ use {
 pub(crate) struct Node {
     /// The network's name. Nodes that use the same name discover each other.
     pub(crate) network: String,
+    /// The market's configuration file. Without it, the built-in market runs on a simulated chain.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// How far the network reaches: isolated, local, lan or internet.
     #[arg(long, default_value = "local")]
     preset: Preset,
@@ -26,13 +37,32 @@ pub(crate) struct Node {
     metrics: Option<SocketAddr>,
 }
 
+/// The tag of nodes that can apply commands about the chain, unlike older versions.
+pub(crate) const FOLLOWS_CHAIN: &str = "near-intents.chain";
 /// The minimum length of the group secret, to prevent guessing.
 const MIN_SECRET_BYTES: usize = 16;
 /// The number of commands between comparisons of the members' state digests.
 const DIGEST_INTERVAL: NonZero<u64> = NonZero::new(10_000).expect("not zero");
 
 impl Node {
-    pub(crate) async fn join(&self) -> Result<Network, Failure> {
+    pub(crate) fn market(&self) -> Result<Arc<Market>, Failure> {
+        let configured = self.config.as_deref().map(config::read).transpose()?;
+        Ok(Arc::new(configured.unwrap_or_else(Market::built_in)))
+    }
+
+    /// Returns the market for a role whose key anybody can derive from the network's name.
+    pub(crate) fn demo_market(&self) -> Result<Arc<Market>, Failure> {
+        let market = self.market()?;
+        if !market.is_simulated {
+            return Err(
+                "this demo role has a public key pair, so it runs only on a simulated chain".into(),
+            );
+        }
+        Ok(market)
+    }
+
+    /// Joins the network, and advertises the node's `role`.
+    pub(crate) async fn join(&self, role: &str) -> Result<Network, Failure> {
         let mut builder = Network::builder(self.network.as_str())
             .with_preset(self.preset)
             .with_prometheus_addr(self.metrics);
@@ -40,26 +70,46 @@ impl Node {
             builder = builder.with_data_dir(directory);
         }
         // This future is large, so box it to keep the futures of all callers small.
-        Ok(Box::pin(builder.build()).await?)
+        let network = Box::pin(builder.build()).await?;
+        network.discovery().add_tags([role, FOLLOWS_CHAIN]);
+        Ok(network)
     }
 
-    pub(crate) fn group(
+    /// Joins the auction's group. Also returns the notices about its commands.
+    pub(crate) async fn council(
         &self,
         network: &Network,
-        machine: Machine,
-    ) -> Result<Group<Machine>, Failure> {
+        market: &Arc<Market>,
+        seat: Seat,
+    ) -> Result<(Council, Receiver<Notice>), Failure> {
+        let key = self.key(market)?;
+        if seat != Seat::Auctioneer {
+            // Binding names the settings that differ. The group would only wait in silence.
+            deployment::bind(network, market).await?;
+        }
+        let waiters = Waiters::default();
+        let (machine, notices) = Machine::new(Arc::clone(market), seat, waiters.clone());
         // Require all auctioneers for bootstrapping, so that the group cannot form twice.
         let consensus = ConsensusConfig::builder()
             .with_min_voters(market::AUCTIONEERS)
             .with_digest_interval(Some(DIGEST_INTERVAL))
             .build()?;
-        let builder = network.groups().with_key(self.key()?);
+        let builder = network.groups().with_key(key);
         let builder = builder.with_consensus_config(consensus);
-        Ok(builder.with_state_machine(machine).join())
+        let council = Council {
+            group: builder.with_state_machine(machine).join(),
+            market: Arc::clone(market),
+            waiters,
+        };
+        Ok((council, notices))
     }
 
-    fn key(&self) -> Result<GroupKey, Failure> {
+    fn key(&self, market: &Market) -> Result<GroupKey, Failure> {
         let Some(path) = &self.group_secret else {
+            // Any member could forge readings and statuses, and make relayers burn gas.
+            if !market.is_simulated {
+                return Err("a market on a real chain needs --group-secret".into());
+            }
             return Ok(GroupKey::from_secret(self.network.as_str()));
         };
         let secret = file::read("the group secret", path)?;

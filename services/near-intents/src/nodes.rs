@@ -12,6 +12,8 @@ use {
 
 pub(crate) struct Nodes {
     network: String,
+    /// Arguments for every node.
+    shared: Vec<String>,
     processes: Vec<(String, Child)>,
     sender: SyncSender<OutputLine>,
 }
@@ -28,11 +30,21 @@ impl Nodes {
         (
             Self {
                 network,
+                shared: Vec::new(),
                 processes,
                 sender,
             },
             receiver,
         )
+    }
+
+    pub(crate) fn network(&self) -> &str {
+        &self.network
+    }
+
+    /// Passes `arguments` to every node that is started from now on.
+    pub(crate) fn share(&mut self, arguments: &[&str]) {
+        self.shared = arguments.iter().map(ToString::to_string).collect();
     }
 
     pub(crate) fn title(&self, node: usize) -> &str {
@@ -50,9 +62,17 @@ impl Nodes {
     /// Spawns this program with the subcommand and arguments in `role`. Returns the child's index.
     pub(crate) fn start(&mut self, title: &str, role: &[&str]) -> Result<usize, Failure> {
         let (role, rest) = role.split_first().ok_or("no role")?;
+        let (network, shared) = (self.network.clone(), self.shared.clone());
+        let mut arguments = [&[*role, network.as_str()], rest].concat();
+        arguments.extend(shared.iter().map(String::as_str));
+        self.spawn(title, &arguments)
+    }
+
+    /// Like [`Self::start`], for a subcommand that takes no network name.
+    pub(crate) fn spawn(&mut self, title: &str, arguments: &[&str]) -> Result<usize, Failure> {
         let mut child = Command::new(std::env::current_exe()?)
-            .args(["--attended", role, self.network.as_str()])
-            .args(rest)
+            .arg("--attended")
+            .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;

@@ -2,16 +2,16 @@
 
 use {
     crate::{
-        Failure,
-        market::{self, Asset},
-        messages::{Ask, Bid, Bids, Open},
+        Failure, deployment,
+        market::{self, Asset, Market},
+        messages::{Ask, Bid, Open},
         node::Node,
     },
     mosaik::{
-        Criteria, StreamProducer,
+        Criteria,
         futures::{SinkExt, StreamExt},
     },
-    near_intents_core::{Amounts, Deltas, Hash, Intent, TokenId, Verified, Wallet},
+    near_intents_core::{Amounts, Deltas, Fee, Hash, Intent, TokenId, Verified, Wallet},
     std::{
         collections::VecDeque,
         time::{Duration, Instant},
@@ -22,7 +22,8 @@ use {
 struct Strategy {
     margin: u128,
     margin_for_ether: u128,
-    filter: Criteria,
+    /// The only token that the solver buys, if it has such a limit.
+    buys: Option<TokenId>,
 }
 
 fn strategy(name: &str) -> Result<Strategy, Failure> {
@@ -30,13 +31,13 @@ fn strategy(name: &str) -> Result<Strategy, Failure> {
         "north" => Ok(Strategy {
             margin: 10,
             margin_for_ether: 30,
-            filter: Criteria::default(),
+            buys: None,
         }),
         // This solver subscribes only to trades in which the user pays USDC.
         "south" => Ok(Strategy {
             margin: 20,
             margin_for_ether: 15,
-            filter: Criteria::field("give").eq(market::ASSETS[0].token().as_str()),
+            buys: Some(market::ASSETS[0].token()),
         }),
         other => Err(format!("unknown solver `{other}`: expected north or south").into()),
     }
@@ -49,27 +50,28 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 /// Extra validity added to a quote to tolerate clock skew.
 const CLOCK_SKEW_MS: u64 = 5000;
 
+/// How long a bid for a signed intent is valid.
+const BID_VALID_MS: u64 = 60_000;
+
 /// Bids until the network closes.
 pub(crate) async fn run(node: &Node, who: &str) -> Result<(), Failure> {
     let strategy = strategy(who)?;
-    let network = node.join().await?;
-    network.discovery().add_tags("solver");
+    let market = node.demo_market()?;
+    let network = node.join("solver").await?;
     let wallet = market::wallet(&node.network, who);
-    let opened = network.streams().consumer::<Open>();
-    let opened = opened.with_stream_id("near-intents.open");
-    let mut opened = opened.with_criteria(strategy.filter.clone()).build();
-    let asked = network.streams().consumer::<Ask>();
-    let asked = asked.with_stream_id("near-intents.asks");
-    let mut asked = asked.with_criteria(strategy.filter.clone()).build();
-    let mut bids = Bids::producer(&network);
+    let bound = deployment::bind(&network, &market).await?;
+    let only = |token: &TokenId| Criteria::field("give").eq(token.as_str());
+    let filter = strategy.buys.as_ref().map(only).unwrap_or_default();
+    let (mut opened, mut asked) = bound.subjects(&filter);
+    let mut bids = bound.bids();
     let mut cache = BidCache::default();
     loop {
         let bid = tokio::select! {
             Some(open) = opened.next() => {
-                cache.bid(open.intent, || bid(&wallet, &strategy, &open))?
+                cache.bid(open.intent, || bid(&market, &wallet, &strategy, &open))?
             }
             Some(ask) = asked.next() => {
-                cache.bid(ask.request, || Ok(quote(&wallet, &strategy, &ask)))?
+                cache.bid(ask.request, || Ok(quote(&market, &wallet, &strategy, &ask)))?
             }
             else => return Ok(()),
         };
@@ -113,6 +115,17 @@ impl BidCache {
 }
 
 impl Strategy {
+    /// Returns the assets of a trade in which the solver gets `give`, if it makes such trades.
+    fn assets<'m>(
+        &self,
+        market: &'m Market,
+        give: &TokenId,
+        get: &TokenId,
+    ) -> Option<(&'m Asset, &'m Asset)> {
+        let is_wanted = self.buys.as_ref().is_none_or(|only| only == give);
+        (market.asset(give).filter(|_| is_wanted)).zip(market.asset(get))
+    }
+
     /// Returns how much of `to` the solver pays for `amount` of `from`.
     fn gives(&self, amount: u128, from: &Asset, to: &Asset) -> Option<u128> {
         let price = from.convert(amount, to)?;
@@ -136,7 +149,12 @@ impl Strategy {
 
 /// Signs a bid for an open intent. Returns `None` if the intent is invalid, trades an unknown
 /// token, or asks for more than the solver pays.
-fn bid(wallet: &Wallet, strategy: &Strategy, open: &Open) -> Result<Option<Bid>, Failure> {
+fn bid(
+    market: &Market,
+    wallet: &Wallet,
+    strategy: &Strategy,
+    open: &Open,
+) -> Result<Option<Bid>, Failure> {
     let Ok(intent) = Verified::from_json(&open.signed) else {
         return Ok(None);
     };
@@ -145,11 +163,12 @@ fn bid(wallet: &Wallet, strategy: &Strategy, open: &Open) -> Result<Option<Bid>,
     let (Some(give), Some(get)) = (token(&open.give), token(&open.get)) else {
         return Ok(None);
     };
-    let (Some(from), Some(to)) = (Asset::of(&give), Asset::of(&get)) else {
+    let Some((from, to)) = strategy.assets(market, &give, &get) else {
         return Ok(None);
     };
-    let (Some(trades), Some(diff)) = (payload.trades(), market::rules().fee.complement(payload))
-    else {
+    let fee = open.fee_pips.and_then(|pips| Fee::from_pips(pips).ok());
+    let fee = fee.unwrap_or(market.rules.fee);
+    let (Some(trades), Some(diff)) = (payload.trades(), fee.complement(payload)) else {
         return Ok(None);
     };
     let price = strategy.gives(trades.get(&give).unsigned_abs(), from, to);
@@ -167,7 +186,7 @@ fn bid(wallet: &Wallet, strategy: &Strategy, open: &Open) -> Result<Option<Bid>,
             tokens,
         });
     }
-    let signed = wallet.sign(&market::payload(wallet, intents));
+    let signed = wallet.sign(&market.payload(wallet, intents, BID_VALID_MS));
     let signed = signed.to_json();
     Ok(Some(Bid {
         intent: intent.hash(),
@@ -176,9 +195,9 @@ fn bid(wallet: &Wallet, strategy: &Strategy, open: &Open) -> Result<Option<Bid>,
 }
 
 /// Signs a quote for a request. Returns `None` if a token is unknown or the amount is invalid.
-fn quote(wallet: &Wallet, strategy: &Strategy, ask: &Ask) -> Option<Bid> {
+fn quote(market: &Market, wallet: &Wallet, strategy: &Strategy, ask: &Ask) -> Option<Bid> {
     let (give, get): (TokenId, TokenId) = (ask.give.parse().ok()?, ask.get.parse().ok()?);
-    let (from, to) = (Asset::of(&give)?, Asset::of(&get)?);
+    let (from, to) = strategy.assets(market, &give, &get)?;
     let amount: u128 = ask.amount.parse().ok()?;
     let (takes, gives) = if ask.is_given {
         (amount, strategy.gives(amount, from, to)?)
@@ -189,7 +208,7 @@ fn quote(wallet: &Wallet, strategy: &Strategy, ask: &Ask) -> Option<Bid> {
     diff.add(&give, i128::try_from(takes).ok()?)?;
     diff.add(&get, i128::try_from(gives).ok()?.checked_neg()?)?;
     let valid_ms = ask.min_deadline_ms.saturating_add(CLOCK_SKEW_MS);
-    let payload = market::payload_for(wallet, vec![Intent::TokenDiff { diff }], valid_ms);
+    let payload = market.payload(wallet, vec![Intent::TokenDiff { diff }], valid_ms);
     Some(Bid {
         intent: ask.request,
         signed: wallet.sign(&payload).to_json(),

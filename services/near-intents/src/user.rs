@@ -2,15 +2,12 @@
 
 use {
     crate::{
-        Failure,
+        Failure, deployment,
         market::{self, ASSETS, AUCTIONEERS, Asset},
-        messages::{Order, Orders, Updates},
+        messages::Order,
         node::Node,
     },
-    mosaik::{
-        StreamConsumer, StreamProducer,
-        futures::{SinkExt, StreamExt},
-    },
+    mosaik::futures::{SinkExt, StreamExt},
     near_intents_core::{
         Deltas, Intent, Refusal, Verified,
         auction::{Progress, Status, Terms},
@@ -28,24 +25,28 @@ pub(crate) const SWAPS: [(&Asset, &Asset, u128); 3] = [
 /// How long to wait for an update before resending the order.
 const RESEND_DELAY: Duration = Duration::from_secs(1);
 
+/// How long an intent is valid.
+const VALID_MS: u64 = 60_000;
+/// How many settlements in a row may fail on the chain before the user gives up.
+const MAX_FAILURES: u32 = 10;
+
 /// Makes the swaps, and repeats them indefinitely if `again` is set.
 pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
-    let network = node.join().await?;
-    network.discovery().add_tags("user");
+    let market = node.demo_market()?;
+    let network = node.join("user").await?;
+    let bound = deployment::bind(&network, &market).await?;
     let wallet = market::wallet(&node.network, "user");
-    let mut orders = Orders::producer(&network);
-    let mut updates = Updates::consumer(&network);
+    let mut orders = bound.orders();
+    let mut updates = bound.updates();
     orders
         .when()
         .subscribed()
         .minimum_of(AUCTIONEERS as usize)
         .await;
     let times = if again { usize::MAX } else { 1 };
-    for (from, to, whole) in SWAPS
-        .into_iter()
-        .cycle()
-        .take(SWAPS.len().saturating_mul(times))
-    {
+    let (mut made, mut failures) = (0, 0);
+    'swaps: while made < SWAPS.len().saturating_mul(times) {
+        let (from, to, whole) = SWAPS[made % SWAPS.len()];
         let gives = from.units(whole);
         // Accept up to 1% slippage.
         let price = from.convert(gives, to).ok_or("an amount is too large")?;
@@ -55,7 +56,8 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
             diff.add(&asset.token(), delta)
                 .ok_or("an amount is too large")?;
         }
-        let signed = wallet.sign(&market::payload(&wallet, vec![Intent::TokenDiff { diff }]));
+        let signed =
+            wallet.sign(&market.payload(&wallet, vec![Intent::TokenDiff { diff }], VALID_MS));
         let hash = Verified::new(signed.clone())?.hash();
         let order = Order {
             signed: signed.to_json(),
@@ -84,7 +86,17 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
                     Status::Matched {
                         progress: Progress::Failed(why),
                         ..
-                    } => return Err(why.into()),
+                    } => {
+                        failures += 1;
+                        if failures == MAX_FAILURES {
+                            return Err(why.into());
+                        }
+                        println!(
+                            "signs again, because the settlement failed: {}",
+                            market::shortened(&why)
+                        );
+                        continue 'swaps;
+                    }
                     // Wait and retry, because the relayer has not reported the deposit yet.
                     Status::Refused(Refusal::Balance) => tokio::time::sleep(RESEND_DELAY / 4).await,
                     Status::Refused(why) => return Err(why.into()),
@@ -92,6 +104,7 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
                 },
             }
         }
+        (made, failures) = (made + 1, 0);
         let settled = begun.elapsed();
         let matched = matched.unwrap_or(settled).as_millis();
         println!(

@@ -1,7 +1,7 @@
 //! [`Refusal`]: why an intent or a quote is not accepted.
 
 use {
-    crate::types::{AccountId, Deltas, PublicKey},
+    crate::types::{AccountId, Deadline, Deltas, PublicKey},
     serde::{Deserialize, Serialize},
 };
 
@@ -88,9 +88,30 @@ pub enum Refusal {
     /// The auction is at capacity.
     #[error("internal: busy, try again later")]
     Busy,
+    /// The contract has locked the account.
+    #[error("account '{0}' is locked")]
+    Locked(AccountId),
+    /// The account published a message without intents that has this intent's nonce.
+    #[error("cancelled: nonce was already used")]
+    Cancelled,
+    /// A quote that the intent names was never made, or is no longer kept.
+    #[error("unknown quote, or its deadline has expired")]
+    UnknownQuote,
+    /// Too many of the solver's settlements have failed by its fault.
+    #[error("the solver is suspended until {0}")]
+    Suspended(Deadline),
 }
 
 impl Refusal {
+    /// Returns whether a newer reading of the chain could lift the refusal.
+    pub fn may_be_stale(&self) -> bool {
+        use Refusal::{Balance, InvalidSalt, KeyExists, Locked, UnknownKey};
+        matches!(
+            self,
+            Balance | InvalidSalt | KeyExists(..) | Locked(_) | UnknownKey(..)
+        )
+    }
+
     /// The maximum length of untrusted text included in a refusal, in bytes.
     const MAX_DETAIL: usize = 160;
 

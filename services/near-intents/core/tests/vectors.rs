@@ -72,6 +72,8 @@ fn a_changed_message_is_refused() {
             | Signed::Tip191 { payload, .. }
             | Signed::RawEd25519 { payload, .. }
             | Signed::Sep53 { payload, .. } => payload.push(' '),
+            Signed::WebAuthn(message) => message.payload.push(' '),
+            Signed::TonConnect(message) => message.payload.push(' '),
         }
         match Verified::new(signed) {
             Err(why) => assert!(matches!(

@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `POST /rpc` | JSON-RPC: `quote`, `publish_intent`, `publish_intents`, `get_status` |
 //! | `GET /ws` | the solvers' WebSocket |
-//! | `GET /settlements/<id>` | the arguments for the verifier contract's `execute_intents` |
+//! | `GET /settlements/<id>` | a settlement's signed messages, as an array |
+//! | `GET /settlements/<id>/arguments` | the arguments for the verifier contract's `execute_intents` |
 //! | `GET /`, `GET /state` | the status page, and its data as JSON |
 
 use {
     super::{
-        desk::Desk,
+        desk::{self, Desk},
         guard::{Client, Denied, Guard},
         page::{self, Page},
         socket,
@@ -216,7 +217,15 @@ impl Server {
             }
         };
         match answers {
-            Some(answers) => json(StatusCode::OK, answers.to_string()),
+            Some(answers) => {
+                // The SDK repeats a call after HTTP 503, but not after a JSON-RPC error with 200.
+                let status = if desk::is_temporary(&answers) {
+                    StatusCode::SERVICE_UNAVAILABLE
+                } else {
+                    StatusCode::OK
+                };
+                json(status, answers.to_string())
+            }
             None => Response::builder()
                 .status(StatusCode::NO_CONTENT)
                 .body(Full::default())
@@ -278,12 +287,16 @@ impl Server {
             .expect("a valid answer")
     }
 
-    async fn settlement(&self, id: &str) -> Answer {
-        let settlement = match id.parse() {
+    async fn settlement(&self, path: &str) -> Answer {
+        let wrapped = path.strip_suffix("/arguments");
+        let settlement = match wrapped.unwrap_or(path).parse() {
             Ok(id) => self.0.desk.settlement(id).await,
             Err(_) => Ok(None),
         };
         match settlement {
+            Ok(Some(settlement)) if wrapped.is_some() => {
+                json(StatusCode::OK, settlement.to_arguments())
+            }
             Ok(Some(settlement)) => json(StatusCode::OK, settlement.to_json()),
             Ok(None) => {
                 let why = "unknown or pruned settlement";

@@ -21,12 +21,7 @@ mod page;
 mod socket;
 
 use {
-    crate::{
-        Failure,
-        machine::{Machine, Seat},
-        market,
-        node::Node,
-    },
+    crate::{Failure, machine::Seat, node::Node},
     desk::Desk,
     guard::Guard,
     std::{net::SocketAddr, path::PathBuf},
@@ -65,11 +60,11 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         );
         return Err(why.into());
     }
-    let network = node.join().await?;
-    network.discovery().add_tags("gateway");
-    let (machine, notices) = Machine::new(market::rules(), Seat::Relayer);
-    let group = node.group(&network, machine)?;
-    let desk = Desk::new(group.clone(), notices);
+    let market = node.market()?;
+    let network = node.join("gateway").await?;
+    let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
+    let group = council.group.clone();
+    let desk = Desk::new(council.clone(), notices);
     let listener = TcpListener::bind(settings.listen)
         .await
         .map_err(|why| format!("{}: {why}", settings.listen))?;
@@ -78,7 +73,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     let server = http::Server::new(
         desk,
         guard,
-        page::Page::new(network.discovery().clone(), group.clone()),
+        page::Page::new(network.discovery().clone(), council),
     );
     tokio::select! {
         () = server.serve(listener) => Ok(()),

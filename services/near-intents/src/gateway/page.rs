@@ -5,16 +5,16 @@
 
 use {
     crate::{
-        Failure, council,
-        machine::{Machine, Question, Reply},
-        market::{self, Asset},
+        Failure,
+        council::Council,
+        market::{self, Market, shortened},
     },
     bytes::Bytes,
     http_body_util::Full,
     hyper::{Response, header},
-    mosaik::{Group, PeerId, Tag, Weak, discovery::Discovery, groups::Standing},
+    mosaik::{PeerId, Tag, discovery::Discovery, groups::Standing},
     near_intents_core::{
-        Payload, TokenId, Verified,
+        Payload, Verified,
         auction::{Exact, Open, Progress, Settlement, Subject},
     },
     serde_json::{Value, json},
@@ -29,8 +29,7 @@ const MAX_OPEN: usize = 50;
 const MAX_QUOTES: usize = 5;
 const MAX_SETTLEMENTS: usize = 50;
 const MAX_NODES: usize = 100;
-/// The maximum displayed length of untrusted text, in bytes.
-const MAX_TEXT: usize = 200;
+const MAX_SOLVERS: usize = 50;
 /// The roles that nodes advertise as discovery tags.
 const ROLES: [&str; 5] = ["auctioneer", "relayer", "gateway", "solver", "user"];
 
@@ -56,15 +55,15 @@ pub(super) fn file(path: &str) -> Option<Response<Full<Bytes>>> {
 
 pub(super) struct Page {
     discovery: Discovery,
-    group: Group<Machine>,
+    council: Council,
     shown: Mutex<Option<(Instant, Bytes)>>,
 }
 
 impl Page {
-    pub(super) fn new(discovery: Discovery, group: Group<Machine>) -> Self {
+    pub(super) fn new(discovery: Discovery, council: Council) -> Self {
         Self {
             discovery,
-            group,
+            council,
             shown: Mutex::default(),
         }
     }
@@ -84,24 +83,43 @@ impl Page {
     }
 
     async fn read(&self) -> Result<Value, Failure> {
-        let ask = |question| council::ask(&self.group, question, Weak);
-        let Reply::Open(open) = ask(Question::Open(MAX_OPEN)).await? else {
-            return Err("not an answer".into());
-        };
-        let Reply::Settlements(settlements) = ask(Question::Latest(MAX_SETTLEMENTS)).await? else {
-            return Err("not an answer".into());
-        };
+        let (council, now_ms) = (&self.council, market::now_ms());
+        let (market, overview) = (&*council.market, council.overview(0).await?);
+        let (open, settlements) = (
+            council.open(MAX_OPEN).await?,
+            council.latest(MAX_SETTLEMENTS).await?,
+        );
+        let solvers = council.solvers(MAX_SOLVERS).await?.into_iter().map(|(who, record)| {
+            json!({
+                "who": who,
+                "quotes": record.quotes,
+                "wins": record.wins,
+                "faults": record.faults,
+                "suspended_until_ms": Some(record.suspended_until_ms).filter(|until| *until > now_ms),
+            })
+        });
+        let chain = overview.chain.unwrap_or_default();
         Ok(json!({
-            "now_ms": market::now_ms(),
+            "now_ms": now_ms,
+            "market": market.name,
+            "chain": {
+                "id": market.rpc.chain_id,
+                "contract": market.rules.contract,
+                "simulated": market.is_simulated,
+                "height": Some(chain.height).filter(|height| *height > 0),
+                "fee_pips": overview.fee.pips(),
+                "trouble": chain.trouble,
+            },
+            "solvers": solvers.collect::<Vec<_>>(),
             "group": self.members(),
             "nodes": self.nodes(),
-            "open": open.iter().map(open_json).collect::<Vec<_>>(),
-            "settlements": settlements.iter().map(settled).collect::<Vec<_>>(),
+            "open": open.iter().map(|one| open_json(market, one)).collect::<Vec<_>>(),
+            "settlements": settlements.iter().map(|one| settled(market, one)).collect::<Vec<_>>(),
         }))
     }
 
     fn members(&self) -> Value {
-        let status = self.group.status();
+        let status = self.council.group.status();
         json!({
             "leader": status.leader.map(name),
             "commands": u64::from(status.committed),
@@ -111,7 +129,7 @@ impl Page {
     }
 
     fn nodes(&self) -> Vec<Value> {
-        let status = self.group.status();
+        let status = self.council.group.status();
         let catalog = self.discovery.catalog();
         let known = catalog.iter().take(MAX_NODES);
         let mut nodes: Vec<_> = known
@@ -146,17 +164,23 @@ fn name(peer: PeerId) -> String {
 }
 
 /// Converts an open request or intent and its best quotes to JSON for the page.
-fn open_json(open: &Open) -> Value {
+fn open_json(market: &Market, open: &Open) -> Value {
     let mut shown = match &open.subject {
         Subject::Request(request) => {
             let (gives, gets) = match request.amount {
-                Exact::In(amount) => (show(&request.asset_in, amount), symbol(&request.asset_out)),
-                Exact::Out(amount) => (symbol(&request.asset_in), show(&request.asset_out, amount)),
+                Exact::In(amount) => (
+                    market.show(&request.asset_in, amount),
+                    market.symbol(&request.asset_out),
+                ),
+                Exact::Out(amount) => (
+                    market.symbol(&request.asset_in),
+                    market.show(&request.asset_out, amount),
+                ),
             };
             json!({ "kind": "asks", "gives": [gives], "gets": [gets] })
         }
         Subject::Intent(intent) => {
-            let (gives, gets) = sides(intent, None);
+            let (gives, gets) = sides(market, intent, None);
             let who = intent.payload().signer_id.as_str();
             json!({ "kind": "wants", "who": who, "gives": gives, "gets": gets, "memo": memo(intent) })
         }
@@ -168,7 +192,7 @@ fn open_json(open: &Open) -> Value {
             Subject::Request(_) => None,
         };
         // Show only the amounts that the solver pays, including any bonus for the user.
-        let (gives, _) = sides(quote, user);
+        let (gives, _) = sides(market, quote, user);
         json!({ "who": quote.payload().signer_id, "gives": gives })
     });
     shown["quotes"] = quotes.collect();
@@ -179,7 +203,7 @@ fn open_json(open: &Open) -> Value {
 }
 
 /// Formats the amounts that the signer gives (including any bonus for `user`) and gets.
-fn sides(signed: &Verified, user: Option<&Payload>) -> (Vec<String>, Vec<String>) {
+fn sides(market: &Market, signed: &Verified, user: Option<&Payload>) -> (Vec<String>, Vec<String>) {
     let payload = signed.payload();
     let trades = payload.trades().unwrap_or_default();
     let gifts = user.and_then(|user| payload.gifts_to(&user.signer_id));
@@ -188,23 +212,17 @@ fn sides(signed: &Verified, user: Option<&Payload>) -> (Vec<String>, Vec<String>
     for (token, delta) in trades.iter() {
         let amount = delta.unsigned_abs();
         if delta < 0 {
-            gives.push(show(token, amount.saturating_add(gifts.get(token))));
+            gives.push(market.show(token, amount.saturating_add(gifts.get(token))));
         } else {
-            gets.push(show(token, amount));
+            gets.push(market.show(token, amount));
         }
     }
     (gives, gets)
 }
 
-fn settled(settlement: &Settlement) -> Value {
-    let user = settlement.members.first();
-    let others = settlement.members.iter().skip(1);
-    let others: Vec<_> = others.map(|other| &other.payload().signer_id).collect();
-    let (gives, asked) = user.map(|user| sides(user, None)).unwrap_or_default();
-    let gets = match &settlement.members[..] {
-        [user, other] => sides(other, Some(user.payload())).0,
-        _ => asked,
-    };
+fn settled(market: &Market, settlement: &Settlement) -> Value {
+    let summary = market.summarize(settlement);
+    let user = summary.user.as_ref();
     let (state, detail) = match &settlement.progress {
         Progress::Matched => ("matched", None),
         Progress::Broadcast(transaction) => ("submitted", Some(transaction)),
@@ -216,9 +234,9 @@ fn settled(settlement: &Settlement) -> Value {
         "index": settlement.index,
         "matched_ms": settlement.matched_ms,
         "who": user.map(|user| &user.payload().signer_id),
-        "with": others,
-        "gives": gives,
-        "gets": gets,
+        "with": summary.others,
+        "gives": summary.gives,
+        "gets": summary.gets,
         "memo": user.and_then(memo),
         "state": state,
         "detail": detail,
@@ -231,24 +249,4 @@ fn memo(signed: &Verified) -> Option<String> {
     let mut intents = text["intents"].as_array()?.iter();
     let memo = intents.find_map(|intent| intent["memo"].as_str())?;
     Some(shortened(memo))
-}
-
-fn symbol(token: &TokenId) -> String {
-    Asset::of(token).map_or_else(
-        || shortened(token.as_str()),
-        |asset| asset.symbol.to_owned(),
-    )
-}
-
-fn show(token: &TokenId, amount: u128) -> String {
-    match Asset::of(token) {
-        Some(asset) => asset.show(amount),
-        None => format!("{amount} {}", symbol(token)),
-    }
-}
-
-fn shortened(text: &str) -> String {
-    let end = text.floor_char_boundary(MAX_TEXT);
-    let more = if end < text.len() { "…" } else { "" };
-    format!("{}{more}", &text[..end])
 }

@@ -72,6 +72,12 @@ pub(crate) fn run(plan: &Plan, kill_every: Option<Duration>) -> Result<(), Failu
             cluster.nodes.start(&title, &["solver", solver])?;
         }
     }
+    let users = traders::users(cluster.nodes.network());
+    let fund = users
+        .iter()
+        .flat_map(|user| ["--fund", user.account().as_str()]);
+    let relayer: Vec<_> = ["relayer"].into_iter().chain(fund).collect();
+    cluster.nodes.start("relayer", &relayer)?;
     let (intents, rate) = (
         plan.intents.to_string(),
         plan.rate.map(|rate| rate.to_string()),
@@ -134,6 +140,8 @@ impl Cluster {
             };
             heard = Instant::now();
             match line {
+                // The relayer prints a line per settlement.
+                Some(line) if line.ends_with(": settled") => {}
                 Some(line) => {
                     println!("{:<14} {line}", self.nodes.title(node));
                     if node == traders && line == traders::BEGIN {

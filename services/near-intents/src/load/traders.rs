@@ -3,16 +3,18 @@
 use {
     super::Plan,
     crate::{
-        Failure, council,
-        machine::{Machine, Notice, Question, Reply, Seat},
-        market::{self, ASSETS, AUCTIONEERS},
-        messages::{Order, Orders},
+        Failure,
+        council::Council,
+        deployment,
+        machine::{Notice, Seat},
+        market::{self, ASSETS, AUCTIONEERS, Market},
+        messages::Order,
         node::Node,
     },
-    mosaik::{Group, StreamProducer, Weak, futures::SinkExt},
+    mosaik::futures::SinkExt,
     near_intents_core::{
-        AccountId, Deltas, Hash, Intent, Ledger, Payload, Salt, Verified, Wallet,
-        auction::{Command, News, Status, Terms},
+        Deltas, Hash, Intent, Ledger, Payload, Verified, Wallet,
+        auction::{Progress, Status, Terms},
     },
     std::{
         collections::{BTreeSet, HashMap},
@@ -31,7 +33,9 @@ const RESEND_DELAY: Duration = Duration::from_secs(2);
 /// An intent that is still unmatched after this long counts as lost.
 const MATCH_TIMEOUT: Duration = Duration::from_mins(1);
 const VALID_MS: u64 = 1_800_000;
-const PAGE_SIZE: usize = 100;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often the progress of settling is printed.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An intent that is published and not matched.
 struct Open {
@@ -40,24 +44,34 @@ struct Open {
     sent: Instant,
 }
 
+/// Returns the wallets that trade, which the relayer has to fund.
+pub(super) fn users(network: &str) -> Vec<Wallet> {
+    let wallet = |user: usize| market::wallet(network, &user.to_string());
+    (0..USERS).map(wallet).collect()
+}
+
 /// Publishes the planned intents, prints throughput and latency, and audits the settlements.
 pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
-    let network = node.join().await?;
-    let (machine, mut notices) = Machine::new(market::rules(), Seat::Relayer);
-    let group = node.group(&network, machine)?;
-    group.when().online().await;
-    let wallet = |who: &str| market::wallet(&node.network, who);
-    let users: Vec<_> = (0..USERS).map(|user| wallet(&user.to_string())).collect();
-    let solvers = ["north", "south"].map(wallet);
-    let accounts = users.iter().chain(&solvers).map(Wallet::account);
-    let mut chain = deposit(&group, accounts).await?;
-    let mut orders = Orders::producer(&network);
+    let market = node.demo_market()?;
+    let network = node.join("traders").await?;
+    let (council, mut notices) = node.council(&network, &market, Seat::Relayer).await?;
+    council.group.when().online().await;
+    let users = users(&node.network);
+    let mut chain = council.settled_ledger().await?;
+    while users
+        .iter()
+        .any(|it| chain.balances(it.account()).is_empty())
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        chain = council.settled_ledger().await?;
+    }
+    let mut orders = deployment::bind(&network, &market).await?.orders();
     orders
         .when()
         .subscribed()
         .minimum_of(AUCTIONEERS as usize)
         .await;
-    let signed = sign(&users, plan)?;
+    let signed = sign(&market, &users, plan)?;
     let published: BTreeSet<_> = signed.iter().map(|(hash, _)| *hash).collect();
     let mut waiting = signed.into_iter();
 
@@ -69,7 +83,7 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     // With `--quoted`, an intent matches only after the quote window closes, so wait that much
     // longer before resending an order.
     let resend =
-        RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market::rules().window_ms);
+        RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market.rules.window_ms);
     while times.len() < published.len() {
         // How long until the next intent is due.
         let mut pause = resend;
@@ -119,7 +133,11 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
         times[times.len() / 2].as_millis(),
         times[times.len() * 99 / 100].as_millis(),
     );
-    audit(&group, &mut chain, published).await?;
+    audit(&council, &mut chain, published).await?;
+    println!(
+        "the last one is final on the chain after {:.1} s",
+        begun.elapsed().as_secs_f64()
+    );
     println!("every intent is settled once");
     network.close().await;
     Ok(())
@@ -144,36 +162,15 @@ async fn matched(
     }
 }
 
-/// Funds `accounts` in the auction and in a new verifier ledger, and returns that ledger.
-async fn deposit<'a>(
-    group: &Group<Machine>,
-    accounts: impl Iterator<Item = &'a AccountId>,
-) -> Result<Ledger, Failure> {
-    let rules = market::rules();
-    let mut chain = Ledger::new(rules.contract, rules.collector, rules.fee, Salt::default());
-    let holdings = accounts.flat_map(|who| ASSETS[..2].iter().map(move |asset| (who, asset)));
-    for (position, (account, asset)) in (1..).zip(holdings) {
-        let (account, token, amount) = (account.clone(), asset.token(), asset.units(1_000_000));
-        chain.deposit(&account, &token, amount)?;
-        let news = News::Deposit {
-            account,
-            token,
-            amount,
-        };
-        council::execute(group, Command::Observe { position, news }, MATCH_TIMEOUT).await?;
-    }
-    Ok(chain)
-}
-
 /// Signs the intents to publish. Each trades one USDC at a unique price.
 ///
 /// With `plan.quoted`, every intent buys NEAR. Otherwise the intents come in buy and sell pairs
 /// that match only each other.
-fn sign(users: &[Wallet], plan: &Plan) -> Result<Vec<(Hash, Order)>, Failure> {
+fn sign(market: &Market, users: &[Wallet], plan: &Plan) -> Result<Vec<(Hash, Order)>, Failure> {
     let [usdc, near, ..] = ASSETS;
     let mut orders = Vec::new();
     let mut order = |wallet: &Wallet, diff: Deltas| {
-        let payload = market::payload_for(wallet, vec![Intent::TokenDiff { diff }], VALID_MS);
+        let payload = market.payload(wallet, vec![Intent::TokenDiff { diff }], VALID_MS);
         let signed = wallet.sign(&payload);
         let order = Order {
             signed: signed.to_json(),
@@ -209,46 +206,47 @@ fn sign(users: &[Wallet], plan: &Plan) -> Result<Vec<(Hash, Order)>, Failure> {
         }
         let payload: Payload = order(buyer, diff);
         if !plan.quoted {
-            let diff = market::rules().fee.complement(&payload);
+            let diff = market.rules.fee.complement(&payload);
             order(seller, diff.ok_or("an amount is too large")?);
         }
     }
     Ok(orders)
 }
 
-/// Replays all settlements on the verifier ledger, which rejects duplicates, and checks that they
-/// include every published intent.
+/// Waits until every published intent has executed on the chain. Also replays the settlements on a
+/// ledger of its own, which rejects duplicates.
 async fn audit(
-    group: &Group<Machine>,
+    council: &Council,
     chain: &mut Ledger,
     mut published: BTreeSet<Hash>,
 ) -> Result<(), Failure> {
-    let mut next = 0;
-    loop {
-        let question = Question::Settlements(next, PAGE_SIZE);
-        let Reply::Settlements(settlements) = council::ask(group, question, Weak).await? else {
-            return Err("unexpected reply to a query".into());
-        };
-        let Some(last) = settlements.last() else {
-            break;
-        };
-        next = last.index + 1;
-        for settlement in settlements {
-            let members = settlement
-                .members
-                .iter()
-                .map(|member| Verified::new(member.signed().clone()));
+    let (mut next, mut progressed, mut reported) = (0, Instant::now(), Instant::now());
+    while let Some(lost) = published.first().copied() {
+        if progressed.elapsed() > MATCH_TIMEOUT {
+            return Err(format!("{} intents lost, including {lost}", published.len()).into());
+        }
+        if reported.elapsed() > REPORT_INTERVAL {
+            reported = Instant::now();
+            println!("{} intents are not final yet", published.len());
+        }
+        for settlement in council.settlements(next).await? {
+            let failed = |why: String| format!("settlement {} failed: {why}", settlement.index);
+            match settlement.progress {
+                Progress::Settled(_) => {}
+                Progress::Failed(why) => return Err(failed(why).into()),
+                Progress::Matched | Progress::Broadcast(_) => break,
+            }
+            let members = settlement.members.iter();
+            let members = members.map(|member| Verified::new(member.signed().clone()));
             let members: Vec<_> = members.collect::<Result<_, _>>()?;
-            chain
-                .execute(&members, market::now_ms())
-                .map_err(|why| format!("settlement {} failed: {why}", settlement.index))?;
+            (chain.execute(&members, settlement.matched_ms))
+                .map_err(|why| failed(why.to_string()))?;
             for member in members {
                 published.remove(&member.hash());
             }
+            (next, progressed) = (settlement.index + 1, Instant::now());
         }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    match published.first() {
-        None => Ok(()),
-        Some(lost) => Err(format!("{} intents lost, including {lost}", published.len()).into()),
-    }
+    Ok(())
 }

@@ -87,7 +87,7 @@ pub(super) fn messages(arguments: &[u8], gas: u64) -> Result<Vec<Verified>, Trap
     if signed.len() as u64 > gas / MESSAGE_GAS {
         return Err(Trap::Gas);
     }
-    let messages = signed.into_iter().map(Verified::new);
+    let messages = signed.into_iter().map(crate::admission::verify);
     let messages = messages.collect::<Result<Vec<_>, Refusal>>()?;
     if gas_cost(&messages) > gas {
         return Err(Trap::Gas);

@@ -37,7 +37,7 @@ fn genesis() -> Genesis {
 
 fn message(intents: Value) -> Signed {
     let intents: Vec<Intent> = serde_json::from_value(intents).unwrap();
-    wallet().sign(&market::payload(&wallet(), intents))
+    wallet().sign(&market::Market::built_in().payload(&wallet(), intents, 60_000))
 }
 
 fn transfer(amount: u32) -> Signed {

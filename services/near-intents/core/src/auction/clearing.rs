@@ -4,12 +4,14 @@ use {
     super::{
         Auction, Event,
         index::exchange,
-        messages::{Exact, Offer, Progress, Request, Settlement, Status},
+        messages::{Exact, Offer, Progress, Request, Settlement, Status, Terms},
+        publishing::main_intent,
         state::{Asked, Pending, Quote, Window},
+        surplus,
     },
     crate::{
         refusal::Refusal,
-        types::{Deltas, Hash, Payload},
+        types::{Amounts, Deadline, Deltas, Hash, Payload},
         verified::Verified,
     },
     core::cmp::Reverse,
@@ -22,15 +24,31 @@ const MAX_OPPOSITE: usize = 16;
 /// ring, which is a circular trade among three users.
 const MAX_RINGS: usize = 16;
 
-/// Returns the bonus that the counterparty's message `other` pays to the signer of `pending`, in
-/// the token by which quotes are compared. Returns `None` if `other` violates the intent's terms.
-pub(super) fn gain(pending: &Pending, other: &Payload) -> Option<u128> {
-    let (payload, terms) = (pending.signed.payload(), &pending.terms);
+/// Messages that complement each other.
+pub(super) struct Match {
+    /// The messages in execution order.
+    members: Vec<Verified>,
+    /// The hashes of the members that are solvers' quotes.
+    quotes: Vec<Hash>,
+}
+
+/// Returns the bonus that the signer of `payload` gets from the counterparty's message `other` and
+/// from the trade's `surplus`, in the token by which quotes are compared. Returns `None` if `other`
+/// violates the terms.
+pub(super) fn gain(
+    payload: &Payload,
+    terms: &Terms,
+    other: &Payload,
+    surplus: &Amounts,
+) -> Option<u128> {
     let account = &payload.signer_id;
     if other.signer_id == *account || !terms.admit(&other.signer_id) {
         return None;
     }
-    let (trades, gifts) = (payload.trades()?, other.gifts_to(account)?);
+    let (trades, mut gifts) = (payload.trades()?, other.gifts_to(account)?);
+    for (token, amount) in surplus.iter() {
+        gifts.add(token, amount)?;
+    }
     let enough = terms.min_out.iter().all(|(token, min)| {
         let signed = trades.get(token).max(0).unsigned_abs();
         signed.saturating_add(gifts.get(token)) >= min
@@ -48,21 +66,22 @@ pub(super) fn gain(pending: &Pending, other: &Payload) -> Option<u128> {
 }
 
 fn accept_each_other(one: &Pending, other: &Pending) -> bool {
-    gain(one, other.signed.payload()).is_some() && gain(other, one.signed.payload()).is_some()
+    let accepts = |one: &Pending, other: &Pending| {
+        let (payload, other) = (one.signed.payload(), other.signed.payload());
+        gain(payload, &one.terms, other, &Amounts::default()).is_some()
+    };
+    accepts(one, other) && accepts(other, one)
 }
 
 impl Auction {
     /// Ends an intent's period for collecting quotes. The intent is then matched, abandoned, or
     /// given another period.
     pub(super) fn clear(&mut self, hash: Hash) {
-        let pending = &self.state.pending[&hash];
-        let payload = pending.signed.payload();
-        if payload.deadline <= self.soonest_deadline() {
+        if self.expires_soon(self.messages(hash)) {
             return self.give_up(hash, Refusal::Expired);
         }
         // Recheck the intent: its account may since have spent the funds or removed the key.
-        let alone = core::slice::from_ref(&pending.signed);
-        if let Err(why) = self.state.ledger.simulate(alone, self.state.now_ms) {
+        if let Err(why) = self.simulate(self.messages(hash)) {
             return self.give_up(hash, why);
         }
         if self.match_now(hash) {
@@ -79,6 +98,10 @@ impl Auction {
             return self.give_up(hash, Refusal::NotFilled);
         }
         pending.window = window;
+        // Ever more rarely, so that many resting intents do not flood the solvers.
+        if self.state.chain.is_some() && pending.rounds.is_power_of_two() {
+            self.events.push(Event::Reopened(hash));
+        }
         self.index
             .add_window(&pending.window, pending.sequence, hash);
         self.keep_best_quotes(hash);
@@ -93,33 +116,97 @@ impl Auction {
         if pending.terms.not_before_ms > self.state.now_ms {
             return false;
         }
-        let signed = pending.signed.clone();
         if pending.imbalance.is_empty() {
-            return self.settle(vec![signed]);
+            return self.settle_intents(&[hash]);
         }
-        let opposite = self.opposite(pending);
-        if opposite
-            .into_iter()
-            .any(|other| self.settle(vec![signed.clone(), other]))
-        {
+        let mut opposite = self.opposite(pending).into_iter();
+        if opposite.any(|other| self.settle_intents(&[hash, other])) {
             return true;
         }
-        let rings = self.rings(&self.state.pending[&hash]);
-        if rings
-            .into_iter()
-            .any(|[second, third]| self.settle(vec![signed.clone(), second, third]))
-        {
+        let mut rings = self.rings(&self.state.pending[&hash]).into_iter();
+        if rings.any(|[second, third]| self.settle_intents(&[hash, second, third])) {
             return true;
         }
         let quotes = self.ranked_quotes(&self.state.pending[&hash]).into_iter();
-        let quotes: Vec<_> = quotes.map(|quote| quote.signed.clone()).collect();
-        quotes
-            .into_iter()
-            .any(|quote| self.settle(vec![signed.clone(), quote]))
+        let quotes: Vec<_> = quotes.map(|quote| quote.signed.hash()).collect();
+        quotes.into_iter().any(|quote| {
+            let (pending, quote) = (&self.state.pending[&hash], &self.state.quotes[&quote]);
+            let found = self.with_quotes(self.messages(hash), &pending.imbalance, &[quote]);
+            found.is_some_and(|found| self.settle(found))
+        })
+    }
+
+    /// Returns the match of a batch with the quotes that its terms name: all of them together, or
+    /// else the best one. Otherwise returns why the first candidate fails.
+    pub(super) fn chosen(
+        &self,
+        messages: &[Verified],
+        imbalance: &Deltas,
+        terms: &Terms,
+    ) -> Result<Match, Refusal> {
+        let payload = main_intent(messages).payload();
+        let attempt = |hashes: &[Hash]| {
+            let quotes = hashes.iter().map(|hash| {
+                let quote = self.state.quotes.get(hash).ok_or(Refusal::UnknownQuote)?;
+                self.check_live(quote).map(|()| quote)
+            });
+            let quotes: Vec<_> = quotes.collect::<Result<_, _>>()?;
+            let imbalances = quotes.iter().map(|quote| &quote.imbalance);
+            let surplus = self.surplus(imbalances.chain([imbalance]));
+            let surplus = surplus.ok_or(Refusal::DoesNotMatch)?;
+            let mut best = 0;
+            for quote in &quotes {
+                let gain = gain(payload, terms, quote.signed.payload(), &surplus);
+                best = best.max(gain.ok_or(Refusal::Excluded)?);
+            }
+            let found = self.with_quotes(messages, imbalance, &quotes);
+            let found = found.ok_or(Refusal::DoesNotMatch)?;
+            self.simulate(&found.members).map(|_| (best, found))
+        };
+        let mut hashes = Vec::new();
+        for hash in &terms.quotes {
+            if !hashes.contains(hash) {
+                hashes.push(*hash);
+            }
+        }
+        attempt(&hashes)
+            .or_else(|why| {
+                let alone = hashes.chunks(1).filter_map(|one| attempt(one).ok());
+                alone.min_by_key(|(gain, _)| Reverse(*gain)).ok_or(why)
+            })
+            .map(|(_, found)| found)
+    }
+
+    /// Returns what is left over for the user when the imbalances meet, or `None` if they do not
+    /// fit together.
+    pub(super) fn surplus<'d>(
+        &self,
+        imbalances: impl IntoIterator<Item = &'d Deltas>,
+    ) -> Option<Amounts> {
+        surplus::of(imbalances).filter(|surplus| surplus.is_empty() || self.state.chain.is_some())
+    }
+
+    fn with_quotes(
+        &self,
+        messages: &[Verified],
+        imbalance: &Deltas,
+        quotes: &[&Quote],
+    ) -> Option<Match> {
+        let imbalances = quotes.iter().map(|quote| &quote.imbalance);
+        let surplus = self.surplus(imbalances.chain([imbalance]))?;
+        let mut members = messages.to_vec();
+        members.extend(quotes.iter().map(|quote| quote.signed.clone()));
+        if !surplus.is_empty() {
+            let user = &main_intent(messages).payload().signer_id;
+            let (ledger, now_ms) = (&self.state.ledger, self.state.now_ms);
+            members.push(surplus::message(&members, user, &surplus, ledger, now_ms)?);
+        }
+        let quotes = quotes.iter().map(|quote| quote.signed.hash()).collect();
+        Some(Match { members, quotes })
     }
 
     /// Returns other users' intents that offer the exact opposite trade to `pending`, oldest first.
-    fn opposite(&self, pending: &Pending) -> Vec<Verified> {
+    fn opposite(&self, pending: &Pending) -> Vec<Hash> {
         let Some(complement) = pending.imbalance.complement() else {
             return Vec::new();
         };
@@ -128,13 +215,13 @@ impl Auction {
             .map(|hash| &self.state.pending[hash])
             .filter(|other| self.is_ready(other) && accept_each_other(pending, other))
             .take(MAX_OPPOSITE)
-            .map(|other| other.signed.clone())
+            .map(|other| other.signed.hash())
             .collect()
     }
 
     /// Returns pairs of other users' intents that form a ring with `pending`, in which each intent
     /// buys exactly what the next one sells.
-    fn rings(&self, pending: &Pending) -> Vec<[Verified; 2]> {
+    fn rings(&self, pending: &Pending) -> Vec<[Hash; 2]> {
         let Some((_, asked)) = exchange(&pending.imbalance) else {
             return Vec::new();
         };
@@ -155,39 +242,50 @@ impl Auction {
                         && accept_each_other(pending, other)
                         && accept_each_other(second, other)
                 });
-                Some([second.signed.clone(), thirds.next()?.signed.clone()])
+                Some([second.signed.hash(), thirds.next()?.signed.hash()])
             })
             .collect()
     }
 
     /// Returns whether the intent's deadline and terms allow matching it now.
     fn is_ready(&self, pending: &Pending) -> bool {
-        pending.signed.payload().deadline > self.soonest_deadline()
+        !self.expires_soon(self.state.messages(pending))
             && pending.terms.not_before_ms <= self.state.now_ms
+    }
+
+    fn expires_soon(&self, messages: &[Verified]) -> bool {
+        let soonest = self.soonest_deadline();
+        messages.iter().any(|one| one.payload().deadline <= soonest)
     }
 
     /// Returns the usable quotes for an intent, highest bonus first. Ties go to the earlier quote.
     pub(super) fn ranked_quotes(&self, pending: &Pending) -> Vec<&Quote> {
-        let complement = pending.imbalance.complement();
+        let (payload, terms) = (pending.signed.payload(), &pending.terms);
         let quotes = pending.quotes.iter().map(|hash| &self.state.quotes[hash]);
         let mut ranked: Vec<_> = quotes
-            .filter(|quote| Some(&quote.imbalance) == complement.as_ref() && self.is_live(quote))
-            .filter_map(|quote| Some((Reverse(gain(pending, quote.signed.payload())?), quote)))
+            .filter(|quote| self.check_live(quote).is_ok())
+            .filter_map(|quote| {
+                let surplus = self.surplus([&pending.imbalance, &quote.imbalance])?;
+                let gain = gain(payload, terms, quote.signed.payload(), &surplus)?;
+                Some((Reverse(gain), quote))
+            })
             .collect();
         ranked.sort_unstable_by_key(|(gain, quote)| (*gain, quote.sequence, quote.signed.hash()));
         ranked.into_iter().map(|(_, quote)| quote).collect()
     }
 
-    /// Returns whether a quote's deadline leaves time to settle and its nonce is unused. A
-    /// solver may sign several quotes with one nonce, in which case matching one invalidates
-    /// the rest.
-    fn is_live(&self, quote: &Quote) -> bool {
+    /// Checks that a stored quote can still be matched. A solver may sign several quotes with one
+    /// nonce, in which case matching one invalidates the rest.
+    fn check_live(&self, quote: &Quote) -> Result<(), Refusal> {
         let payload = quote.signed.payload();
-        payload.deadline > self.soonest_deadline()
-            && !self
-                .state
-                .ledger
-                .is_used(&payload.signer_id, &payload.nonce)
+        if payload.deadline <= self.soonest_deadline() {
+            return Err(Refusal::Expired);
+        }
+        if (self.state.ledger).is_used(&payload.signer_id, &payload.nonce) {
+            return Err(Refusal::NonceUsed);
+        }
+        let suspension = self.suspension(&payload.signer_id);
+        suspension.map_or(Ok(()), |until| Err(Refusal::Suspended(until)))
     }
 
     /// Returns the `(amount_in, amount_out)` that the user must sign to accept a quote whose
@@ -214,11 +312,15 @@ impl Auction {
     pub(super) fn ranked_offers(&self, asked: &Asked) -> Vec<Offer> {
         let quotes = asked.quotes.iter().map(|hash| &self.state.quotes[hash]);
         let mut ranked: Vec<_> = quotes
-            .filter(|quote| self.is_live(quote))
+            .filter(|quote| self.check_live(quote).is_ok())
             .filter_map(|quote| {
                 let (amount_in, amount_out) = self.offer(&asked.request, &quote.imbalance)?;
                 let (quote, sequence) = (&quote.signed, quote.sequence);
-                let deadline = quote.payload().deadline;
+                let mut deadline = quote.payload().deadline;
+                if self.state.chain.is_some() {
+                    let kept_ms = asked.keeps_quotes_until_ms(&self.config);
+                    deadline = deadline.min(Deadline::from_millis(kept_ms));
+                }
                 Some((
                     sequence,
                     Offer {
@@ -271,11 +373,20 @@ impl Auction {
         self.drop_quotes(before);
     }
 
+    fn settle_intents(&mut self, intents: &[Hash]) -> bool {
+        let members = intents.iter().flat_map(|hash| self.messages(*hash));
+        self.settle(Match {
+            members: members.cloned().collect(),
+            quotes: Vec::new(),
+        })
+    }
+
     /// Debits the parties of a match and records the settlement. Returns `false` if the ledger
     /// refuses the match.
-    fn settle(&mut self, members: Vec<Verified>) -> bool {
+    pub(super) fn settle(&mut self, Match { members, quotes }: Match) -> bool {
         let now_ms = self.state.now_ms;
-        let outcome = match self.state.ledger.hold(&members, now_ms) {
+        let unlocked = self.check_locks(&members);
+        let outcome = match unlocked.and_then(|()| self.state.ledger.hold(&members, now_ms)) {
             Ok(outcome) => outcome,
             Err(why) => {
                 // Callers only pass complementary messages, so an imbalance is a bug.
@@ -291,6 +402,10 @@ impl Auction {
         for hash in &hashes {
             id.update(&hash.0);
         }
+        // The same messages can be matched again after a failure.
+        if (self.index.settlement(&Hash(*id.finalize().as_bytes()))).is_some() {
+            id.update(&self.state.next_settlement.to_le_bytes());
+        }
         let settlement = Settlement {
             id: Hash(*id.finalize().as_bytes()),
             index: self.state.next_settlement,
@@ -302,10 +417,18 @@ impl Auction {
         let (id, index) = (settlement.id, settlement.index);
         self.state.next_settlement += 1;
         self.index.add_settlement(&settlement);
+        if let Some(chain) = &mut self.state.chain {
+            let won = (settlement.members.iter()).filter(|one| quotes.contains(&one.hash()));
+            for quote in won {
+                chain.solver(&quote.payload().signer_id, now_ms).wins += 1;
+            }
+            chain.open(&settlement, quotes, now_ms);
+        }
         self.state.settlements.insert(index, settlement);
         self.events.push(Event::Matched(index));
+        let mut ended = Vec::new();
         for hash in hashes {
-            self.end(hash);
+            ended.extend(self.end(hash));
             self.decide(
                 hash,
                 Status::Matched {
@@ -314,24 +437,12 @@ impl Auction {
                 },
             );
         }
+        // A batch whose main intent was matched as a quote has lost that message's nonce.
+        for hash in ended.iter().map(Verified::hash) {
+            if !self.is_accepted(&hash) {
+                self.decide(hash, Status::Refused(Refusal::NonceUsed));
+            }
+        }
         true
-    }
-
-    pub(super) fn give_up(&mut self, hash: Hash, why: Refusal) {
-        let pending = self.end(hash).expect("only pending intents are given up");
-        // Consume the nonce, so the intent cannot be republished once its status is forgotten.
-        let payload = pending.signed.payload();
-        self.state
-            .ledger
-            .use_nonce(&payload.signer_id, payload.nonce);
-        self.decide(hash, Status::Refused(why));
-    }
-
-    /// Removes the pending intent with this hash, if any, and releases its quotes.
-    fn end(&mut self, hash: Hash) -> Option<Pending> {
-        let mut pending = self.state.pending.remove(&hash)?;
-        self.index.remove_intent(&pending);
-        self.drop_quotes(core::mem::take(&mut pending.quotes));
-        Some(pending)
     }
 }

@@ -23,7 +23,10 @@ pub(super) struct Index {
     imbalances: BTreeMap<Deltas, BTreeMap<u64, Hash>>,
     /// Pending two-token swaps by the token and amount that they sell, oldest first.
     offers: BTreeMap<(TokenId, u128), BTreeMap<u64, Hash>>,
-    nonces: BTreeSet<(AccountId, Nonce)>,
+    /// The main intent of the pending batch that uses each nonce.
+    nonces: BTreeMap<(AccountId, Nonce), Hash>,
+    /// The pending messages that are not the main intent of their batch.
+    batched: BTreeSet<Hash>,
     intents: Counts<AccountId>,
     quotes: Counts<AccountId>,
     requests: Counts<Hash>,
@@ -66,7 +69,7 @@ impl<K: Ord + Clone> Counts<K> {
 }
 
 /// Returns the token amounts `(offered, asked)` if the balance changes swap one token for another.
-pub(super) fn exchange(imbalance: &Deltas) -> Option<((TokenId, u128), (TokenId, u128))> {
+pub(crate) fn exchange(imbalance: &Deltas) -> Option<((TokenId, u128), (TokenId, u128))> {
     let mut sides = imbalance.iter();
     let (Some(first), Some(second), None) = (sides.next(), sides.next(), sides.next()) else {
         return None;
@@ -90,7 +93,7 @@ impl Index {
         state
             .pending
             .values()
-            .for_each(|pending| index.add_intent(pending));
+            .for_each(|pending| index.add_intent(pending, state.messages(pending)));
         state
             .quotes
             .values()
@@ -164,12 +167,17 @@ impl Index {
         self.requests.get(requester)
     }
 
-    pub(super) fn add_intent(&mut self, pending: &Pending) {
-        let (payload, hash) = (pending.signed.payload(), pending.signed.hash());
+    pub(super) fn add_intent(&mut self, pending: &Pending, messages: &[Verified]) {
+        let hash = pending.signed.hash();
         self.add_window(&pending.window, pending.sequence, hash);
-        self.intents.add(&payload.signer_id);
-        self.nonces
-            .insert((payload.signer_id.clone(), payload.nonce));
+        for message in messages {
+            let payload = message.payload();
+            self.intents.add(&payload.signer_id);
+            (self.nonces).insert((payload.signer_id.clone(), payload.nonce), hash);
+            if message.hash() != hash {
+                self.batched.insert(message.hash());
+            }
+        }
         let same = self
             .imbalances
             .entry(pending.imbalance.clone())
@@ -181,13 +189,16 @@ impl Index {
         }
     }
 
-    pub(super) fn remove_intent(&mut self, pending: &Pending) {
-        let (payload, hash) = (pending.signed.payload(), pending.signed.hash());
+    pub(super) fn remove_intent(&mut self, pending: &Pending, messages: &[Verified]) {
+        let hash = pending.signed.hash();
         self.windows
             .remove(&(pending.window.closes_ms, pending.sequence, hash));
-        self.intents.remove(&payload.signer_id);
-        self.nonces
-            .remove(&(payload.signer_id.clone(), payload.nonce));
+        for message in messages {
+            let payload = message.payload();
+            self.intents.remove(&payload.signer_id);
+            (self.nonces).remove(&(payload.signer_id.clone(), payload.nonce));
+            self.batched.remove(&message.hash());
+        }
         if let Some(same) = self.imbalances.get_mut(&pending.imbalance) {
             same.remove(&pending.sequence);
             if same.is_empty() {
@@ -208,9 +219,14 @@ impl Index {
         self.intents.get(account)
     }
 
-    pub(super) fn is_nonce_pending(&self, payload: &Payload) -> bool {
-        self.nonces
-            .contains(&(payload.signer_id.clone(), payload.nonce))
+    /// Returns the main intent of the pending batch that uses the payload's nonce.
+    pub(super) fn pending_with_nonce(&self, payload: &Payload) -> Option<Hash> {
+        let nonce = (payload.signer_id.clone(), payload.nonce);
+        self.nonces.get(&nonce).copied()
+    }
+
+    pub(super) fn is_in_batch(&self, hash: &Hash) -> bool {
+        self.batched.contains(hash)
     }
 
     pub(super) fn with_imbalance(&self, imbalance: &Deltas) -> impl Iterator<Item = &Hash> {

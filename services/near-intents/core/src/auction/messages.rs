@@ -1,6 +1,7 @@
 //! The commands, events and query results of an auction.
 
 use {
+    super::{ChainCommand, Needs},
     crate::{
         fee::Fee,
         ledger::Effects,
@@ -34,7 +35,7 @@ pub enum Command {
         /// published more than once, the terms of the first publication apply.
         terms: Terms,
     },
-    /// Records an on-chain event.
+    /// Records an on-chain event. Refused once the auction follows the chain.
     Observe {
         /// The event's sequence number, starting at 1. An event at or below the last recorded
         /// position is ignored as a duplicate.
@@ -42,7 +43,7 @@ pub enum Command {
         /// The event.
         news: News,
     },
-    /// Reports the progress of a settlement.
+    /// Reports the progress of a settlement. Refused once the auction follows the chain.
     Report {
         /// The settlement's id.
         settlement: Hash,
@@ -54,6 +55,15 @@ pub enum Command {
         /// The id of the requesting relayer.
         relayer: Hash,
     },
+    /// Submits messages that execute in this order, all or none.
+    PublishBatch {
+        /// The messages. They may have different signers.
+        messages: Vec<Verified>,
+        /// Conditions on the match. They apply to the first message that trades.
+        terms: Terms,
+    },
+    /// Reads from the chain, or tracks a settlement on it.
+    Chain(ChainCommand),
 }
 
 /// A request for quotes.
@@ -111,7 +121,8 @@ pub enum Exact {
 /// Conditions for matching an intent, in addition to its signed contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// The hashes of quotes that the user chose. The best usable one is matched immediately.
+    /// The hashes of quotes that the user chose. The intent is matched immediately, with all of
+    /// them together or else with the best one. On the chain, it is refused if that fails.
     pub quotes: Vec<Hash>,
     /// The minimum amounts that the account must receive, including the solver's bonus.
     pub min_out: Amounts,
@@ -209,7 +220,7 @@ impl Progress {
 /// A set of matched intents and quotes that the verifier contract executes atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settlement {
-    /// The hash of the sorted hashes of `members`.
+    /// The hash of the sorted hashes of `members`, and of `index` if they were matched before.
     pub id: Hash,
     /// The settlement's sequence number, starting at 0.
     pub index: u64,
@@ -225,6 +236,11 @@ pub struct Settlement {
 }
 
 impl Settlement {
+    /// Returns the arguments of the contract's `execute_intents` and `simulate_intents`.
+    pub fn to_arguments(&self) -> String {
+        format!("{{\"signed\":{}}}", self.to_json())
+    }
+
     /// Returns the JSON array of signed messages to pass to the contract's `execute_intents`.
     pub fn to_json(&self) -> String {
         let signed: Vec<_> = self
@@ -298,4 +314,17 @@ pub enum Event {
         /// The reason for the refusal.
         why: Refusal,
     },
+    /// An intent is still unmatched, and solvers should hear of it again.
+    Reopened(Hash),
+    /// A member asks a relayer to read the chain.
+    Wanted {
+        /// The id that the answer must repeat.
+        id: Hash,
+        /// The facts to read.
+        needs: Needs,
+    },
+    /// The ledger has the facts that were wanted under this id.
+    Answered(Hash),
+    /// This solver was suspended.
+    Suspended(AccountId),
 }

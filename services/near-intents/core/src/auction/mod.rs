@@ -14,38 +14,54 @@
 //!
 //! In both cases, complementary intents of two or three users are matched without a solver.
 //!
-//! A match debits the ledger immediately, but credits the recipients only when the settlement is
-//! reported as executed, so nobody can spend the proceeds of a trade that the chain may still
-//! reject. Matching or abandoning a message consumes its nonce, so it never becomes pending again.
+//! A match debits the ledger immediately, but credits the recipients only when the settlement has
+//! executed, so nobody can spend the proceeds of a trade that the chain may still reject.
+//!
+//! An auction follows the chain from its first [`Reading`], or from the start with
+//! [`Auction::on_chain`]. Until then it keeps its own books: it learns of deposits through
+//! [`Command::Observe`] and of outcomes through [`Command::Report`], a failed or abandoned message
+//! keeps its nonce, and there are no batches, cancellations or reputations.
 
+mod chain;
 mod clearing;
 mod config;
 mod index;
 mod messages;
 mod open;
+mod publishing;
 mod state;
+mod surplus;
 
 use {
     crate::{
+        fee::Fee,
         ledger::Ledger,
         refusal::Refusal,
-        types::{Deadline, Hash},
+        types::{Deadline, Deltas, Hash, Intent, TokenId},
         verified::Verified,
     },
     index::Index,
-    state::{Asked, Decided, Pending, Quote, State, Window},
+    state::{Asked, Decided, Quote, State, Window},
 };
 
 pub use {
+    chain::{
+        AccountFacts, AccountNeeds, ChainCommand, ChainConfig, ChainStatus, Conclusion, Needs,
+        Parameters, Penalties, Reading, Reputation, Sent, Submission,
+    },
     config::{Config, Limits, Signatures},
     messages::{Command, Event, Exact, News, Offer, Progress, Request, Settlement, Status, Terms},
     open::{Open, Subject},
+    publishing::{MAX_BATCH, MAX_CANCELLATIONS},
 };
+
+pub(crate) use index::exchange;
 
 /// The auction state machine, which holds requests, quotes, intents, settlements and the ledger.
 #[derive(Clone, Debug)]
 pub struct Auction {
     config: Config,
+    chain_config: ChainConfig,
     state: State,
     /// Lookup tables derived from `state`.
     index: Index,
@@ -61,6 +77,19 @@ const MAX_GRACE_MS: u64 = 5000;
 const LEASE_MS: u64 = 5000;
 /// How often expired nonces are removed from the ledger.
 const SWEEP_MS: u64 = 10_000;
+/// How long quotes are kept beyond the validity that their request asked for.
+const QUOTE_GRACE_MS: u64 = 30_000;
+
+/// Returns the sum of the messages' balance changes after fees, or `None` on overflow.
+fn imbalance(fee: Fee, messages: &[Verified]) -> Option<Deltas> {
+    let mut sum = Deltas::default();
+    for message in messages {
+        for (token, delta) in fee.imbalance(message.payload())?.iter() {
+            sum.add(token, delta)?;
+        }
+    }
+    Some(sum)
+}
 
 impl Auction {
     /// Creates an auction with an empty ledger.
@@ -76,6 +105,7 @@ impl Auction {
             index: Index::default(),
             events: Vec::new(),
             config,
+            chain_config: ChainConfig::default(),
         }
     }
 
@@ -88,7 +118,13 @@ impl Auction {
             Command::Tick => {}
             Command::Ask(request) => self.ask(request),
             Command::Quote { subject, signed } => self.quote(subject, signed),
-            Command::Publish { signed, terms } => self.publish(signed, terms),
+            Command::Publish { signed, terms } => self.publish(vec![signed], terms),
+            Command::PublishBatch { messages, terms } => self.publish(messages, terms),
+            Command::Observe { .. } | Command::Report { .. } if self.state.chain.is_some() => {
+                let why = Refusal::Unsupported("reports without a block height".into());
+                self.refuse(Hash::default(), why);
+            }
+            Command::Chain(command) => self.apply_chain(command),
             Command::Observe { position, news } => self.observe(position, news),
             Command::Report {
                 settlement,
@@ -119,6 +155,7 @@ impl Auction {
         if now_ms - self.state.swept_ms >= SWEEP_MS {
             self.state.swept_ms = now_ms;
             self.state.ledger.forget_expired(now_ms);
+            self.sweep_cache();
         }
     }
 
@@ -181,7 +218,11 @@ impl Auction {
             // Keep the quotes while the user chooses one and signs.
             asked.closed = true;
             let keep_ms = asked.request.min_deadline_ms.min(self.config.memory_ms);
-            asked.window = Window::new(self.state.now_ms.saturating_add(keep_ms));
+            let mut until_ms = self.state.now_ms.saturating_add(keep_ms);
+            if self.state.chain.is_some() {
+                until_ms = until_ms.max(asked.keeps_quotes_until_ms(&self.config));
+            }
+            asked.window = Window::new(until_ms);
             self.index.add_window(&asked.window, asked.sequence, id);
             self.events.push(Event::Closed(id));
         }
@@ -198,6 +239,10 @@ impl Auction {
         match self.check_quote(&subject, &signed) {
             Ok(imbalance) => {
                 let sequence = self.state.next_sequence();
+                if let Some(chain) = &mut self.state.chain {
+                    let solver = &signed.payload().signer_id;
+                    chain.solver(solver, self.state.now_ms).quotes += 1;
+                }
                 let quote = self.state.quotes.entry(hash).or_insert_with(|| {
                     self.index.add_quote(&signed);
                     Quote {
@@ -254,55 +299,6 @@ impl Auction {
         }
     }
 
-    fn publish(&mut self, signed: Verified, terms: Terms) {
-        let hash = signed.hash();
-        let before = self.state.decided.get(&hash).map(|decided| &decided.status);
-        if self.state.pending.contains_key(&hash) || matches!(before, Some(Status::Matched { .. }))
-        {
-            return;
-        }
-        let imbalance = match self.check_intent(&signed, &terms) {
-            Ok(imbalance) => imbalance,
-            // The intent was published before and then abandoned, which consumed its nonce. Keep
-            // the original reason for the refusal instead of overwriting it with `NonceUsed`.
-            Err(Refusal::NonceUsed) if before.is_some() => return,
-            Err(why) => return self.decide(hash, Status::Refused(why)),
-        };
-        self.index
-            .forget_decision(self.state.decided.remove(&hash), hash);
-        let mut quotes = terms.quotes.clone();
-        quotes.sort_unstable();
-        quotes.dedup();
-        quotes.retain(|quote| match self.state.quotes.get_mut(quote) {
-            Some(quote) => {
-                quote.uses += 1;
-                true
-            }
-            None => false,
-        });
-        let now_ms = self.state.now_ms;
-        // The terms cannot delay matching beyond the intent's deadline.
-        let not_before_ms = terms
-            .not_before_ms
-            .min(signed.payload().deadline.to_millis());
-        let closes_ms = now_ms.saturating_add(self.config.window_ms);
-        let pending = Pending {
-            window: Window::new(closes_ms.max(not_before_ms)),
-            sequence: self.state.next_sequence(),
-            rounds: 0,
-            quotes,
-            signed,
-            imbalance,
-            terms,
-        };
-        self.index.add_intent(&pending);
-        self.state.pending.insert(hash, pending);
-        self.events.push(Event::Published(hash));
-        if !self.match_now(hash) && self.state.pending[&hash].terms.rounds == Some(0) {
-            self.give_up(hash, Refusal::NotFilled);
-        }
-    }
-
     /// Checks whether the auction would accept `request` now.
     pub fn check_request(&self, request: &Request) -> Result<(), Refusal> {
         let limits = &self.config.limits;
@@ -310,6 +306,11 @@ impl Auction {
             && !matches!(request.amount, Exact::In(0) | Exact::Out(0));
         if !valid {
             return Err(Refusal::InvalidIntent);
+        }
+        // Older members cannot decode such tokens, and may be in a group that follows no chain.
+        let is_new = |token: &TokenId| token.as_str().starts_with("imt:");
+        if self.state.chain.is_none() && (is_new(&request.asset_in) || is_new(&request.asset_out)) {
+            return Err(Refusal::Unsupported("imt".into()));
         }
         if self.state.requests.len() >= limits.requests {
             return Err(Refusal::Busy);
@@ -320,37 +321,9 @@ impl Auction {
         Ok(())
     }
 
-    /// Checks whether the auction would accept the intent now. Returns the intent's net balance
-    /// changes after fees, which a counterparty must offset.
-    pub fn check_intent(&self, signed: &Verified, terms: &Terms) -> Result<crate::Deltas, Refusal> {
-        let limits = &self.config.limits;
-        let payload = signed.payload();
-        if !terms.is_bounded() {
-            return Err(Refusal::TooLarge);
-        }
-        if payload.deadline <= self.soonest_deadline() {
-            return Err(Refusal::Expired);
-        }
-        if self.index.is_nonce_pending(payload) {
-            return Err(Refusal::NonceUsed);
-        }
-        if self.state.pending.len() + self.index.unreported() >= limits.intents {
-            return Err(Refusal::Busy);
-        }
-        if self.index.intents_of(&payload.signer_id) >= limits.intents_per_account {
-            return Err(Refusal::TooMany);
-        }
-        self.check_signature(signed)?;
-        let alone = self
-            .state
-            .ledger
-            .simulate(core::slice::from_ref(signed), self.state.now_ms)?;
-        Ok(alone.unmatched)
-    }
-
     /// Checks whether the auction would accept the quote now. Returns the quote's net balance
     /// changes after fees, which a counterparty must offset.
-    pub fn check_quote(&self, subject: &Hash, signed: &Verified) -> Result<crate::Deltas, Refusal> {
+    pub fn check_quote(&self, subject: &Hash, signed: &Verified) -> Result<Deltas, Refusal> {
         let limits = &self.config.limits;
         let payload = signed.payload();
         let imbalance = self
@@ -359,6 +332,18 @@ impl Auction {
             .fee()
             .imbalance(payload)
             .ok_or(Refusal::Balance)?;
+        // A quote must not be able to take back its bonus, or to use up the settlement's gas.
+        let calls = |intent: &Intent| matches!(intent, Intent::AuthCall { .. });
+        if self.state.chain.is_some()
+            && (signed.may_be_refunded() || payload.intents.iter().any(calls))
+        {
+            return Err(Refusal::Unsupported(
+                "calls to other contracts in a quote".into(),
+            ));
+        }
+        if let Some(until) = self.suspension(&payload.signer_id) {
+            return Err(Refusal::Suspended(until));
+        }
         if let Some(asked) = self.state.requests.get(subject) {
             if asked.closed {
                 return Err(Refusal::WindowClosed);
@@ -375,10 +360,10 @@ impl Auction {
             if payload.deadline <= self.soonest_deadline() {
                 return Err(Refusal::Expired);
             }
-            if pending.imbalance.complement().as_ref() != Some(&imbalance) {
-                return Err(Refusal::DoesNotMatch);
-            }
-            clearing::gain(pending, payload).ok_or(Refusal::Excluded)?;
+            let surplus = self.surplus([&pending.imbalance, &imbalance]);
+            let surplus = surplus.ok_or(Refusal::DoesNotMatch)?;
+            clearing::gain(pending.signed.payload(), &pending.terms, payload, &surplus)
+                .ok_or(Refusal::Excluded)?;
         } else {
             return Err(Refusal::NotOpen);
         }
@@ -391,10 +376,31 @@ impl Auction {
             }
         }
         self.check_signature(signed)?;
-        self.state
-            .ledger
-            .simulate(core::slice::from_ref(signed), self.state.now_ms)?;
+        self.simulate(core::slice::from_ref(signed))?;
         Ok(imbalance)
+    }
+
+    /// Runs messages against the ledger without changing it. Returns their imbalance.
+    fn simulate(&self, messages: &[Verified]) -> Result<Deltas, Refusal> {
+        self.check_locks(messages)?;
+        let outcome = self.state.ledger.simulate(messages, self.state.now_ms);
+        // Stored logs must replay as they did, and older members may still be in the group.
+        if self.state.chain.is_none()
+            && matches!(outcome, Ok(_) | Err(Refusal::Balance))
+            && let Some(kind) = messages.iter().find_map(Verified::unknown_to_first_release)
+        {
+            return Err(Refusal::Unsupported(kind.into()));
+        }
+        Ok(outcome?.unmatched)
+    }
+
+    fn check_locks(&self, messages: &[Verified]) -> Result<(), Refusal> {
+        let chain = self.state.chain.as_ref();
+        let mut signers = messages.iter().map(|one| &one.payload().signer_id);
+        match signers.find(|signer| chain.is_some_and(|chain| chain.is_locked(signer))) {
+            Some(signer) => Err(Refusal::Locked(signer.clone())),
+            None => Ok(()),
+        }
     }
 
     fn check_signature(&self, signed: &Verified) -> Result<(), Refusal> {
@@ -466,22 +472,27 @@ impl Auction {
         if settlement.progress.is_final() || progress == Progress::Matched {
             return;
         }
-        settlement.progress = progress.clone();
-        let members: Vec<_> = settlement.members.iter().map(Verified::hash).collect();
-        if progress.is_final() {
-            let held = settlement.held.take().expect("held until it is final");
+        if let Some(held) = settlement.held.take_if(|_| progress.is_final()) {
             match &progress {
                 Progress::Failed(_) => self.state.ledger.cancel(held),
                 _ => self.state.ledger.release(held),
             }
-            if let Some(oldest) = self.index.finish(index, self.config.limits.settlements) {
-                let oldest = self
-                    .state
-                    .settlements
-                    .remove(&oldest)
-                    .expect("indexed settlements exist");
-                self.index.forget_settlement(&oldest.id);
-            }
+        }
+        self.advance(index, progress);
+    }
+
+    /// Sets the progress of a settlement and of its members.
+    fn advance(&mut self, index: u64, progress: Progress) {
+        let settlement = self.state.settlements.get_mut(&index).expect("it is open");
+        settlement.progress = progress.clone();
+        let id = settlement.id;
+        let members: Vec<_> = settlement.members.iter().map(Verified::hash).collect();
+        if progress.is_final()
+            && let Some(oldest) = self.index.finish(index, self.config.limits.settlements)
+        {
+            let oldest = self.state.settlements.remove(&oldest);
+            let oldest = oldest.expect("indexed settlements exist");
+            self.index.forget_settlement(&oldest.id);
         }
         self.events.push(Event::Progressed(index));
         for member in members {
@@ -536,13 +547,21 @@ impl Auction {
         if self.state.pending.contains_key(hash) {
             return Status::Pending;
         }
-        let decided = self.state.decided.get(hash);
-        decided.map_or(Status::Unknown, |decided| decided.status.clone())
+        match self.state.decided.get(hash) {
+            Some(decided) => decided.status.clone(),
+            None if self.index.is_in_batch(hash) => Status::Pending,
+            None => Status::Unknown,
+        }
     }
 
     /// Returns the pending intent with this hash.
     pub fn intent(&self, hash: &Hash) -> Option<&Verified> {
         self.state.pending.get(hash).map(|pending| &pending.signed)
+    }
+
+    /// Returns what counterparties must offset to match the pending intent with this hash.
+    pub fn imbalance(&self, hash: &Hash) -> Option<&Deltas> {
+        self.state.pending.get(hash).map(|one| &one.imbalance)
     }
 
     /// Returns the pending intents in order of arrival.
@@ -595,6 +614,11 @@ impl Auction {
         self.state
             .lease
             .filter(|(_, until_ms)| *until_ms > self.state.now_ms)
+    }
+
+    /// Returns the relayer that held the lease last, even if the lease has expired.
+    pub fn last_relayer(&self) -> Option<Hash> {
+        self.state.lease.map(|(relayer, _)| relayer)
     }
 
     /// Returns the sequence number of the last on-chain event recorded by [`Command::Observe`].

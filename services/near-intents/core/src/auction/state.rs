@@ -2,7 +2,8 @@
 
 use {
     super::{
-        Auction,
+        Auction, Config, QUOTE_GRACE_MS,
+        chain::Chain,
         index::Index,
         messages::{Request, Settlement, Status, Terms},
     },
@@ -31,6 +32,10 @@ pub(super) struct State {
     pub(super) quotes: BTreeMap<Hash, Quote>,
     pub(super) decided: BTreeMap<Hash, Decided>,
     pub(super) settlements: BTreeMap<u64, Settlement>,
+    /// Saved after the other fields, and only if present, so that an auction that keeps its own
+    /// books writes snapshots of version 1.
+    #[serde(skip)]
+    pub(super) chain: Option<Chain>,
 }
 
 /// The period during which quotes are accepted.
@@ -82,6 +87,14 @@ pub(super) struct Decided {
     pub(super) forget_ms: Option<u64>,
 }
 
+impl Asked {
+    /// Returns until when the request's quotes can be chosen, however long they are valid.
+    pub(super) fn keeps_quotes_until_ms(&self, config: &Config) -> u64 {
+        let keep_ms = self.request.min_deadline_ms.saturating_add(QUOTE_GRACE_MS);
+        self.opened_ms.saturating_add(keep_ms.min(config.memory_ms))
+    }
+}
+
 impl Window {
     pub(super) fn new(closes_ms: u64) -> Self {
         Self {
@@ -112,12 +125,22 @@ impl State {
             quotes: BTreeMap::new(),
             decided: BTreeMap::new(),
             settlements: BTreeMap::new(),
+            chain: None,
         }
     }
 
     pub(super) fn next_sequence(&mut self) -> u64 {
         self.sequence += 1;
         self.sequence
+    }
+
+    /// Returns the messages of a pending intent's batch, in execution order.
+    pub(super) fn messages<'s>(&'s self, pending: &'s Pending) -> &'s [Verified] {
+        let batches = self.chain.as_ref().map(|chain| &chain.batches);
+        match batches.and_then(|batches| batches.get(&pending.signed.hash())) {
+            Some(messages) => messages,
+            None => core::slice::from_ref(&pending.signed),
+        }
     }
 
     pub(super) fn adds_up(&self) -> bool {
@@ -139,6 +162,7 @@ impl State {
         }
         let settled = |(index, settlement): (&u64, &Settlement)| {
             *index == settlement.index
+                && !settlement.members.is_empty()
                 && settlement.held.is_none() == settlement.progress.is_final()
                 && settlement.held.as_ref().is_none_or(Effects::adds_up)
         };
@@ -157,18 +181,23 @@ impl State {
                 .all(|(hash, pending)| *hash == pending.signed.hash())
             && self.settlements.iter().all(settled)
             && self.adds_up()
+            && (self.chain.as_ref()).is_none_or(|chain| chain.is_consistent(self))
     }
 }
 
-/// The version of the snapshot format. Increment it whenever [`State`] changes.
-const VERSION: u16 = 1;
+/// The snapshot format of an auction that keeps its own books: the [`State`] alone.
+const OWN_BOOKS: u16 = 1;
+/// The snapshot format of an auction that follows the chain: the [`State`], then its [`Chain`].
+const ON_CHAIN: u16 = 2;
 
 impl Auction {
     /// Writes the whole state. Members with the same state write the same bytes.
     pub fn save(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        out.write_all(&VERSION.to_le_bytes())?;
-        postcard::to_io(&self.state, out).map_err(io::Error::other)?;
-        Ok(())
+        let saved = match &self.state.chain {
+            None => postcard::to_io(&(OWN_BOOKS.to_le_bytes(), &self.state), out),
+            Some(chain) => postcard::to_io(&(ON_CHAIN.to_le_bytes(), &self.state, chain), out),
+        };
+        saved.map(drop).map_err(io::Error::other)
     }
 
     /// Replaces the state with a saved one. On error, the state is unchanged.
@@ -176,9 +205,16 @@ impl Auction {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
-        let state = bytes.strip_prefix(&VERSION.to_le_bytes());
-        let state = state.ok_or_else(|| invalid("unsupported snapshot version"))?;
-        let state: State = postcard::from_bytes(state).map_err(|why| invalid(&why.to_string()))?;
+        let version = bytes.split_first_chunk();
+        let state = match version.map(|(version, rest)| (u16::from_le_bytes(*version), rest)) {
+            Some((OWN_BOOKS, rest)) => postcard::from_bytes(rest),
+            Some((ON_CHAIN, rest)) => postcard::from_bytes(rest).map(|(state, chain)| State {
+                chain: Some(chain),
+                ..state
+            }),
+            _ => return Err(invalid("unsupported snapshot version")),
+        };
+        let state: State = state.map_err(|why| invalid(&why.to_string()))?;
         if !state.is_consistent() {
             return Err(invalid("inconsistent snapshot"));
         }

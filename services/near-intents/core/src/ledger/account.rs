@@ -54,6 +54,22 @@ impl Nonces {
         };
     }
 
+    pub(super) fn remove(&mut self, nonce: &Nonce) {
+        match Self::deadline(nonce) {
+            Some(deadline) => self.versioned.remove(&(deadline, *nonce)),
+            None => self.random.remove(nonce),
+        };
+    }
+
+    /// Forgets the non-expiring nonces if they near the limit, and returns whether it did.
+    pub(super) fn trim(&mut self) -> bool {
+        let is_large = self.random.len() >= Self::MAX_RANDOM / 2;
+        if is_large {
+            self.random.clear();
+        }
+        is_large
+    }
+
     /// Returns whether the account is below its limit of non-expiring nonces.
     pub(super) fn has_capacity(&self) -> bool {
         self.random.len() < Self::MAX_RANDOM

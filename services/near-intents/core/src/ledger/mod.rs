@@ -259,6 +259,38 @@ impl Ledger {
             .insert(nonce);
     }
 
+    pub(crate) fn free_nonce(&mut self, account: &AccountId, nonce: &Nonce) {
+        if let Some(account) = self.accounts.get_mut(account) {
+            account.nonces.remove(nonce);
+        }
+    }
+
+    /// Keeps a cache below the limit of non-expiring nonces. Returns whether any were forgotten.
+    pub(crate) fn trim_nonces(&mut self) -> bool {
+        let accounts = self.accounts.values_mut();
+        accounts.fold(false, |any, account| account.nonces.trim() | any)
+    }
+
+    /// Removes an account from a cache.
+    pub(crate) fn forget(&mut self, account: &AccountId) {
+        let account = self.accounts.remove(account).unwrap_or_default();
+        for (token, amount) in account.balances.iter() {
+            let taken = self.supply.take(token, amount);
+            taken.expect("no balance exceeds the supply");
+        }
+    }
+
+    pub(crate) fn holdings(&self) -> impl Iterator<Item = (&AccountId, &TokenId, u128)> {
+        self.accounts.iter().flat_map(|(id, account)| {
+            let balances = account.balances.iter();
+            balances.map(move |(token, amount)| (id, token, amount))
+        })
+    }
+
+    pub(crate) fn salts(&self) -> impl Iterator<Item = Salt> {
+        self.former_salts.iter().copied().chain([self.salt])
+    }
+
     /// Removes expired nonces and empty accounts.
     pub fn forget_expired(&mut self, now_ms: u64) {
         let now = Deadline::from_millis(now_ms);
@@ -289,5 +321,21 @@ impl Ledger {
         balances
             .add(token, amount)
             .expect("no balance exceeds the supply");
+    }
+}
+
+impl Effects {
+    /// Yields each changed balance with its credit and its debit, one of which is zero.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (&(AccountId, TokenId), u128, u128)> {
+        let debits = self.debits.iter().map(|(of, debit)| (of, 0, *debit));
+        debits.chain(self.credits.iter().map(|(of, credit)| (of, *credit, 0)))
+    }
+
+    pub(crate) fn nonces(&self) -> &BTreeSet<(AccountId, Nonce)> {
+        &self.nonces
+    }
+
+    pub(crate) fn keys(&self) -> &BTreeMap<(AccountId, PublicKey), bool> {
+        &self.keys
     }
 }

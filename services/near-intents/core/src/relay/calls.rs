@@ -7,7 +7,7 @@ use {
     },
     crate::{
         Hash, Refusal, Signed,
-        auction::{Progress, Status},
+        auction::{MAX_BATCH, MAX_CANCELLATIONS, Progress, Status},
     },
     serde::Deserialize,
     serde_json::{Value, json},
@@ -38,23 +38,19 @@ pub struct Publish {
 #[derive(Deserialize)]
 struct One {
     signed_data: Value,
-    #[serde(default)]
-    quote_hashes: Vec<Hash>,
+    quote_hashes: Option<Vec<Hash>>,
 }
 
 #[derive(Deserialize)]
 struct Many {
     signed_datas: Vec<Value>,
-    #[serde(default)]
-    quote_hashes: Vec<Hash>,
+    quote_hashes: Option<Vec<Hash>>,
 }
 
 #[derive(Deserialize)]
 struct Which {
     intent_hash: Hash,
 }
-
-const MAX_PUBLISHED: usize = 20;
 
 impl TryFrom<Method> for Call {
     type Error = Problem;
@@ -78,15 +74,22 @@ impl TryFrom<Method> for Call {
                     signed_datas,
                     quote_hashes,
                 } = method.object()?;
-                if signed_datas.is_empty() || signed_datas.len() > MAX_PUBLISHED {
-                    let why = format!("1 to {MAX_PUBLISHED} intents are expected");
-                    return Err(Problem::params(why));
+                let expected = || {
+                    Problem::params(format!(
+                        "1 to {MAX_BATCH} intents are expected, or up to {MAX_CANCELLATIONS} cancellations"
+                    ))
+                };
+                if !(1..=MAX_CANCELLATIONS).contains(&signed_datas.len()) {
+                    return Err(expected());
                 }
-                Ok(Self::Publish(Publish::new(
-                    &signed_datas,
-                    quote_hashes,
-                    true,
-                )))
+                let publish = Publish::new(&signed_datas, quote_hashes, true);
+                let cancels = |one: &Signed| one.payload().is_ok_and(|one| one.intents.is_empty());
+                let all_cancel =
+                    || (publish.signed.as_ref()).is_ok_and(|all| all.iter().all(cancels));
+                if signed_datas.len() > MAX_BATCH && !all_cancel() {
+                    return Err(expected());
+                }
+                Ok(Self::Publish(publish))
             }
             "get_status" => method
                 .object()
@@ -97,11 +100,11 @@ impl TryFrom<Method> for Call {
 }
 
 impl Publish {
-    fn new(signed: &[Value], quotes: Vec<Hash>, many: bool) -> Self {
+    fn new(signed: &[Value], quotes: Option<Vec<Hash>>, many: bool) -> Self {
         let signed = signed.iter().map(signed_data).collect();
         Self {
             signed,
-            quotes,
+            quotes: quotes.unwrap_or_default(),
             many,
         }
     }

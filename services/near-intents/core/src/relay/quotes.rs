@@ -55,7 +55,7 @@ pub(super) struct Params {
 }
 
 /// The default for how long quotes must stay valid.
-const MIN_DEADLINE_MS: u64 = 60_000;
+pub(super) const MIN_DEADLINE_MS: u64 = 60_000;
 
 impl TryFrom<Params> for Ask {
     type Error = Problem;

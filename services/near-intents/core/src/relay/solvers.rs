@@ -3,10 +3,11 @@
 use {
     super::{
         calls::signed_data,
+        quotes::MIN_DEADLINE_MS,
         rpc::{self, Incoming, Method, Problem, Request},
     },
     crate::{
-        Amount, Fee, Hash, Refusal, Signed,
+        Amount, Deltas, Fee, Hash, Refusal, Signed,
         auction::{self, Exact},
     },
     serde::Deserialize,
@@ -61,6 +62,24 @@ impl Event {
             Exact::In(amount) => data["exact_amount_in"] = json!(Amount(amount)),
             Exact::Out(amount) => data["exact_amount_out"] = json!(Amount(amount)),
         }
+        let topic = Topic::Requests;
+        Some(Self { topic, data })
+    }
+
+    /// Creates the event that asks for quotes for a signed intent with this `imbalance`.
+    ///
+    /// The event is a quote request whose id is the intent's hash. A quote is accepted if it pays at
+    /// least `min_amount_out`. Returns `None` unless the intent swaps one token for another.
+    pub fn intent(hash: Hash, imbalance: &Deltas, fee: Fee) -> Option<Self> {
+        let ((sold, amount_in), (bought, asked)) = auction::exchange(imbalance)?;
+        let data = json!({
+            "quote_id": hash,
+            "defuse_asset_identifier_in": sold,
+            "defuse_asset_identifier_out": bought,
+            "exact_amount_in": Amount(amount_in),
+            "min_amount_out": Amount(fee.gross(&bought, asked)?),
+            "min_deadline_ms": MIN_DEADLINE_MS,
+        });
         let topic = Topic::Requests;
         Some(Self { topic, data })
     }

@@ -1,0 +1,101 @@
+//! Decides whether a client's message may be proposed, reading the chain where necessary.
+//!
+//! Only relayers talk to the chain. Other members ask for a reading through the group's log, which
+//! authenticates both the request and the answer.
+
+use {
+    crate::{Failure, council::Council, machine::Proposal},
+    mosaik::UniqueId,
+    near_intents_core::{
+        Hash, Refusal, Signed, Verified,
+        auction::{ChainCommand, Command, Needs},
+    },
+    std::time::{Duration, Instant},
+};
+
+/// How often a request for a reading is repeated, in case the active relayer has changed.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(1500);
+/// How long to wait for a reading if the cache accepts the message anyway. The relayer's simulation
+/// still protects the counterparty.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for a reading otherwise. This covers a relayer's takeover, and is shorter than
+/// the timeout of the SDK.
+const REQUIRED_TIMEOUT: Duration = Duration::from_secs(20);
+/// Clients read the salt from the newest block, which becomes final about this much later.
+const FINALITY_DELAY: Duration = Duration::from_millis(2500);
+
+/// When to read a message's accounts from the chain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Read {
+    /// Before accepting it, so that the client hears the contract's verdict at once.
+    Always,
+    /// Only if the cache refuses it. This keeps the RPC server out of the busy path.
+    IfRefused,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read the chain: {0}")]
+pub(crate) struct Unreadable(String);
+
+/// Verifies a message's signature, and that the contract can parse it.
+pub(crate) fn verify(signed: Signed) -> Result<Verified, Refusal> {
+    let verified = Verified::new(signed)?;
+    verified.check_format().map(|()| verified)
+}
+
+/// Returns whether the auction would accept `proposal`. Fails with [`Unreadable`] if that depends
+/// on a chain that cannot be read.
+pub(crate) async fn check(
+    council: &Council,
+    proposal: &Proposal,
+    read: Read,
+) -> Result<Result<(), Refusal>, Failure> {
+    let mut verdict = council.check(proposal.clone()).await?;
+    for attempt in 0..2 {
+        let must_read = match &verdict {
+            Ok(()) => read == Read::Always,
+            Err(why) => why.may_be_stale(),
+        };
+        if !must_read || council.overview(0).await?.chain.is_none() {
+            break;
+        }
+        let needs = council.needs(proposal.clone()).await?;
+        if needs.calls() > Needs::MAX_CALLS {
+            return Ok(Err(Refusal::TooLarge));
+        }
+        want(council, needs, verdict.is_ok()).await?;
+        verdict = council.check(proposal.clone()).await?;
+        if verdict != Err(Refusal::InvalidSalt) || read != Read::Always || attempt > 0 {
+            break;
+        }
+        tokio::time::sleep(FINALITY_DELAY).await;
+    }
+    Ok(verdict)
+}
+
+/// Has a relayer read `needs` into the ledger.
+async fn want(council: &Council, needs: Needs, is_optional: bool) -> Result<(), Failure> {
+    let timeout = if is_optional {
+        OPTIONAL_TIMEOUT
+    } else {
+        REQUIRED_TIMEOUT
+    };
+    let (id, begun) = (Hash(*UniqueId::random().as_bytes()), Instant::now());
+    let answer = council.waiters.register(id);
+    let command = Command::Chain(ChainCommand::Want { id, needs });
+    while let Some(left) = timeout.checked_sub(begun.elapsed()) {
+        council.execute(command.clone(), left).await?;
+        let answered = tokio::time::timeout(REPEAT_INTERVAL, answer.woken());
+        if answered.await.is_ok() {
+            return Ok(());
+        }
+        let chain = council.overview(0).await?.chain;
+        if let Some(why) = chain.and_then(|chain| chain.trouble) {
+            return Err(Unreadable(why).into());
+        }
+    }
+    if is_optional {
+        return Ok(());
+    }
+    Err(Unreadable(format!("no relayer answered within {timeout:?}")).into())
+}

@@ -1,0 +1,173 @@
+//! Reads a market's configuration file.
+
+use {
+    crate::{
+        Failure, file,
+        market::{ASSETS, Asset, Market},
+        near::Endpoints,
+        simulated,
+    },
+    near_intents_core::{
+        AccountId, TokenId,
+        auction::{ChainConfig, Config, Penalties},
+    },
+    serde::Deserialize,
+    std::{fmt::Display, ops::RangeInclusive, path::Path, time::Duration},
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    name: String,
+    chain_id: String,
+    contract: AccountId,
+    #[serde(default)]
+    rpc: Vec<String>,
+    rpc_timeout_ms: Option<u64>,
+    gas_tgas: Option<u64>,
+    max_in_flight: Option<u64>,
+    window_ms: Option<u64>,
+    margin_ms: Option<u64>,
+    #[serde(default)]
+    suspension: Suspension,
+    tokens: Option<Vec<Token>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Suspension {
+    faults: Option<u32>,
+    period_ms: Option<u64>,
+    duration_ms: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Token {
+    symbol: String,
+    id: TokenId,
+    decimals: u32,
+    cents: Option<u64>,
+}
+
+const MAX_NAME_BYTES: usize = 64;
+const DAY_MS: u64 = 86_400_000;
+
+pub(crate) fn read(path: &Path) -> Result<Market, Failure> {
+    let text = file::read("the configuration", path)?;
+    Ok(parse(&text).map_err(|why| format!("the configuration in {}: {why}", path.display()))?)
+}
+
+fn parse(text: &str) -> Result<Market, String> {
+    let file: File = toml::from_str(text).map_err(|why| describe(&why, text))?;
+    let (name, chain_id) = (file.name.trim(), file.chain_id.trim().to_lowercase());
+    for (key, value) in [("name", name), ("chain_id", &chain_id)] {
+        if !(1..=MAX_NAME_BYTES).contains(&value.len()) || value.contains(char::is_control) {
+            let expected = format!("1 to {MAX_NAME_BYTES} bytes without control characters");
+            return Err(format!("`{key}` must have {expected}"));
+        }
+    }
+    let mut rules = Config::new(file.contract.clone(), file.contract);
+    rules.window_ms = within("window_ms", file.window_ms, 3000, 100..=30_000)?;
+    rules.margin_ms = within("margin_ms", file.margin_ms, 5000, 0..=50_000)?;
+    let (default, given) = (Penalties::default(), file.suspension);
+    let span = |key, given, default| within(key, given, default, 0..=365 * DAY_MS);
+    let mut chain = ChainConfig::default();
+    chain.forgets_idle = true;
+    chain.penalties = Penalties {
+        faults: within("faults", given.faults, default.faults, 1..=100)?,
+        period_ms: span("period_ms", given.period_ms, default.period_ms)?,
+        suspension_ms: span("duration_ms", given.duration_ms, default.suspension_ms)?,
+    };
+    let assets = file.tokens.map_or_else(
+        || Ok(ASSETS.to_vec()),
+        |tokens| tokens.into_iter().map(asset).collect(),
+    )?;
+    let timeout_ms = within("rpc_timeout_ms", file.rpc_timeout_ms, 3000, 50..=60_000)?;
+    Ok(Market {
+        name: Some(name.to_owned()),
+        is_simulated: chain_id == simulated::CHAIN_ID,
+        rpc: Endpoints::parse(&file.rpc, chain_id, Duration::from_millis(timeout_ms))?,
+        gas_tgas: within("gas_tgas", file.gas_tgas, 300, 1..=1000)?,
+        max_in_flight: within("max_in_flight", file.max_in_flight, 32, 1..=1000)? as usize,
+        rules,
+        chain,
+        assets,
+    })
+}
+
+/// Names the line without quoting it, because an RPC address may contain an API key.
+fn describe(error: &toml::de::Error, text: &str) -> String {
+    let start = error.span().map(|span| span.start);
+    let before = start.and_then(|start| text.get(..start));
+    match before.filter(|_| !error.message().starts_with("missing field")) {
+        Some(before) => format!("line {}: {}", before.split('\n').count(), error.message()),
+        None => error.message().to_owned(),
+    }
+}
+
+fn within<T: PartialOrd + Display>(
+    key: &str,
+    given: Option<T>,
+    default: T,
+    range: RangeInclusive<T>,
+) -> Result<T, String> {
+    let (value, min, max) = (given.unwrap_or(default), range.start(), range.end());
+    if range.contains(&value) {
+        Ok(value)
+    } else {
+        Err(format!("`{key}` must be {min} to {max}, not {value}"))
+    }
+}
+
+fn asset(token: Token) -> Result<Asset, String> {
+    Ok(Asset {
+        symbol: token.symbol.into(),
+        id: token.id.to_string().into(),
+        decimals: within("decimals", Some(token.decimals), 0, 0..=30)?,
+        cents: token.cents.unwrap_or(0).into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEAST: &str = "name = 'main'\nchain_id = 'mainnet'\ncontract = 'intents.near'\n";
+
+    #[test]
+    fn only_the_rules_of_the_auction_change_a_markets_identity() {
+        let id = |text: &str| parse(text).unwrap().signature();
+        let with = |more: &str| id(&format!("{LEAST}{more}"));
+        let token = "[[tokens]]\nsymbol = 'A'\nid = 'nep141:a.near'\ndecimals = 6";
+        for local in ["rpc = ['http://localhost:1']", "gas_tgas = 50", token] {
+            assert_eq!(with(local), id(LEAST), "{local}");
+        }
+        let saved = LEAST
+            .replace('\n', "\r\n\r\n")
+            .replace("mainnet", " Mainnet ");
+        assert_eq!(id(&saved), id(LEAST));
+        for shared in ["window_ms = 500", "margin_ms = 1", "suspension.faults = 9"] {
+            assert_ne!(with(shared), id(LEAST), "{shared}");
+        }
+        for (from, to) in [("'main'", "'b'"), ("mainnet", "testnet"), ("intents", "b")] {
+            assert_ne!(id(&LEAST.replace(from, to)), id(LEAST), "{to}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_cause_and_hide_api_keys() {
+        for (more, cause) in [
+            ("gas = 1", "line 4: unknown field `gas`"),
+            ("gas_tgas = 0", "`gas_tgas` must be 1 to 1000"),
+            ("rpc = ['ftp://a.example/SECRET']", "address 1 in `rpc`"),
+            ("rpc = ['a.example/SECRET']", "address 1 in `rpc`"),
+            ("rpc = ['http://a.example/SECRET", "line 4"),
+            ("[[tokens]]\nsymbol = 'A'\nid = 'a'", "unknown token id"),
+        ] {
+            let why = parse(&format!("{LEAST}{more}")).err().unwrap();
+            assert!(why.contains(cause) && !why.contains("SECRET"), "{why}");
+        }
+        assert!(parse("").err().unwrap().contains("missing field `name`"));
+    }
+}

@@ -1,0 +1,118 @@
+//! [`BuiltIn`]: the simulated chain of a market without a configuration file.
+//!
+//! The chain runs inside the active relayer, which reaches it over JSON-RPC like any other. It
+//! stores nothing. Instead, each relayer that takes over starts a new chain from the group's ledger.
+
+use {
+    super::link::{self, Link},
+    crate::{
+        Failure,
+        council::Council,
+        credentials::Credentials,
+        market::{ASSETS, Asset},
+        near::Endpoints,
+        node::FOLLOWS_CHAIN,
+        simulated::{Chain, Conditions, Genesis},
+    },
+    mosaik::{Network, Tag, UniqueId, groups::Standing},
+    near_intents_core::{AccountId, Wallet},
+    std::{
+        net::Ipv4Addr,
+        sync::Arc,
+        time::{Duration, Instant},
+    },
+};
+
+/// Each funded account's initial balance of each token, in whole tokens.
+const DEPOSIT: u128 = 1_000_000;
+const BLOCK_MS: u64 = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A voter that stays unknown for this long is taken to be down, and does not delay the upgrade.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct BuiltIn {
+    funded: Vec<AccountId>,
+    chain: Option<Chain>,
+}
+
+impl BuiltIn {
+    pub(super) fn new(funded: Vec<AccountId>) -> Self {
+        Self {
+            funded,
+            chain: None,
+        }
+    }
+
+    /// Starts a chain, and commits the balances of the funded accounts.
+    pub(super) async fn start(&mut self, council: &Council) -> Result<Arc<Link>, Failure> {
+        let mut ledger = council.settled_ledger().await?;
+        for account in &self.funded {
+            if ledger.balances(account).is_empty() {
+                for asset in ASSETS {
+                    ledger.deposit(account, &asset.token(), asset.units(DEPOSIT))?;
+                }
+            }
+        }
+        let wallet = Wallet::from_secret(UniqueId::random().as_bytes());
+        let account = wallet.account().clone();
+        let genesis = Genesis {
+            ledger,
+            access_keys: vec![(account.clone(), wallet.public_key())],
+            block_ms: BLOCK_MS,
+        };
+        let listen = (Ipv4Addr::LOCALHOST, 0).into();
+        let chain = Chain::start(genesis, Conditions::default(), listen).await?;
+        let market = &council.market;
+        let endpoints = Endpoints {
+            urls: vec![chain.url().parse()?],
+            ..market.rpc.clone()
+        };
+        self.chain = Some(chain);
+        let credentials = Credentials { account, wallet };
+        let (contract, credentials) = link::connect(market, &endpoints, credentials).await?;
+        let link = Link::new(council.clone(), contract, credentials);
+        let mut needs = council.stale(0).await?;
+        for account in &self.funded {
+            needs.account(account).tokens = ASSETS.iter().map(Asset::token).collect();
+        }
+        link.commit(None, link.read(needs).await?).await?;
+        Ok(link)
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.chain = None;
+    }
+}
+
+/// Returns whether the auction follows a chain on which all `accounts` have funds.
+pub(super) async fn is_funded(council: &Council, accounts: &[AccountId]) -> Result<bool, Failure> {
+    if council.overview(0).await?.chain.is_none() {
+        return Ok(false);
+    }
+    let ledger = council.settled_ledger().await?;
+    Ok(accounts.iter().all(|one| !ledger.balances(one).is_empty()))
+}
+
+/// Waits until no member of the group is too old to apply a reading of the chain.
+pub(super) async fn wait_for_upgrades(council: &Council, network: &Network) -> Result<(), Failure> {
+    let (begun, mut logged) = (Instant::now(), 0);
+    while council.overview(0).await?.chain.is_none() {
+        let (status, catalog) = (council.group.status(), network.discovery().catalog());
+        let may_be_old = status.members.iter().filter(|member| {
+            match catalog.iter().find(|peer| *peer.id() == member.peer) {
+                Some(peer) => !peer.tags().contains(&Tag::from(FOLLOWS_CHAIN)),
+                None => member.standing == Standing::Voter && begun.elapsed() < DISCOVERY_TIMEOUT,
+            }
+        });
+        let old = may_be_old.count();
+        if old == 0 {
+            break;
+        }
+        if old != logged && begun.elapsed() > DISCOVERY_TIMEOUT / 5 {
+            eprintln!("waiting for {old} older members of the group to be upgraded or stopped");
+            logged = old;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,285 @@
+//! The relayer role: reads the chain for the auction, and submits settlements to it.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `link` | the connection to the chain, its health, and readings |
+//! | `settle` | taking one settlement to a final block |
+//! | `built_in` | the simulated chain of a market without a configuration file |
+//! | `audit` | comparing the auction's ledger with the chain |
+//!
+//! Only the relayer that took the lease last answers requests for readings and submits. The lease
+//! only avoids duplicate work. Two active relayers are safe, because each transaction is recorded
+//! in the group before it is sent.
+
+mod audit;
+mod built_in;
+mod link;
+mod settle;
+
+use {
+    crate::{
+        Failure,
+        council::Council,
+        credentials::Credentials,
+        machine::{Notice, Overview, Seat},
+        market::ACCOUNTS,
+        node::Node,
+    },
+    built_in::BuiltIn,
+    link::Link,
+    mosaik::UniqueId,
+    near_intents_core::{
+        AccountId, Hash,
+        auction::{Command, Needs, Progress},
+    },
+    std::{
+        collections::{HashSet, VecDeque},
+        path::PathBuf,
+        sync::Arc,
+        time::{Duration, Instant},
+    },
+    tokio::{
+        sync::broadcast::{Receiver, error::RecvError},
+        task::JoinSet,
+    },
+};
+
+/// The relayer's command-line options.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Settings {
+    /// Check the balances and exit after this many settlements have executed
+    settlements: Option<u64>,
+    /// Give this account a balance of every token on the built-in simulated chain. Can be repeated
+    #[arg(long, value_name = "ACCOUNT", conflicts_with = "config")]
+    fund: Vec<AccountId>,
+    /// A credential file of NEAR's command-line tool, with the key that signs transactions.
+    /// Required with --config. Give each relayer its own key
+    #[arg(long, value_name = "FILE", requires = "config")]
+    credentials: Option<PathBuf>,
+    /// The account that the key belongs to, if the credential file does not name it
+    #[arg(long, requires = "credentials")]
+    account: Option<AccountId>,
+}
+
+/// The longest time between two looks at the auction.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the active relayer renews the lease while there is work.
+const RENEW_INTERVAL: Duration = Duration::from_millis(1500);
+/// How often a standby relayer tries to acquire the lease while there is work.
+const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
+/// The most readings in progress, and the most that wait. Requesters repeat dropped requests.
+const MAX_READINGS: usize = 64;
+const MAX_WANTS: usize = 1000;
+/// How long a request for a reading may wait. By then the requester has repeated it or given up.
+const WANT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Relays until the network closes, or until the given number of settlements have executed.
+pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure> {
+    let market = node.market()?;
+    let external = match (&market.name, &settings.credentials) {
+        (None, _) => None,
+        (Some(_), None) => return Err("a relayer with --config needs --credentials".into()),
+        (Some(_), Some(path)) => {
+            let credentials = Credentials::read(path, settings.account.as_ref())?;
+            Some(link::connect(&market, &market.rpc, credentials).await?)
+        }
+    };
+    let network = node.join("relayer").await?;
+    let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
+    council.group.when().online().await;
+    let demo = ACCOUNTS.map(|who| crate::market::wallet(&node.network, who).account().clone());
+    let accounts = [&demo[..], &settings.fund].concat();
+    let mut relayer = Relayer {
+        council: council.clone(),
+        // Requests from the log's past need no answer.
+        notices: notices.resubscribe(),
+        me: Hash(*UniqueId::random().as_bytes()),
+        network: node.network.clone(),
+        link: None,
+        built_in: None,
+        wants: VecDeque::new(),
+        busy: HashSet::new(),
+        readings: JoinSet::new(),
+        settlements: JoinSet::new(),
+        leased: None,
+    };
+    drop(notices);
+    let mut watching = JoinSet::new();
+    if let Some((contract, credentials)) = external {
+        // A restarted relayer resumes its lease instead of waiting for it to expire.
+        let key = format!(
+            "{} {}",
+            credentials.account,
+            credentials.wallet.public_key()
+        );
+        relayer.me = Hash(*blake3::hash(key.as_bytes()).as_bytes());
+        let link = Link::new(council.clone(), contract, credentials);
+        link.poll(relayer.me).await?;
+        watching.spawn(Arc::clone(&link).watch(relayer.me));
+        println!("relays as {}", link.credentials.account);
+        relayer.link = Some(link);
+    } else {
+        built_in::wait_for_upgrades(&council, &network).await?;
+        relayer.built_in = Some(BuiltIn::new(accounts.clone()));
+        while !built_in::is_funded(&council, &accounts).await? {
+            relayer.turn(true).await?;
+        }
+        println!("deposits are made");
+    }
+    let Some(count) = settings.settlements else {
+        loop {
+            tokio::select! {
+                turned = relayer.turn(false) => turned?,
+                Some(ended) = watching.join_next() => return ended?,
+            }
+        }
+    };
+    let before = audit::supply(&relayer, &accounts).await?;
+    let (mut next, mut executed) = (0, 0);
+    while executed < count {
+        relayer.turn(false).await?;
+        let page = council.settlements(next).await?;
+        for settlement in page.iter().take_while(|one| one.progress.is_final()) {
+            executed += u64::from(matches!(settlement.progress, Progress::Settled(_)));
+            next = settlement.index + 1;
+        }
+    }
+    // Let the last settlement's task print its line.
+    while !relayer.settlements.is_empty() && council.overview(1).await?.unsettled.is_empty() {
+        relayer.turn(false).await?;
+    }
+    while relayer.link.is_none() {
+        relayer.turn(true).await?;
+    }
+    audit::compare(&relayer, &accounts, &before).await?;
+    network.close().await;
+    Ok(())
+}
+
+struct Relayer {
+    council: Council,
+    notices: Receiver<Notice>,
+    me: Hash,
+    /// The network's name, from which the demo's accounts derive.
+    network: String,
+    /// `None` while the built-in chain does not run.
+    link: Option<Arc<Link>>,
+    built_in: Option<BuiltIn>,
+    wants: VecDeque<(Hash, Arc<Needs>, Instant)>,
+    /// The ids of the readings and settlements in progress, which their tasks return.
+    busy: HashSet<Hash>,
+    readings: JoinSet<Hash>,
+    settlements: JoinSet<Result<Hash, Failure>>,
+    /// When this relayer last asked for the lease.
+    leased: Option<Instant>,
+}
+
+impl Relayer {
+    /// Starts the work that is due, then waits until there may be more. With `needs_lease`, it asks
+    /// for the lease even if there is no work.
+    async fn turn(&mut self, needs_lease: bool) -> Result<(), Failure> {
+        let max = self.council.market.max_in_flight;
+        let overview = self.council.overview(max).await?;
+        self.wants.retain(|(.., at)| at.elapsed() < WANT_TIMEOUT);
+        let has_work = needs_lease
+            || !(overview.unsettled.is_empty() && self.wants.is_empty() && self.busy.is_empty());
+        let is_active = overview.last_relayer == Some(self.me);
+        if is_active {
+            self.work(overview).await?;
+        } else {
+            self.stand_by().await;
+        }
+        let interval = if is_active {
+            RENEW_INTERVAL
+        } else {
+            STANDBY_INTERVAL
+        };
+        // A relayer that cannot use the chain lets its lease expire, so that another takes over.
+        let is_healthy = self.link.as_ref().is_none_or(|link| link.is_healthy());
+        if has_work && is_healthy && self.leased.is_none_or(|at| at.elapsed() >= interval) {
+            self.leased = Some(Instant::now());
+            return self
+                .council
+                .persist(Command::Lease { relayer: self.me })
+                .await;
+        }
+        self.wait().await
+    }
+
+    async fn work(&mut self, overview: Overview) -> Result<(), Failure> {
+        if let (None, Some(built_in)) = (&self.link, &mut self.built_in) {
+            self.link = Some(built_in.start(&self.council).await?);
+        }
+        let link = self.link.as_ref().expect("connected or started");
+        while self.readings.len() < MAX_READINGS
+            && let Some((id, needs, _)) = self.wants.pop_front()
+        {
+            if self.busy.insert(id) {
+                self.readings.spawn(Arc::clone(link).answer(id, needs));
+            }
+        }
+        for id in overview.unsettled {
+            if self.settlements.len() < self.council.market.max_in_flight && self.busy.insert(id) {
+                let network = self.network.clone();
+                (self.settlements).spawn(settle::settle(Arc::clone(link), id, network));
+            }
+        }
+        Ok(())
+    }
+
+    async fn stand_by(&mut self) {
+        self.readings.shutdown().await;
+        self.settlements.shutdown().await;
+        self.busy.clear();
+        if let Some(built_in) = &mut self.built_in {
+            built_in.stop();
+            self.link = None;
+        }
+    }
+
+    async fn wait(&mut self) -> Result<(), Failure> {
+        let timeout = tokio::time::sleep(POLL_INTERVAL);
+        tokio::pin!(timeout);
+        let finished = loop {
+            tokio::select! {
+                notice = self.notices.recv() => {
+                    // Take a burst of notices in one turn.
+                    let mut is_due = self.note(notice)?;
+                    while !self.notices.is_empty() {
+                        let notice = self.notices.recv().await;
+                        is_due |= self.note(notice)?;
+                    }
+                    if is_due {
+                        return Ok(());
+                    }
+                }
+                Some(id) = self.readings.join_next() => break id?,
+                Some(id) = self.settlements.join_next() => break id??,
+                () = &mut timeout => return Ok(()),
+            }
+        };
+        self.busy.remove(&finished);
+        while let Some(id) = self.settlements.try_join_next() {
+            self.busy.remove(&id??);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the notice brings work that can start now.
+    fn note(&mut self, notice: Result<Notice, RecvError>) -> Result<bool, Failure> {
+        match notice {
+            Ok(Notice::Wanted(id, needs)) if self.wants.len() < MAX_WANTS => {
+                self.wants.push_back((id, needs, Instant::now()));
+                return Ok(true);
+            }
+            Ok(Notice::Answered(id)) => self.wants.retain(|(other, ..)| *other != id),
+            Ok(Notice::Matched) => {
+                return Ok(self.settlements.len() < self.council.market.max_in_flight);
+            }
+            // Settlements are also found by polling, and requests for readings are repeated.
+            Ok(_) | Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return Err("the auction's group stopped on this node".into()),
+        }
+        Ok(false)
+    }
+}
