@@ -31,6 +31,8 @@ use {
 const TGAS: u64 = 1_000_000_000_000;
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+/// How many transactions may fail for a settlement whose simulation passes. Each one costs gas.
+const MAX_FAILED: usize = 3;
 /// How long a recorded transaction must stay unknown before a failure is reported, in case a
 /// server lags or the transaction is in a pool.
 const UNKNOWN_PERIOD: Duration = Duration::from_secs(5);
@@ -127,7 +129,10 @@ impl Task<'_> {
         }
         // Every known fate is a failure now.
         let failed = self.fates.values().max_by_key(|fate| fate.height).cloned();
-        if failed.is_none() {
+        // Another transaction with the same limits would exceed them again.
+        let exceeded = |why: &String| ["gas", "log"].iter().any(|limit| why.contains(limit));
+        let is_hopeless = (failed.iter().flat_map(|fate| &fate.failure)).any(exceeded);
+        if self.fates.len() < MAX_FAILED && !is_hopeless {
             let arguments = settlement.to_arguments();
             match self.link.contract.simulate(&arguments, None).await {
                 Ok(block) => {
