@@ -158,26 +158,8 @@ impl Verified {
             Signed::TonConnect(_) => return Some("ton_connect"),
             _ => {}
         }
-        self.0
-            .payload
-            .intents
-            .iter()
-            .find_map(|intent| match intent {
-                Intent::StorageDeposit { .. } => Some("storage_deposit"),
-                Intent::SetAuthByPredecessorId { .. } => Some("set_auth_by_predecessor_id"),
-                Intent::AuthCall { .. } => Some("auth_call"),
-                Intent::ImtMint { .. } => Some("imt_mint"),
-                Intent::ImtBurn { .. } => Some("imt_burn"),
-                Intent::TokenDiff { diff } if diff.iter().any(|(token, _)| token.is_imt()) => {
-                    Some("imt")
-                }
-                Intent::Transfer { tokens, .. }
-                    if tokens.iter().any(|(token, _)| token.is_imt()) =>
-                {
-                    Some("imt")
-                }
-                _ => None,
-            })
+        let mut intents = self.0.payload.intents.iter();
+        intents.find_map(Intent::unknown_to_first_release)
     }
 
     /// Returns the non-zero deposits of the message's `auth_call` intents, by the intent's index.

@@ -169,8 +169,13 @@ impl Desk {
         }
         // Another command may have come between the check and the commit.
         for message in &messages {
-            if let (Status::Refused(why), _) = self.council.status(message.hash()).await? {
-                return Ok(Some(why));
+            match self.council.status(message.hash()).await?.0 {
+                Status::Refused(why) => return Ok(Some(why)),
+                Status::Matched {
+                    progress: Progress::Failed(why),
+                    ..
+                } => return Ok(Some(Refusal::failed(why))),
+                _ => {}
             }
         }
         Ok(None)

@@ -14,11 +14,12 @@ use {
     std::{
         error::Error,
         net::IpAddr,
+        ops::Range,
         sync::atomic::{AtomicUsize, Ordering},
         time::Duration,
     },
     tokio::{
-        sync::{OnceCell, Semaphore},
+        sync::OnceCell,
         time::{Instant, sleep_until},
     },
 };
@@ -28,8 +29,6 @@ const MAX_ATTEMPTS: u32 = 6;
 const RATE_LIMITED_PER_ATTEMPT: u32 = 5;
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(25);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The most calls in progress, not counting those that wait for a transaction.
-const MAX_CALLS: usize = 64;
 /// Waiting for a transaction may take this many times as long as other calls.
 const WAIT_FACTOR: u32 = 5;
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
@@ -77,7 +76,7 @@ pub(crate) enum RpcError {
         found: String,
         expected: String,
     },
-    /// The contract refused a view call with this message.
+    /// A view call panicked or exceeded a limit, with this message.
     #[error("{0}")]
     Panic(String),
     #[error("the chain does not know this account or access key")]
@@ -104,7 +103,6 @@ pub(crate) struct Rpc {
     current: AtomicUsize,
     chain_id: String,
     timeout: Duration,
-    calls: Semaphore,
 }
 
 impl Rpc {
@@ -124,7 +122,6 @@ impl Rpc {
             current: AtomicUsize::new(0),
             chain_id: endpoints.chain_id.clone(),
             timeout: endpoints.timeout,
-            calls: Semaphore::new(MAX_CALLS),
         })
     }
 
@@ -150,8 +147,28 @@ impl Rpc {
         method: &'static str,
         params: Value,
     ) -> Result<Value, RpcError> {
-        let _permit = self.calls.acquire().await.expect("never closed");
-        self.persist(method, &params, self.timeout).await
+        self.persist(self.preferred(), method, &params, self.timeout)
+            .await
+    }
+
+    /// Returns the index of each server, beginning with the one that answered last.
+    pub(super) fn servers(&self) -> Range<usize> {
+        let first = self.preferred();
+        first..first + self.servers.len()
+    }
+
+    fn preferred(&self) -> usize {
+        self.current.load(Ordering::Relaxed)
+    }
+
+    /// Like [`Self::call`], but begins with the given server.
+    pub(super) async fn call_at(
+        &self,
+        server: usize,
+        method: &'static str,
+        params: Value,
+    ) -> Result<Value, RpcError> {
+        self.persist(server, method, &params, self.timeout).await
     }
 
     /// Calls a method that answers only once a transaction is final.
@@ -160,16 +177,18 @@ impl Rpc {
         method: &'static str,
         params: Value,
     ) -> Result<Value, RpcError> {
-        (self.persist(method, &params, self.timeout * WAIT_FACTOR)).await
+        let timeout = self.timeout * WAIT_FACTOR;
+        self.persist(self.preferred(), method, &params, timeout)
+            .await
     }
 
     async fn persist(
         &self,
+        mut at: usize,
         method: &'static str,
         params: &Value,
         timeout: Duration,
     ) -> Result<Value, RpcError> {
-        let mut at = self.current.load(Ordering::Relaxed);
         let mut running = FuturesUnordered::new();
         let (mut started, mut limited) = (0, 0);
         let (mut next, mut delay) = (Instant::now(), MIN_RETRY_DELAY);
@@ -308,7 +327,8 @@ impl Server {
             Some(text) if text.contains("does not exist while viewing") => {
                 Err(RpcError::UnknownAccessKey)
             }
-            Some(text) => Err(self.execution_error(text)),
+            Some(text) if text.contains("wasm execution failed") => Err(execution_error(text)),
+            Some(text) => Err(self.unavailable(text)),
             None => Ok(result),
         }
     }
@@ -320,7 +340,7 @@ impl Server {
                 let text = cause["info"]["vm_error"]
                     .as_str()
                     .or(error["data"].as_str());
-                self.execution_error(text.map_or(&cause.to_string(), |text| text))
+                execution_error(text.map_or(&cause.to_string(), |text| text))
             }
             Some("UNKNOWN_ACCESS_KEY") => RpcError::UnknownAccessKey,
             Some("UNKNOWN_TRANSACTION") => RpcError::UnknownTransaction,
@@ -332,12 +352,10 @@ impl Server {
             None => self.unavailable(&error.to_string()),
         }
     }
+}
 
-    /// Only a panic is the contract's verdict. Other errors, such as a server's own gas limit for
-    /// view calls, say nothing about the messages.
-    fn execution_error(&self, text: &str) -> RpcError {
-        panic_message(text).map_or_else(|| self.unavailable(text), RpcError::Panic)
-    }
+fn execution_error(text: &str) -> RpcError {
+    RpcError::Panic(panic_message(text).unwrap_or_else(|| quoted(text)))
 }
 
 /// Extracts a contract's panic message from the texts in which nodes wrap it.

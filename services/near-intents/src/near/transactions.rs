@@ -56,19 +56,21 @@ impl Contract {
         }
     }
 
-    /// Waits until a transaction is final. Returns `None` if the server does not know it.
+    /// Waits until a transaction is final. Returns `None` if no server that answers knows it.
     pub(crate) async fn look_up(&self, sent: &Sent) -> Result<Option<Fate>, RpcError> {
         let params = |level: &str| json!({ "tx_hash": sent.hash, "sender_account_id": sent.sender, "wait_until": level });
-        // With any other level, a node waits for an unknown transaction until it times out.
-        let outcome = match self.rpc.call("tx", params("NONE")).await {
-            Err(RpcError::UnknownTransaction) => return Ok(None),
-            answer => answer?,
-        };
-        if is_final(&outcome) {
+        for server in self.rpc.servers() {
+            // With any other level, a node waits for an unknown transaction until it times out.
+            let mut outcome = match self.rpc.call_at(server, "tx", params("NONE")).await {
+                Err(RpcError::UnknownTransaction) => continue,
+                answer => answer?,
+            };
+            if !is_final(&outcome) {
+                outcome = self.rpc.wait("tx", params("FINAL")).await?;
+            }
             return self.fate(&outcome).await.map(Some);
         }
-        let outcome = self.rpc.wait("tx", params("FINAL")).await?;
-        self.fate(&outcome).await.map(Some)
+        Ok(None)
     }
 
     async fn fate(&self, outcome: &Value) -> Result<Fate, RpcError> {

@@ -14,17 +14,21 @@ use {
         collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
-    tokio::try_join,
+    tokio::{sync::Semaphore, try_join},
 };
 
 /// How often and how long to wait for a server whose final block is older than required.
 const CATCH_UP_ATTEMPTS: u32 = 20;
 const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
 
+const MAX_FACT_CALLS: usize = 64;
+
 /// The verifier contract on a chain.
 pub(crate) struct Contract {
     pub(crate) rpc: Rpc,
     pub(crate) account: AccountId,
+    /// Limits the calls for readings. Clients cause those, so settlements do not queue behind them.
+    facts: Semaphore,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -45,6 +49,15 @@ fn unexpected(what: &str, why: &serde_json::Error) -> RpcError {
 }
 
 impl Contract {
+    pub(crate) fn new(rpc: Rpc, account: AccountId) -> Self {
+        let facts = Semaphore::new(MAX_FACT_CALLS);
+        Self {
+            rpc,
+            account,
+            facts,
+        }
+    }
+
     /// Returns a final block whose height is at least `min_height`.
     pub(crate) async fn final_block(&self, min_height: u64) -> Result<Block, RpcError> {
         let mut height = 0;
@@ -104,6 +117,7 @@ impl Contract {
         arguments: Value,
         at: Block,
     ) -> Result<T, RpcError> {
+        let _permit = self.facts.acquire().await.expect("never closed");
         let arguments = arguments.to_string();
         match self.view(method, &arguments, Some(at)).await {
             Ok((fact, _)) => Ok(fact),

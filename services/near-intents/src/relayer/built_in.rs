@@ -15,7 +15,7 @@ use {
         simulated::{Chain, Conditions, Genesis},
     },
     mosaik::{Network, Tag, UniqueId, groups::Standing},
-    near_intents_core::{AccountId, Wallet},
+    near_intents_core::{AccountId, Hash, Wallet},
     std::{
         net::Ipv4Addr,
         sync::Arc,
@@ -44,7 +44,11 @@ impl BuiltIn {
     }
 
     /// Starts a chain, and commits the balances of the funded accounts.
-    pub(super) async fn start(&mut self, council: &Council) -> Result<Arc<Link>, Failure> {
+    pub(super) async fn start(
+        &mut self,
+        me: Hash,
+        council: &Council,
+    ) -> Result<Arc<Link>, Failure> {
         let mut ledger = council.settled_ledger().await?;
         for account in &self.funded {
             if ledger.balances(account).is_empty() {
@@ -70,7 +74,7 @@ impl BuiltIn {
         self.chain = Some(chain);
         let credentials = Credentials { account, wallet };
         let (contract, credentials) = link::connect(market, &endpoints, credentials).await?;
-        let link = Link::new(council.clone(), contract, credentials);
+        let link = Link::new(me, council.clone(), contract, credentials);
         let mut needs = council.stale(0).await?;
         for account in &self.funded {
             needs.account(account).tokens = ASSETS.iter().map(Asset::token).collect();

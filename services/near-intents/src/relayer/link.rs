@@ -8,10 +8,10 @@ use {
         failures::FailureLog,
         market::Market,
         meter,
-        near::{Block, Contract, Endpoints, Rpc, RpcError},
+        near::{Block, Contract, Endpoints, Fate, Rejection, Rpc, RpcError},
     },
     near_intents_core::{
-        Hash,
+        Hash, SignedTransaction,
         auction::{ChainCommand, Command, Needs, Reading},
     },
     std::{
@@ -30,7 +30,14 @@ const STALE_PER_POLL: usize = 4;
 /// How long a relayer counts as unhealthy after the chain has refused to let it send.
 const REFUSED_PERIOD: Duration = Duration::from_secs(10);
 
+/// How many calls to send a transaction may fail in a row before the relayer counts as unhealthy.
+const MAX_UNSENT: u32 = 3;
+/// How long a reading may take. By then its requester has given up.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+
 pub(super) struct Link {
+    /// The id under which this relayer holds the lease.
+    pub(super) me: Hash,
     pub(super) council: Council,
     pub(super) contract: Contract,
     pub(super) credentials: Credentials,
@@ -49,6 +56,8 @@ struct Health {
     unreadable: Option<String>,
     /// When and why the chain last refused a transaction because of its sender.
     refused: Option<(Instant, String)>,
+    /// How many calls to send a transaction have failed in a row.
+    unsent: u32,
 }
 
 /// Fails on errors in the configuration, but not if the chain is only unreachable.
@@ -57,10 +66,7 @@ pub(super) async fn connect(
     endpoints: &Endpoints,
     credentials: Credentials,
 ) -> Result<(Contract, Credentials), Failure> {
-    let contract = Contract {
-        rpc: Rpc::new(endpoints)?,
-        account: market.rules.contract.clone(),
-    };
+    let contract = Contract::new(Rpc::new(endpoints)?, market.rules.contract.clone());
     contract.rpc.check_chain().await?;
     let (account, key) = (&credentials.account, credentials.wallet.public_key());
     if contract.key_nonce(account, key).await == Err(RpcError::UnknownAccessKey) {
@@ -70,8 +76,14 @@ pub(super) async fn connect(
 }
 
 impl Link {
-    pub(super) fn new(council: Council, contract: Contract, credentials: Credentials) -> Arc<Self> {
+    pub(super) fn new(
+        me: Hash,
+        council: Council,
+        contract: Contract,
+        credentials: Credentials,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            me,
             council,
             contract,
             credentials,
@@ -101,6 +113,35 @@ impl Link {
         let why = format!("{} cannot send: {why}", self.credentials.account);
         self.failures.add(&why);
         self.health().refused = Some((Instant::now(), why));
+    }
+
+    /// Sends a transaction. A server may answer views and still never pass transactions on.
+    pub(super) async fn send(
+        &self,
+        transaction: &SignedTransaction,
+    ) -> Result<Result<Fate, Rejection>, RpcError> {
+        let sent = self.contract.send(transaction).await;
+        let unsent = {
+            let mut health = self.health();
+            health.unsent = match &sent {
+                Ok(_) | Err(RpcError::InvalidTransaction(_)) => 0,
+                Err(_) => health.unsent.saturating_add(1),
+            };
+            health.unsent
+        };
+        if let Some(why) = sent.as_ref().err().filter(|_| unsent >= MAX_UNSENT) {
+            self.note_refusal(&why.to_string());
+        }
+        sent
+    }
+
+    /// Tells the group why this relayer cannot use the chain, if it cannot.
+    pub(super) async fn report_trouble(&self) -> Result<(), Failure> {
+        let Some(why) = self.trouble() else {
+            return Ok(());
+        };
+        let command = Command::Chain(ChainCommand::Trouble(why));
+        self.council.persist(command).await
     }
 
     pub(super) async fn read_nonce(&self) -> Result<(), RpcError> {
@@ -137,7 +178,9 @@ impl Link {
     /// Answers a request for a reading, and returns its id. The requester repeats it if this fails.
     pub(super) async fn answer(self: Arc<Self>, id: Hash, needs: Arc<Needs>) -> Hash {
         let answered = async {
-            let reading = self.read(Arc::unwrap_or_clone(needs)).await?;
+            let reading =
+                tokio::time::timeout(READ_TIMEOUT, self.read(Arc::unwrap_or_clone(needs)));
+            let reading = reading.await.map_err(|_| "a reading timed out")??;
             self.commit(Some(id), reading).await
         };
         if let Err(why) = answered.await {
@@ -147,18 +190,18 @@ impl Link {
     }
 
     /// Polls the chain until the group stops.
-    pub(super) async fn watch(self: Arc<Self>, me: Hash) -> Result<(), Failure> {
+    pub(super) async fn watch(self: Arc<Self>) -> Result<(), Failure> {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            self.poll(me).await?;
+            self.poll().await?;
         }
     }
 
     /// Checks that the chain is usable, and tells the group what has changed. An idle market's log
     /// does not grow.
-    pub(super) async fn poll(&self, me: Hash) -> Result<(), Failure> {
+    pub(super) async fn poll(&self) -> Result<(), Failure> {
         let overview = self.council.overview(0).await?;
-        let is_active = overview.last_relayer == Some(me);
+        let is_active = overview.last_relayer == Some(self.me);
         let stale = if is_active { STALE_PER_POLL } else { 0 };
         let needs = self.council.stale(stale).await?;
         let read_nonce = async { Ok(self.read_nonce().await?) };
@@ -170,24 +213,24 @@ impl Link {
             (Some(_), None) => eprintln!("the chain can be read again"),
             _ => {}
         }
-        let trouble = self.trouble();
-        meter::chain_usable(trouble.is_none());
-        let overview = self.council.overview(0).await?;
-        let status = overview.chain.unwrap_or_default();
-        if let Some(why) = trouble {
-            // The trouble of a standby relayer does not affect the market.
-            if status.trouble.is_none() && overview.relayer.is_none_or(|holder| holder == me) {
-                let command = Command::Chain(ChainCommand::Trouble(why));
-                self.council.persist(command).await?;
+        let is_healthy = self.is_healthy();
+        meter::chain_usable(is_healthy);
+        let status = self.council.overview(0).await?.chain.unwrap_or_default();
+        // Only the active relayer's health concerns the market. Otherwise a healthy relayer and an
+        // unhealthy one would contradict each other forever.
+        let is_reported = status.trouble.is_some();
+        match read {
+            Ok((reading, ())) if is_healthy => {
+                let is_known = status.height > 0
+                    && !(is_active && is_reported)
+                    && reading.accounts.is_empty()
+                    && self.council.agrees(reading.parameters.clone()).await?;
+                if !is_known {
+                    self.commit(None, reading).await?;
+                }
             }
-        } else if let Ok((reading, ())) = read {
-            let is_known = status.height > 0
-                && status.trouble.is_none()
-                && reading.accounts.is_empty()
-                && self.council.agrees(reading.parameters.clone()).await?;
-            if !is_known {
-                self.commit(None, reading).await?;
-            }
+            _ if is_active && !is_reported => self.report_trouble().await?,
+            _ => {}
         }
         Ok(())
     }

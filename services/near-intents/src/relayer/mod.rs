@@ -39,7 +39,10 @@ use {
         time::{Duration, Instant},
     },
     tokio::{
-        sync::broadcast::{Receiver, error::RecvError},
+        sync::{
+            Semaphore,
+            broadcast::{Receiver, error::RecvError},
+        },
         task::JoinSet,
     },
 };
@@ -70,6 +73,8 @@ const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
 /// The most readings in progress, and the most that wait. Requesters repeat dropped requests.
 const MAX_READINGS: usize = 64;
 const MAX_WANTS: usize = 1000;
+/// The most settlements that wait for a doubt to clear, beside those in flight.
+const MAX_PARKED: usize = 1000;
 /// How long a request for a reading may wait. By then the requester has repeated it or given up.
 const WANT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -101,6 +106,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         busy: HashSet::new(),
         readings: JoinSet::new(),
         settlements: JoinSet::new(),
+        in_flight: Arc::new(Semaphore::new(market.max_in_flight)),
         leased: None,
     };
     drop(notices);
@@ -113,9 +119,9 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
             credentials.wallet.public_key()
         );
         relayer.me = Hash(*blake3::hash(key.as_bytes()).as_bytes());
-        let link = Link::new(council.clone(), contract, credentials);
-        link.poll(relayer.me).await?;
-        watching.spawn(Arc::clone(&link).watch(relayer.me));
+        let link = Link::new(relayer.me, council.clone(), contract, credentials);
+        link.poll().await?;
+        watching.spawn(Arc::clone(&link).watch());
         println!("relays as {}", link.credentials.account);
         relayer.link = Some(link);
     } else {
@@ -170,6 +176,7 @@ struct Relayer {
     busy: HashSet<Hash>,
     readings: JoinSet<Hash>,
     settlements: JoinSet<Result<Hash, Failure>>,
+    in_flight: Arc<Semaphore>,
     /// When this relayer last asked for the lease.
     leased: Option<Instant>,
 }
@@ -178,12 +185,23 @@ impl Relayer {
     /// Starts the work that is due, then waits until there may be more. With `needs_lease`, it asks
     /// for the lease even if there is no work.
     async fn turn(&mut self, needs_lease: bool) -> Result<(), Failure> {
-        let max = self.council.market.max_in_flight;
+        let max = self.settlements.len() + self.in_flight.available_permits();
         let overview = self.council.overview(max).await?;
         self.wants.retain(|(.., at)| at.elapsed() < WANT_TIMEOUT);
-        let has_work = needs_lease
-            || !(overview.unsettled.is_empty() && self.wants.is_empty() && self.busy.is_empty());
         let is_active = overview.last_relayer == Some(self.me);
+        let is_reported = (overview.chain.as_ref()).is_some_and(|it| it.trouble.is_some());
+        let has_work = needs_lease
+            || overview.last_relayer.is_none()
+            || is_reported && !is_active
+            || !(overview.unsettled.is_empty() && self.wants.is_empty() && self.busy.is_empty());
+        // Nobody else may be there to tell clients why nothing happens.
+        if let Some(link) = &self.link
+            && has_work
+            && !is_reported
+            && overview.relayer.is_none()
+        {
+            link.report_trouble().await?;
+        }
         if is_active {
             self.work(overview).await?;
         } else {
@@ -208,7 +226,7 @@ impl Relayer {
 
     async fn work(&mut self, overview: Overview) -> Result<(), Failure> {
         if let (None, Some(built_in)) = (&self.link, &mut self.built_in) {
-            self.link = Some(built_in.start(&self.council).await?);
+            self.link = Some(built_in.start(self.me, &self.council).await?);
         }
         let link = self.link.as_ref().expect("connected or started");
         while self.readings.len() < MAX_READINGS
@@ -219,9 +237,13 @@ impl Relayer {
             }
         }
         for id in overview.unsettled {
-            if self.settlements.len() < self.council.market.max_in_flight && self.busy.insert(id) {
-                let network = self.network.clone();
-                (self.settlements).spawn(settle::settle(Arc::clone(link), id, network));
+            if self.settlements.len() < self.council.market.max_in_flight + MAX_PARKED
+                && let Ok(permit) = Arc::clone(&self.in_flight).try_acquire_owned()
+                && self.busy.insert(id)
+            {
+                let (link, network) = (Arc::clone(link), self.network.clone());
+                self.settlements
+                    .spawn(settle::settle(link, id, permit, network));
             }
         }
         Ok(())
@@ -273,9 +295,7 @@ impl Relayer {
                 return Ok(true);
             }
             Ok(Notice::Answered(id)) => self.wants.retain(|(other, ..)| *other != id),
-            Ok(Notice::Matched) => {
-                return Ok(self.settlements.len() < self.council.market.max_in_flight);
-            }
+            Ok(Notice::Matched) => return Ok(self.in_flight.available_permits() > 0),
             // Settlements are also found by polling, and requests for readings are repeated.
             Ok(_) | Err(RecvError::Lagged(_)) => {}
             Err(RecvError::Closed) => return Err("the auction's group stopped on this node".into()),

@@ -26,6 +26,7 @@ use {
         sync::{Arc, atomic::Ordering},
         time::{Duration, Instant},
     },
+    tokio::sync::OwnedSemaphorePermit,
 };
 
 const TGAS: u64 = 1_000_000_000_000;
@@ -37,13 +38,17 @@ const MAX_FAILED: usize = 3;
 /// server lags or the transaction is in a pool.
 const UNKNOWN_PERIOD: Duration = Duration::from_secs(5);
 /// The same period if every member's nonce is used, which suggests that a transaction did execute.
+/// The auction then reports the outcome as unknown.
 const UNKNOWN_PERIOD_IF_USED: Duration = Duration::from_mins(1);
-/// Servers that are not archival forget transactions after a day or two. Beyond this age, an
-/// unknown transaction may therefore have executed.
-const REMEMBERED_MS: u64 = 12 * 3_600_000;
 
-/// Works on a settlement until it is final, and returns its id.
-pub(super) async fn settle(link: Arc<Link>, id: Hash, network: String) -> Result<Hash, Failure> {
+/// Works on a settlement until it is final, and returns its id. `in_flight` is released early if
+/// the settlement has to wait, so that it does not hold up others.
+pub(super) async fn settle(
+    link: Arc<Link>,
+    id: Hash,
+    in_flight: OwnedSemaphorePermit,
+    network: String,
+) -> Result<Hash, Failure> {
     let mut task = Task {
         link: &link,
         mine: None,
@@ -51,7 +56,7 @@ pub(super) async fn settle(link: Arc<Link>, id: Hash, network: String) -> Result
         fates: HashMap::new(),
         refused_since: None,
     };
-    let mut delay = MIN_RETRY_DELAY;
+    let (mut delay, mut in_flight) = (MIN_RETRY_DELAY, Some(in_flight));
     while let Some((settlement, submission)) = link.council.submission(id).await? {
         match task.step(&settlement, &submission).await {
             Ok(Step::Recorded) => continue,
@@ -59,6 +64,7 @@ pub(super) async fn settle(link: Arc<Link>, id: Hash, network: String) -> Result
                 let line = describe(&link, &network, &settlement, &conclusion);
                 let command = ChainCommand::Conclude {
                     settlement: id,
+                    relayer: link.me,
                     conclusion,
                 };
                 link.council.persist(Command::Chain(command)).await?;
@@ -67,8 +73,12 @@ pub(super) async fn settle(link: Arc<Link>, id: Hash, network: String) -> Result
                     break;
                 }
             }
-            Ok(Step::Wait) => {}
-            Err(why) => (link.failures).add(&format!("settlement {}: {why}", settlement.index)),
+            Ok(Step::Wait) => drop(in_flight.take()),
+            Err(why) => {
+                // Time without answers is no evidence that a transaction is unknown.
+                task.refused_since = None;
+                (link.failures).add(&format!("settlement {}: {why}", settlement.index));
+            }
         }
         tokio::time::sleep(delay).await;
         delay = MAX_RETRY_DELAY.min(delay * 2);
@@ -105,7 +115,7 @@ impl Task<'_> {
             if let Some(latest) = known.latest.as_ref().filter(|_| age == 0)
                 && !self.fates.contains_key(&sent.hash)
             {
-                match self.link.contract.send(latest).await? {
+                match self.link.send(latest).await? {
                     Ok(fate) => drop(self.fates.insert(sent.hash, fate)),
                     Err(Rejection::Outdated(key_nonce)) => {
                         if let Some(nonce) = key_nonce.filter(|_| is_mine) {
@@ -217,17 +227,9 @@ impl Task<'_> {
         };
         let needs = Needs::of(&settlement.members);
         let reading = self.link.read_at(needs, block).await?;
-        let mut unknown = (known.sent.iter()).filter(|sent| !self.fates.contains_key(&sent.hash));
-        if let Some(oldest) = unknown.next() {
+        if (known.sent.iter()).any(|sent| !self.fates.contains_key(&sent.hash)) {
             let mut members = settlement.members.iter();
             let are_used = members.all(|member| reading.has_used(member.payload()));
-            if are_used && market::now_ms().saturating_sub(oldest.recorded_ms) > REMEMBERED_MS {
-                let hash = oldest.hash;
-                let why = format!(
-                    "transaction {hash} is too old to look up without an archival RPC server"
-                );
-                return Err(why.into());
-            }
             let period = if are_used {
                 UNKNOWN_PERIOD_IF_USED
             } else {

@@ -11,7 +11,7 @@ use {
     },
     crate::{
         refusal::Refusal,
-        types::{Amounts, Deadline, Deltas, Hash, Payload},
+        types::{Amounts, Deadline, Deltas, Hash, Intent, Payload},
         verified::Verified,
     },
     core::cmp::Reverse,
@@ -23,6 +23,10 @@ const MAX_OPPOSITE: usize = 16;
 /// The maximum number of candidates tried for the second and for the third intent of a
 /// ring, which is a circular trade among three users.
 const MAX_RINGS: usize = 16;
+
+/// The most intents, and bytes of signed text, that a counterparty may add to a settlement.
+const MAX_PLAIN_INTENTS: usize = 4;
+const MAX_PLAIN_BYTES: usize = 2048;
 
 /// Messages that complement each other.
 pub(super) struct Match {
@@ -78,11 +82,11 @@ impl Auction {
     /// given another period.
     pub(super) fn clear(&mut self, hash: Hash) {
         if self.expires_soon(self.messages(hash)) {
-            return self.give_up(hash, Refusal::Expired);
+            return self.give_up(hash, &Refusal::Expired);
         }
         // Recheck the intent: its account may since have spent the funds or removed the key.
         if let Err(why) = self.simulate(self.messages(hash)) {
-            return self.give_up(hash, why);
+            return self.give_up(hash, &why);
         }
         if self.match_now(hash) {
             return;
@@ -95,7 +99,7 @@ impl Auction {
             .rounds
             .is_some_and(|max| pending.rounds >= max)
         {
-            return self.give_up(hash, Refusal::NotFilled);
+            return self.give_up(hash, &Refusal::NotFilled);
         }
         pending.window = window;
         // Ever more rarely, so that many resting intents do not flood the solvers.
@@ -119,12 +123,7 @@ impl Auction {
         if pending.imbalance.is_empty() {
             return self.settle_intents(&[hash]);
         }
-        let mut opposite = self.opposite(pending).into_iter();
-        if opposite.any(|other| self.settle_intents(&[hash, other])) {
-            return true;
-        }
-        let mut rings = self.rings(&self.state.pending[&hash]).into_iter();
-        if rings.any(|[second, third]| self.settle_intents(&[hash, second, third])) {
+        if self.is_plain(self.messages(hash)) && self.match_users(hash) {
             return true;
         }
         let quotes = self.ranked_quotes(&self.state.pending[&hash]).into_iter();
@@ -134,6 +133,29 @@ impl Auction {
             let found = self.with_quotes(self.messages(hash), &pending.imbalance, &[quote]);
             found.is_some_and(|found| self.settle(found))
         })
+    }
+
+    fn match_users(&mut self, hash: Hash) -> bool {
+        let mut opposite = self.opposite(&self.state.pending[&hash]).into_iter();
+        if opposite.any(|other| self.settle_intents(&[hash, other])) {
+            return true;
+        }
+        let mut rings = self.rings(&self.state.pending[&hash]).into_iter();
+        rings.any(|[second, third]| self.settle_intents(&[hash, second, third]))
+    }
+
+    /// Returns whether the messages may be matched with somebody who has not chosen them.
+    ///
+    /// Anything else could fail the settlement at no cost to its signer, by exhausting the gas or
+    /// the logs, or could take back a bonus through a refund.
+    pub(super) fn is_plain(&self, messages: &[Verified]) -> bool {
+        let intents = || messages.iter().flat_map(|one| &one.payload().intents);
+        let bytes = messages.iter().map(|one| one.signed().text().len());
+        self.state.chain.is_none()
+            || intents().all(|it| matches!(it, Intent::TokenDiff { .. } | Intent::Transfer { .. }))
+                && intents().count().max(messages.len()) <= MAX_PLAIN_INTENTS
+                && bytes.sum::<usize>() <= MAX_PLAIN_BYTES
+                && !messages.iter().any(Verified::may_be_refunded)
     }
 
     /// Returns the match of a batch with the quotes that its terms name: all of them together, or
@@ -247,9 +269,11 @@ impl Auction {
             .collect()
     }
 
-    /// Returns whether the intent's deadline and terms allow matching it now.
+    /// Returns whether the intent can be matched with another user's now.
     fn is_ready(&self, pending: &Pending) -> bool {
-        !self.expires_soon(self.state.messages(pending))
+        let messages = self.state.messages(pending);
+        !self.expires_soon(messages)
+            && self.is_plain(messages)
             && pending.terms.not_before_ms <= self.state.now_ms
     }
 

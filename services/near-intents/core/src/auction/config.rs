@@ -45,7 +45,7 @@ pub enum Signatures {
 /// Limits on the state that clients can make an auction hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// The maximum number of pending intents plus settlements that are not final yet.
+    /// The maximum number of pending messages plus settlements that are not final yet.
     pub intents: usize,
     /// The maximum number of pending intents per account.
     pub intents_per_account: usize,

@@ -225,6 +225,10 @@ impl Index {
         self.nonces.get(&nonce).copied()
     }
 
+    pub(super) fn pending_messages(&self) -> usize {
+        self.nonces.len()
+    }
+
     pub(super) fn is_in_batch(&self, hash: &Hash) -> bool {
         self.batched.contains(hash)
     }

@@ -201,6 +201,10 @@ pub enum Progress {
 }
 
 impl Progress {
+    /// The reason in [`Self::Failed`] for a message that may have executed in a transaction that the
+    /// auction does not know. Anybody who has a signed message can submit it, or cancel their own.
+    pub const OUTCOME_UNKNOWN: &str = "outcome unknown: nonce was already used, but by no transaction that the relayers could find";
+
     /// The longest transaction hash or reason that is kept, in bytes.
     const MAX_TEXT: usize = 160;
 

@@ -37,7 +37,7 @@ use {
         fee::Fee,
         ledger::Ledger,
         refusal::Refusal,
-        types::{Deadline, Deltas, Hash, Intent, TokenId},
+        types::{Deadline, Deltas, Hash},
         verified::Verified,
     },
     index::Index,
@@ -308,8 +308,7 @@ impl Auction {
             return Err(Refusal::InvalidIntent);
         }
         // Older members cannot decode such tokens, and may be in a group that follows no chain.
-        let is_new = |token: &TokenId| token.as_str().starts_with("imt:");
-        if self.state.chain.is_none() && (is_new(&request.asset_in) || is_new(&request.asset_out)) {
+        if self.state.chain.is_none() && (request.asset_in.is_imt() || request.asset_out.is_imt()) {
             return Err(Refusal::Unsupported("imt".into()));
         }
         if self.state.requests.len() >= limits.requests {
@@ -332,14 +331,9 @@ impl Auction {
             .fee()
             .imbalance(payload)
             .ok_or(Refusal::Balance)?;
-        // A quote must not be able to take back its bonus, or to use up the settlement's gas.
-        let calls = |intent: &Intent| matches!(intent, Intent::AuthCall { .. });
-        if self.state.chain.is_some()
-            && (signed.may_be_refunded() || payload.intents.iter().any(calls))
-        {
-            return Err(Refusal::Unsupported(
-                "calls to other contracts in a quote".into(),
-            ));
+        if !self.is_plain(core::slice::from_ref(signed)) {
+            let why = "a quote that is not a short list of trades and plain transfers";
+            return Err(Refusal::Unsupported(why.into()));
         }
         if let Some(until) = self.suspension(&payload.signer_id) {
             return Err(Refusal::Suspended(until));
@@ -383,15 +377,17 @@ impl Auction {
     /// Runs messages against the ledger without changing it. Returns their imbalance.
     fn simulate(&self, messages: &[Verified]) -> Result<Deltas, Refusal> {
         self.check_locks(messages)?;
-        let outcome = self.state.ledger.simulate(messages, self.state.now_ms);
         // Stored logs must replay as they did, and older members may still be in the group.
-        if self.state.chain.is_none()
-            && matches!(outcome, Ok(_) | Err(Refusal::Balance))
-            && let Some(kind) = messages.iter().find_map(Verified::unknown_to_first_release)
+        let (ledger, is_old) = (&self.state.ledger, self.state.chain.is_none());
+        let outcome = ledger.simulate_as(is_old, messages, self.state.now_ms)?;
+        match messages
+            .iter()
+            .filter(|_| is_old)
+            .find_map(Verified::unknown_to_first_release)
         {
-            return Err(Refusal::Unsupported(kind.into()));
+            Some(kind) => Err(Refusal::Unsupported(kind.into())),
+            None => Ok(outcome.unmatched),
         }
-        Ok(outcome?.unmatched)
     }
 
     fn check_locks(&self, messages: &[Verified]) -> Result<(), Refusal> {
@@ -478,11 +474,11 @@ impl Auction {
                 _ => self.state.ledger.release(held),
             }
         }
-        self.advance(index, progress);
+        self.advance(index, &progress);
     }
 
     /// Sets the progress of a settlement and of its members.
-    fn advance(&mut self, index: u64, progress: Progress) {
+    fn advance(&mut self, index: u64, progress: &Progress) {
         let settlement = self.state.settlements.get_mut(&index).expect("it is open");
         settlement.progress = progress.clone();
         let id = settlement.id;

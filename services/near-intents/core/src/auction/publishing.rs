@@ -8,6 +8,7 @@ use {
     },
     crate::{
         refusal::Refusal,
+        signed::MAX_SIGNED_BYTES,
         types::{Deltas, Hash},
         verified::Verified,
     },
@@ -21,6 +22,9 @@ pub const MAX_CANCELLATIONS: usize = 400;
 /// Cancellations are settled in groups of this size, because NEAR limits a transaction's logs to
 /// 16 KiB.
 const CANCELLATIONS_PER_SETTLEMENT: usize = 40;
+
+/// The most JSON in a batch, or in a group of cancellations.
+const MAX_BATCH_BYTES: usize = 2 * MAX_SIGNED_BYTES;
 
 /// A message without intents only uses its nonce, which cancels other messages with that nonce.
 fn is_cancellation(message: &Verified) -> bool {
@@ -79,7 +83,14 @@ impl Auction {
             _ if messages.iter().all(is_cancellation) => MAX_CANCELLATIONS,
             _ => MAX_BATCH,
         };
-        if !terms.is_bounded() || messages.len() > max {
+        let bytes = |some: &[Verified]| -> usize {
+            some.iter().map(|one| one.signed().to_json().len()).sum()
+        };
+        let mut settlements = messages.chunks(CANCELLATIONS_PER_SETTLEMENT);
+        if !terms.is_bounded()
+            || messages.len() > max
+            || messages.len() > 1 && settlements.any(|some| bytes(some) > MAX_BATCH_BYTES)
+        {
             return Err(Refusal::TooLarge);
         }
         for message in messages {
@@ -99,7 +110,9 @@ impl Auction {
             {
                 return Err(Refusal::NonceUsed);
             }
-            if self.state.pending.len() + self.index.unreported() >= limits.intents {
+            if self.index.pending_messages() + self.index.unreported() + messages.len()
+                > limits.intents
+            {
                 return Err(Refusal::Busy);
             }
             // An account at its limit must still be able to cancel.
@@ -126,7 +139,7 @@ impl Auction {
         };
         for message in &messages {
             if let Some(cancelled) = self.index.pending_with_nonce(message.payload()) {
-                self.give_up(cancelled, Refusal::Cancelled);
+                self.give_up(cancelled, &Refusal::Cancelled);
             }
         }
         for hash in messages.iter().map(Verified::hash) {
@@ -147,7 +160,7 @@ impl Auction {
             None => self.match_now(hash),
         };
         if !is_matched && rounds == Some(0) {
-            self.give_up(hash, Refusal::NotFilled);
+            self.give_up(hash, &Refusal::NotFilled);
         }
     }
 
@@ -207,7 +220,7 @@ impl Auction {
         self.state.messages(&self.state.pending[&hash])
     }
 
-    pub(super) fn give_up(&mut self, hash: Hash, why: Refusal) {
+    pub(super) fn give_up(&mut self, hash: Hash, why: &Refusal) {
         for message in self.end(hash) {
             if self.state.chain.is_none() {
                 // Use the nonce, so the intent cannot be republished once its status is forgotten.

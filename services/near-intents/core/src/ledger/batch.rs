@@ -57,6 +57,8 @@ pub(super) struct Batch<'l> {
     executed: Vec<Verified>,
     unmatched: Deltas,
     effects: Effects,
+    /// Whether to refuse the intents that the first release did not execute, exactly as it did.
+    pub(super) is_first_release: bool,
 }
 
 impl<'l> Batch<'l> {
@@ -68,6 +70,7 @@ impl<'l> Batch<'l> {
             executed: Vec::new(),
             unmatched: Deltas::default(),
             effects: Effects::default(),
+            is_first_release: false,
         }
     }
 
@@ -75,7 +78,8 @@ impl<'l> Batch<'l> {
     pub(super) fn execute(&mut self, signed: &Verified) -> Result<(), Refusal> {
         let (payload, key) = (signed.payload(), signed.key());
         let signer = &payload.signer_id;
-        let attached = signed.attached_deposits()?;
+        let attached = (!self.is_first_release).then(|| signed.attached_deposits());
+        let attached = attached.transpose()?.unwrap_or_default();
         if payload.verifying_contract != self.ledger.contract {
             return Err(Refusal::WrongContract);
         }
@@ -87,6 +91,11 @@ impl<'l> Batch<'l> {
         }
         self.use_nonce(signer, payload.nonce, payload.deadline)?;
         for (index, intent) in payload.intents.iter().enumerate() {
+            if self.is_first_release
+                && let Some(kind) = intent.unknown_to_first_release()
+            {
+                return Err(Refusal::Unsupported(kind.into()));
+            }
             self.run(signer, intent)?;
             self.pay_deposit(signer, attached.get(&index).copied())?;
         }

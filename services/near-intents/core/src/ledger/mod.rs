@@ -190,7 +190,18 @@ impl Ledger {
 
     /// Simulates a batch at `now_ms` without changing the ledger. The batch need not sum to zero.
     pub fn simulate(&self, batch: &[Verified], now_ms: u64) -> Result<Outcome, Refusal> {
+        self.simulate_as(false, batch, now_ms)
+    }
+
+    /// Like [`Self::simulate`], optionally with the rules by which stored logs were first applied.
+    pub(crate) fn simulate_as(
+        &self,
+        first_release: bool,
+        batch: &[Verified],
+        now_ms: u64,
+    ) -> Result<Outcome, Refusal> {
         let mut run = Batch::new(self, Deadline::from_millis(now_ms));
+        run.is_first_release = first_release;
         for signed in batch {
             run.execute(signed)?;
         }

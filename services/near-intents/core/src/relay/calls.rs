@@ -152,6 +152,12 @@ pub fn status(intent: Hash, status: &Status) -> Value {
             Progress::Matched => tell("PENDING"),
             Progress::Broadcast(transaction) => on_chain("TX_BROADCASTED", transaction),
             Progress::Settled(transaction) => on_chain("SETTLED", transaction),
+            // Without `status_details`, clients do not take the intent to have failed.
+            Progress::Failed(why) if why == Progress::OUTCOME_UNKNOWN => {
+                let mut answer = tell("NOT_FOUND_OR_NOT_VALID");
+                answer["reason"] = json!(why);
+                answer
+            }
             Progress::Failed(why) => refused(Refusal::failed(why.clone()).to_string()),
         },
     }

@@ -265,3 +265,21 @@ fn storage_deposit<'de, D: Deserializer<'de>>(
         Fields::Former(it) => (it.contract_id, it.account_id, it.amount),
     })
 }
+
+impl Intent {
+    /// Returns the kind of intent or token that the first release did not execute, if this is one.
+    pub(crate) fn unknown_to_first_release(&self) -> Option<&'static str> {
+        match self {
+            Self::StorageDeposit { .. } => Some("storage_deposit"),
+            Self::SetAuthByPredecessorId { .. } => Some("set_auth_by_predecessor_id"),
+            Self::AuthCall { .. } => Some("auth_call"),
+            Self::ImtMint { .. } => Some("imt_mint"),
+            Self::ImtBurn { .. } => Some("imt_burn"),
+            Self::TokenDiff { diff } if diff.iter().any(|(token, _)| token.is_imt()) => Some("imt"),
+            Self::Transfer { tokens, .. } if tokens.iter().any(|(token, _)| token.is_imt()) => {
+                Some("imt")
+            }
+            _ => None,
+        }
+    }
+}

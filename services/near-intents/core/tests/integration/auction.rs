@@ -6,7 +6,7 @@ use {
         wallet,
     },
     near_intents_core::{
-        AccountId, Auction, Deadline, Fee, Hash, Payload, Refusal, TokenId, Verified,
+        AccountId, Auction, Deadline, Fee, Hash, Intent, Payload, Refusal, TokenId, Verified,
         auction::{Command, Config, Event, Exact, Limits, News, Progress, Request, Status, Terms},
     },
 };
@@ -657,6 +657,24 @@ fn one_relayer_submits_until_its_lease_ends() {
         market.auction.relayer().map(|(holder, _)| holder),
         Some(second)
     );
+}
+
+/// Refusals are part of the state, so a stored log must give each the reason that it had.
+#[test]
+fn without_a_chain_newer_intents_are_refused_where_the_first_release_refused_them() {
+    let call = Intent::AuthCall {
+        contract_id: account("any.near"),
+        msg: String::new(),
+    };
+    let too_much = gift(&wallet(2), &usdc(), 1001);
+    let unsupported = Refusal::Unsupported("auth_call".into());
+    for (intents, why) in [
+        (vec![call.clone(), too_much.clone()], unsupported),
+        (vec![too_much, call], Refusal::Balance),
+    ] {
+        let status = Market::new().publish(&signed(&wallet(1), 1, intents), Terms::default());
+        assert_eq!(status, Status::Refused(why));
+    }
 }
 
 #[test]

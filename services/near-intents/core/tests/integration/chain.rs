@@ -6,8 +6,9 @@ use {
         on_chain::{World, who},
     },
     near_intents_core::{
-        Deadline, Fee, Hash, Intent, Nonce, Payload, Refusal, Salt, Verified, Versioned,
+        Amount, Deadline, Fee, Hash, Intent, Nonce, Payload, Refusal, Salt, Verified, Versioned,
         auction::{Command, Conclusion, Exact, Needs, Progress, Reading, Request, Status},
+        relay,
     },
 };
 
@@ -292,11 +293,11 @@ fn only_a_solvers_own_faults_suspend_it_and_only_for_a_while() {
         fail(&mut world, &|it, _| it.chain.set_balance(&user, &usdc(), 9)),
         0
     );
-    let submitted_by_another = |it: &mut World, nonce| {
-        it.chain.use_nonce(&user, nonce);
+    let taken_with_another_intent = |it: &mut World, nonce| {
         it.chain.use_nonce(&solver, nonce);
+        it.chain.set_balance(&solver, &near(), 0);
     };
-    assert_eq!(fail(&mut world, &submitted_by_another), 0);
+    assert_eq!(fail(&mut world, &taken_with_another_intent), 0);
     assert_eq!(
         fail(&mut world, &|it, _| it.chain.set_balance(
             &solver,
@@ -306,7 +307,7 @@ fn only_a_solvers_own_faults_suspend_it_and_only_for_a_while() {
         1
     );
     assert_eq!(
-        fail(&mut world, &|it, nonce| it.chain.use_nonce(&solver, nonce)),
+        fail(&mut world, &|it, _| it.locked = [solver.clone()].into()),
         2
     );
     let key = wallet(2).public_key();
@@ -338,22 +339,61 @@ fn only_a_solvers_own_faults_suspend_it_and_only_for_a_while() {
 }
 
 #[test]
-fn a_quote_cannot_call_other_contracts() {
-    let mut world = World::new();
+fn a_counterparty_cannot_bring_what_only_fails_in_execution() {
     let call = Intent::AuthCall {
         contract_id: account("any.near"),
         msg: String::new(),
     };
-    let quote = signed(
-        &wallet(2),
-        1,
-        vec![diff(&[(&usdc(), 10), (&near(), -4)]), call],
-    );
-    let refused = offer(&mut world, 10, &quote);
-    assert!(
-        matches!(refused, Err(Refusal::Unsupported(_))),
-        "{refused:?}"
-    );
+    let withdrawal = Intent::NativeWithdraw {
+        receiver_id: account("any.near"),
+        amount: Amount(1),
+    };
+    for extra in [
+        vec![call],
+        vec![withdrawal],
+        vec![gift(&wallet(3), &usdc(), 1); 4],
+    ] {
+        let intents = [vec![diff(&[(&usdc(), 10), (&near(), -4)])], extra].concat();
+        let (hostile, intent) = (signed(&wallet(2), 1, intents), trade(1, 1, -10, 4));
+        for order in [[&hostile, &intent], [&intent, &hostile]] {
+            let mut world = World::new();
+            let refused = offer(&mut world, 10, &hostile);
+            assert!(
+                matches!(refused, Err(Refusal::Unsupported(_))),
+                "{refused:?}"
+            );
+            for message in order {
+                world.publish(&[message], &[]).unwrap();
+            }
+            assert_eq!(world.auction.pending().len(), 2);
+        }
+    }
+}
+
+#[test]
+fn a_message_whose_nonce_was_used_elsewhere_is_not_reported_as_failed() {
+    let mut world = World::new();
+    let (executed, other) = (trade(1, 1, -10, 4), trade(2, 1, 10, -4));
+    for intent in [&executed, &other] {
+        world.publish(&[intent], &[]).unwrap();
+    }
+    let elsewhere = [executed.clone(), trade(3, 1, 10, -4)];
+    world.chain.execute(&elsewhere, world.now_ms).unwrap();
+    assert_eq!((world.settle(), world.has(1)), (0, [990, 1004, 1000]));
+    let told = |message: &Verified| relay::status(message.hash(), &world.status(message));
+    assert_eq!(told(&other)["status_details"], "FAILED");
+    assert_eq!(told(&executed).get("status_details"), None);
+    assert_eq!(told(&executed)["reason"], Progress::OUTCOME_UNKNOWN);
+}
+
+#[test]
+fn a_relayer_that_has_lost_the_lease_concludes_nothing() {
+    let mut world = World::new();
+    world.publish(&[&pay(1, 1, 2, 5)], &[]).unwrap();
+    let relayer = Hash([1; 32]);
+    world.run(Command::Lease { relayer });
+    world.settle();
+    assert_eq!(world.auction.unsettled().count(), 1);
 }
 
 #[test]

@@ -190,6 +190,7 @@ impl World {
     pub(crate) fn conclude(&mut self, settlement: Hash, conclusion: Conclusion) {
         self.run(Command::Chain(ChainCommand::Conclude {
             settlement,
+            relayer: Hash::default(),
             conclusion,
         }));
     }

@@ -67,6 +67,9 @@ pub enum ChainCommand {
     Conclude {
         /// The settlement's id.
         settlement: Hash,
+        /// The reporting relayer. The command has no effect if another one has taken the lease
+        /// since, because a simulated chain in that relayer's process would lack the outcome.
+        relayer: Hash,
         /// The outcome on the chain.
         conclusion: Conclusion,
     },
@@ -153,8 +156,13 @@ impl Auction {
             } => self.record(settlement, replaces, sender, transaction),
             ChainCommand::Conclude {
                 settlement,
+                relayer,
                 conclusion,
-            } => self.conclude(settlement, conclusion),
+            } => {
+                if self.last_relayer().is_none_or(|last| last == relayer) {
+                    self.conclude(settlement, conclusion);
+                }
+            }
         }
     }
 

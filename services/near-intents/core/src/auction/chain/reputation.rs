@@ -43,8 +43,8 @@ pub struct Reputation {
     pub quotes: u64,
     /// The quotes that were matched.
     pub wins: u64,
-    /// The settlements that failed because the solver no longer had the funds, the key or the
-    /// nonce, or because its account was locked.
+    /// The settlements that failed because the solver no longer had the funds or the key, or
+    /// because its account was locked.
     pub faults: u64,
     /// When the latest suspension ends, in milliseconds since the Unix epoch, or 0.
     pub suspended_until_ms: u64,
@@ -118,8 +118,8 @@ fn is_broken(quote: &Verified, held: &Effects, reading: &Reading) -> bool {
     let lacks_funds = held.changes().any(|((account, token), _, debit)| {
         account == solver && (facts.balances.get(token)).is_some_and(|balance| *balance < debit)
     });
-    lacks_funds
-        || facts.locked == Some(true)
-        || facts.keys.get(&quote.key()) == Some(&false)
-        || reading.has_used(quote.payload())
+    let lacks_key = facts.keys.get(&quote.key()) == Some(&false);
+    // A used nonce can mean that the solver did deliver: the user may have executed the quote with
+    // another intent. Counting that as a fault would let users have any solver suspended.
+    !reading.has_used(quote.payload()) && (lacks_funds || lacks_key || facts.locked == Some(true))
 }

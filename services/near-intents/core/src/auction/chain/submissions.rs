@@ -3,8 +3,8 @@
 use {
     super::{Chain, Needs, Reading, cache::Holding},
     crate::{
-        auction::{Auction, Progress, Settlement},
-        ledger::Ledger,
+        auction::{Auction, Progress, Settlement, Status},
+        ledger::{Effects, Ledger},
         transaction::SignedTransaction,
         types::{AccountId, Hash},
         verified::Verified,
@@ -100,7 +100,7 @@ impl Chain {
             let settlement = &settlements[index];
             let submission = self.submissions.get_mut(index).expect("sent ones are open");
             let is_executed = reading.has_used(settlement.members[0].payload());
-            let changes = settlement.held.iter().flat_map(|held| held.changes());
+            let changes = settlement.held.iter().flat_map(Effects::changes);
             for (holding, _, debit) in changes.filter(|(one, ..)| updated.contains(one)) {
                 if is_executed && submission.included.insert(holding.clone()) {
                     self.cache.unreserve(holding, debit);
@@ -132,7 +132,7 @@ impl Auction {
     pub fn add_witnesses(&self, needs: &mut Needs) {
         for index in self.state.chain.iter().flat_map(|chain| &chain.sent) {
             let settlement = &self.state.settlements[index];
-            let mut changes = settlement.held.iter().flat_map(|held| held.changes());
+            let mut changes = settlement.held.iter().flat_map(Effects::changes);
             let is_needed = changes.any(|((account, token), ..)| {
                 (needs.accounts.get(account)).is_some_and(|needs| needs.tokens.contains(token))
             });
@@ -194,7 +194,7 @@ impl Auction {
             recorded_ms: self.state.now_ms,
         });
         chain.sent.insert(index);
-        self.advance(index, Progress::Broadcast(hash.to_string()));
+        self.advance(index, &Progress::Broadcast(hash.to_string()));
     }
 
     pub(super) fn conclude(&mut self, id: Hash, conclusion: Conclusion) {
@@ -215,25 +215,28 @@ impl Auction {
         let settlement = state.settlements.get_mut(&index).expect("it is indexed");
         let held = settlement.held.take().expect("held until it is final");
         (chain.cache).release(&held, &submission.included, executed, &mut state.ledger);
-        let progress = match conclusion {
+        match conclusion {
             Conclusion::Executed {
                 transaction,
                 height,
             } => {
                 chain.status.height = chain.status.height.max(height);
-                Progress::Settled(transaction.to_string())
+                self.advance(index, &Progress::Settled(transaction.to_string()));
             }
             Conclusion::Failed { why, reading, .. } => {
                 let members = settlement.members.clone();
                 let is_quote = |member: &&Verified| submission.quotes.contains(&member.hash());
-                // If every nonce is used, somebody else may have submitted the same messages.
-                if !members.iter().all(|one| reading.has_used(one.payload())) {
-                    self.blame(members.iter().filter(is_quote), &held, &reading);
-                }
+                self.blame(members.iter().filter(is_quote), &held, &reading);
                 self.read(&reading);
-                Progress::Failed(why).bounded()
+                self.advance(index, &Progress::Failed(why).bounded());
+                for member in members.iter().filter(|it| reading.has_used(it.payload())) {
+                    let status = Status::Matched {
+                        settlement: id,
+                        progress: Progress::Failed(Progress::OUTCOME_UNKNOWN.into()),
+                    };
+                    self.decide(member.hash(), status);
+                }
             }
-        };
-        self.advance(index, progress);
+        }
     }
 }
