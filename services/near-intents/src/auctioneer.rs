@@ -168,9 +168,10 @@ impl Auctioneer {
             if !self.group.is_leader() {
                 continue;
             }
-            let next = self.council.next_tick_ms().await;
-            let due = |next_ms| next_ms <= market::now_ms();
-            if matches!(next, Ok(Some(next_ms)) if due(next_ms))
+            let is_due = |next| matches!(next, Ok(Some(next_ms)) if next_ms <= market::now_ms());
+            // A new leader may still be replaying its log, so its replica alone does not decide.
+            if is_due(self.council.next_tick_ms().await)
+                && is_due(self.council.latest_next_tick_ms().await)
                 && let Err(why) = self.group.execute(Command::Tick).await
             {
                 eprintln!("failed to commit clock tick: {why}");
@@ -272,6 +273,7 @@ impl Auctioneer {
 
     /// Publishes an intent's status. This is best effort: a user who misses it resends the order.
     fn update(&self, intent: Hash, status: Status) {
+        let status = status.into();
         drop(self.updates.try_send(Update { intent, status }));
     }
 }

@@ -62,6 +62,8 @@ impl Council {
         fn has_accepted(messages: Vec<Verified>) -> bool =
             Weak Question::HasAccepted(messages) => Reply::Is(accepted) => accepted;
         fn next_tick_ms() -> Option<u64> = Weak Question::NextTick => Reply::NextTick(at) => at;
+        fn latest_next_tick_ms() -> Option<u64> =
+            Strong Question::NextTick => Reply::NextTick(at) => at;
         /// Returns a page of settlements, from an index on.
         fn settlements(from: u64) -> Vec<Settlement> =
             Weak Question::Settlements(from, PAGE_SIZE) => Reply::Settlements(page) => page;

@@ -32,6 +32,7 @@ mod meter;
 mod near;
 mod node;
 mod nodes;
+mod outcome;
 mod relayer;
 mod simulated;
 mod solver;

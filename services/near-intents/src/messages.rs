@@ -1,10 +1,10 @@
 //! The streams between users, solvers and auctioneers, and their message types.
 
 use {
-    crate::machine::Announced,
+    crate::{machine::Announced, outcome::Outcome},
     near_intents_core::{
         Amount, Fee, Hash,
-        auction::{Exact, Request, Status, Terms},
+        auction::{Exact, Request, Terms},
     },
     serde::{Deserialize, Serialize},
 };
@@ -65,7 +65,7 @@ pub(crate) struct Bid {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Update {
     pub(crate) intent: Hash,
-    pub(crate) status: Status,
+    pub(crate) status: Outcome,
 }
 
 mosaik::stream! { pub(crate) Orders = Order, "near-intents.orders" }

@@ -6,11 +6,12 @@ use {
         market::{self, ASSETS, AUCTIONEERS, Asset},
         messages::Order,
         node::Node,
+        outcome::{Outcome, Reason},
     },
     mosaik::futures::{SinkExt, StreamExt},
     near_intents_core::{
         Deltas, Intent, Refusal, Verified,
-        auction::{Progress, Status, Terms},
+        auction::{Progress, Terms},
     },
     std::time::{Duration, Instant},
 };
@@ -75,15 +76,15 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
                 Ok(None) => return Err("the network is closed".into()),
                 Ok(Some(update)) if update.intent != hash => {}
                 Ok(Some(update)) => match update.status {
-                    Status::Matched {
+                    Outcome::Matched {
                         progress: Progress::Matched,
                         ..
                     } => matched = matched.or(Some(begun.elapsed())),
-                    Status::Matched {
+                    Outcome::Matched {
                         progress: Progress::Settled(_),
                         ..
                     } => break,
-                    Status::Matched {
+                    Outcome::Matched {
                         progress: Progress::Failed(why),
                         ..
                     } => {
@@ -98,8 +99,8 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
                         continue 'swaps;
                     }
                     // Wait and retry, because the relayer has not reported the deposit yet.
-                    Status::Refused(Refusal::Balance) => tokio::time::sleep(RESEND_DELAY / 4).await,
-                    Status::Refused(why) => return Err(why.into()),
+                    Outcome::Refused(Reason::Balance) => tokio::time::sleep(RESEND_DELAY / 4).await,
+                    Outcome::Refused(why) => return Err(Refusal::from(why).into()),
                     _ => {}
                 },
             }
