@@ -97,7 +97,8 @@ fn relative(root: &Path, file: &Path) -> String {
     relative.to_string_lossy().replace('\\', "/")
 }
 
-/// Collects the `.rs` files under `dir` in a stable order, skipping hidden files and build output.
+/// Collects the `.rs` files under `dir` in a stable order, skipping hidden directories, build
+/// output and npm packages.
 fn rust_files(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     let mut entries = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
     entries.sort_by_key(fs::DirEntry::file_name);
@@ -105,7 +106,7 @@ fn rust_files(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
         let (path, name) = (entry.path(), entry.file_name());
         let name = name.to_string_lossy();
         let kind = entry.file_type()?;
-        if kind.is_dir() && name != "target" && !name.starts_with('.') {
+        if kind.is_dir() && !matches!(&*name, "target" | "node_modules") && !name.starts_with('.') {
             rust_files(&path, files)?;
         } else if kind.is_file() && name.ends_with(".rs") {
             files.push(path);
