@@ -3,6 +3,7 @@
 // Untrusted data is only ever inserted as text, never as markup.
 
 const INTERVAL_MS = 1000;
+const COUNT = new Intl.NumberFormat("en", { notation: "compact" });
 const STATES = { settled: "good", failed: "bad" };
 
 // The API key, if the gateway needs one, comes from the URL fragment: /#key=...
@@ -27,8 +28,8 @@ function who(account) {
 }
 
 function trade(gives, gets) {
-  const side = (amounts) => (amounts.length ? amounts.join(" + ") : "nothing");
-  return element("span", "trade", `${side(gives)} → ${side(gets)}`);
+  const side = (amounts) => element("span", "side", amounts.join(" + ") || "nothing");
+  return element("span", "trade", side(gives), " → ", side(gets));
 }
 
 function showOpen(open, now) {
@@ -46,8 +47,8 @@ function showOpen(open, now) {
 
 function showSettlement(settlement) {
   const file = element("a", "", `#${settlement.index}`);
-  file.href = `settlements/${encodeURIComponent(settlement.id)}`;
-  file.title = "Arguments for the verifier contract";
+  file.href = `settlements/${encodeURIComponent(settlement.id)}/arguments`;
+  file.title = "Arguments for the verifier contract's execute_intents";
   const time = new Date(settlement.matched_ms).toLocaleTimeString();
   return element("li", "",
     row(trade(settlement.gives, settlement.gets),
@@ -55,21 +56,58 @@ function showSettlement(settlement) {
     soft(file, ` ${time}, `, who(settlement.who ?? ""),
       ...settlement.with.flatMap((other, place) => [place ? " and " : " with ", who(other)])),
     settlement.memo ? element("div", "soft memo", settlement.memo) : null,
-    settlement.state === "failed" ? element("div", "soft bad", settlement.detail ?? "") : null);
+    settlement.detail ? showDetail(settlement) : null);
+}
+
+function showDetail({ state, detail }) {
+  if (state === "failed") return element("div", "soft bad", detail);
+  return element("div", "soft transaction", "tx ", element("span", "hash", detail));
+}
+
+function duration(seconds) {
+  return seconds < 60 ? `${seconds}\u00a0s` : `${Math.floor(seconds / 60)}\u00a0min`;
+}
+
+function showSolver(solver, now) {
+  const left = Math.ceil(((solver.suspended_until_ms ?? 0) - now) / 1000);
+  return element("tr", "",
+    element("td", "", who(solver.who),
+      left > 0 ? element("div", "soft bad", `suspended for ${duration(left)}`) : null),
+    element("td", "", COUNT.format(solver.quotes)),
+    element("td", "", COUNT.format(solver.wins)),
+    element("td", solver.faults ? "bad" : "", COUNT.format(solver.faults)));
+}
+
+function showChain(chain) {
+  const block = chain.height === null ? "not read yet" : `block ${chain.height}`;
+  document.getElementById("chain").textContent =
+    `${chain.contract} on chain “${chain.id}”, ${block}, fee ${chain.fee_pips / 10000}%`;
+  document.getElementById("simulated").hidden = !chain.simulated;
 }
 
 function showNode(node) {
-  const minutes = Math.floor(node.up_s / 60);
-  const up = minutes ? `${minutes} min` : `${node.up_s} s`;
   return element("li", "",
     row(element("span", "trade", node.role),
       element("span", node.part === "leads" ? "good" : "soft", node.part)),
-    soft(`${node.name}, up for ${up}`));
+    soft(`${node.name}, up for ${duration(node.up_s)}`));
 }
 
 function show(id, items, nothing) {
-  document.getElementById(id).replaceChildren(
-    ...(items.length ? items : [element("li", "soft", nothing)]));
+  const list = document.getElementById(id);
+  const empty = list.tagName === "TBODY"
+    ? element("tr", "", element("td", "soft", nothing))
+    : element("li", "soft", nothing);
+  const children = items.length ? items : [empty];
+  // Replacing unchanged items would clear the selection while a hash is being copied.
+  const old = [...list.children];
+  const kept = children.map((child) => {
+    const place = old.findIndex((other) => other.isEqualNode(child));
+    return place < 0 ? child : old.splice(place, 1)[0];
+  });
+  for (const child of old) child.remove();
+  kept.forEach((child, place) => {
+    if (list.children[place] !== child) list.insertBefore(child, list.children[place] ?? null);
+  });
 }
 
 function summarise(text, isBad) {
@@ -90,10 +128,15 @@ async function update() {
     const answer = await fetch("state", { headers });
     const state = await answer.json();
     if (!answer.ok) throw new Error(state.error?.message ?? answer.statusText);
-    summarise(...describe(state.group));
+    const [group, isBad] = describe(state.group);
+    const { trouble } = state.chain;
+    summarise(trouble ? `${group}. Trouble with the chain: ${trouble}` : group, isBad || !!trouble);
+    document.getElementById("market").textContent = state.market ?? "";
+    showChain(state.chain);
     document.getElementById("open-count").textContent = state.open.length || "";
     show("open", state.open.map((open) => showOpen(open, state.now_ms)), "No open requests or intents.");
     show("settlements", state.settlements.map(showSettlement), "No settlements yet.");
+    show("solvers", state.solvers.map((solver) => showSolver(solver, state.now_ms)), "No quotes yet.");
     show("nodes", state.nodes.map(showNode), "No nodes are known.");
   } catch (error) {
     summarise(`Failed to load the status: ${error.message}`, true);
