@@ -89,7 +89,7 @@ enum Purpose {
 /// Serves until the network closes.
 pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
     let market = node.market()?;
-    let network = node.join("auctioneer").await?;
+    let network = node.join(&market, "auctioneer").await?;
     let (council, notices) = node.council(&network, &market, Seat::Auctioneer).await?;
     let mut served = deployment::serve(&network, &market)?;
     let node = Auctioneer {

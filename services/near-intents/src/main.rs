@@ -44,6 +44,7 @@ use {
     mosaik::futures::future::OptionFuture,
     node::Node,
     std::{process::ExitCode, time::Duration},
+    tracing_subscriber::EnvFilter,
 };
 
 /// Trades on NEAR Intents without a central relay.
@@ -128,6 +129,10 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 #[tokio::main]
 async fn main() -> ExitCode {
     let Arguments { attended, role } = Arguments::parse();
+    // The library's warnings explain why a group has no leader or a peer is refused.
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| "mosaik=warn".into());
+    let logger = tracing_subscriber::fmt().with_env_filter(filter);
+    logger.with_writer(std::io::stderr).with_ansi(false).init();
     // `demo` and `load` only spawn nodes, and have no network of their own to shut down.
     let is_node = !matches!(role, Role::Demo { .. } | Role::Load { .. });
     let node = async {

@@ -6,7 +6,7 @@ use {
         near::Endpoints,
         simulated,
     },
-    mosaik::{UniqueId, deployments::Deployment},
+    mosaik::{Tag, UniqueId, deployments::Deployment},
     near_intents_core::{
         AccountId, Auction, Deadline, Fee, Intent, Nonce, Payload, Salt, TokenId, Verified,
         Versioned, Wallet,
@@ -150,6 +150,11 @@ impl Market {
             // Stored groups are found by this text, so `Config`'s `Debug` output must not change.
             None => auction.derive(format!("{:?}", self.rules)),
         }
+    }
+
+    /// Returns the discovery tag of the market's nodes. Older nodes of the built-in market lack it.
+    pub(crate) fn tag(&self) -> Tag {
+        self.signature().derive("tag")
     }
 
     pub(crate) fn asset(&self, token: &TokenId) -> Option<&Asset> {

@@ -9,8 +9,8 @@ use {
         market::{self, Market},
         waiters::Waiters,
     },
-    mosaik::{GroupKey, Network, groups::ConsensusConfig, network::Preset},
-    std::{net::SocketAddr, num::NonZero, path::PathBuf, sync::Arc},
+    mosaik::{Group, GroupKey, Network, groups::ConsensusConfig, network::Preset},
+    std::{net::SocketAddr, num::NonZero, path::PathBuf, sync::Arc, time::Duration},
     tokio::sync::broadcast::Receiver,
 };
 
@@ -39,6 +39,8 @@ pub(crate) struct Node {
 
 /// The tag of nodes that can apply commands about the chain, unlike older versions.
 pub(crate) const FOLLOWS_CHAIN: &str = "near-intents.chain";
+/// How long a node waits for its group before it says what may be wrong.
+const WAITING_HINT_DELAY: Duration = Duration::from_secs(6);
 /// The minimum length of the group secret, to prevent guessing.
 const MIN_SECRET_BYTES: usize = 16;
 /// The number of commands between comparisons of the members' state digests.
@@ -55,14 +57,14 @@ impl Node {
         let market = self.market()?;
         if !market.is_simulated {
             return Err(
-                "this demo role has a public key pair, so it runs only on a simulated chain".into(),
+                "anybody can derive this demo role's secret key, so it runs only on a simulated chain".into(),
             );
         }
         Ok(market)
     }
 
     /// Joins the network, and advertises the node's `role`.
-    pub(crate) async fn join(&self, role: &str) -> Result<Network, Failure> {
+    pub(crate) async fn join(&self, market: &Market, role: &str) -> Result<Network, Failure> {
         let mut builder = Network::builder(self.network.as_str())
             .with_preset(self.preset)
             .with_prometheus_addr(self.metrics);
@@ -72,6 +74,7 @@ impl Node {
         // This future is large, so box it to keep the futures of all callers small.
         let network = Box::pin(builder.build()).await?;
         network.discovery().add_tags([role, FOLLOWS_CHAIN]);
+        network.discovery().add_tags(market.tag());
         Ok(network)
     }
 
@@ -101,6 +104,7 @@ impl Node {
             market: Arc::clone(market),
             waiters,
         };
+        tokio::spawn(explain_waiting(council.group.clone()));
         Ok((council, notices))
     }
 
@@ -122,5 +126,17 @@ impl Node {
             return Err(why.into());
         }
         Ok(GroupKey::from_secret(secret))
+    }
+}
+
+/// Nodes with another secret or configuration are in another group, and cannot tell each other so.
+async fn explain_waiting(group: Group<Machine>) {
+    let online = tokio::time::timeout(WAITING_HINT_DELAY, group.when().online());
+    if online.await.is_err() {
+        eprintln!(
+            "waiting for the auction's group: it needs {} auctioneers to form and a majority of \
+             them to continue, with the same network, --config and --group-secret as this node",
+            market::AUCTIONEERS
+        );
     }
 }

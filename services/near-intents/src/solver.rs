@@ -57,8 +57,11 @@ const BID_VALID_MS: u64 = 60_000;
 pub(crate) async fn run(node: &Node, who: &str) -> Result<(), Failure> {
     let strategy = strategy(who)?;
     let market = node.demo_market()?;
-    let network = node.join("solver").await?;
+    let network = node.join(&market, "solver").await?;
     let wallet = market::wallet(&node.network, who);
+    if market.name.is_some() {
+        println!("trades with the funds of {}", wallet.account());
+    }
     let bound = deployment::bind(&network, &market).await?;
     let only = |token: &TokenId| Criteria::field("give").eq(token.as_str());
     let filter = strategy.buys.as_ref().map(only).unwrap_or_default();

@@ -34,9 +34,12 @@ const MAX_FAILURES: u32 = 10;
 /// Makes the swaps, and repeats them indefinitely if `again` is set.
 pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
     let market = node.demo_market()?;
-    let network = node.join("user").await?;
-    let bound = deployment::bind(&network, &market).await?;
+    let network = node.join(&market, "user").await?;
     let wallet = market::wallet(&node.network, "user");
+    if market.name.is_some() {
+        println!("trades with the funds of {}", wallet.account());
+    }
+    let bound = deployment::bind(&network, &market).await?;
     let mut orders = bound.orders();
     let mut updates = bound.updates();
     orders

@@ -61,13 +61,13 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         return Err(why.into());
     }
     let market = node.market()?;
-    let network = node.join("gateway").await?;
-    let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
-    let group = council.group.clone();
-    let desk = Desk::new(council.clone(), notices);
     let listener = TcpListener::bind(settings.listen)
         .await
         .map_err(|why| format!("{}: {why}", settings.listen))?;
+    let network = node.join(&market, "gateway").await?;
+    let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
+    let group = council.group.clone();
+    let desk = Desk::new(council.clone(), notices);
     group.when().online().await;
     println!("serves http://{}", listener.local_addr()?);
     let server = http::Server::new(

@@ -12,7 +12,11 @@ use {
     bytes::Bytes,
     http_body_util::Full,
     hyper::{Response, header},
-    mosaik::{PeerId, Tag, discovery::Discovery, groups::Standing},
+    mosaik::{
+        PeerId, Tag,
+        discovery::{Discovery, PeerEntry},
+        groups::Standing,
+    },
     near_intents_core::{
         Payload, Verified,
         auction::{Exact, Open, Progress, Settlement, Subject},
@@ -131,7 +135,9 @@ impl Page {
     fn nodes(&self) -> Vec<Value> {
         let status = self.council.group.status();
         let catalog = self.discovery.catalog();
-        let known = catalog.iter().take(MAX_NODES);
+        let (market, tag) = (&self.council.market, self.council.market.tag());
+        let is_ours = |peer: &&PeerEntry| market.name.is_none() || peer.tags().contains(&tag);
+        let known = catalog.iter().filter(is_ours).take(MAX_NODES);
         let mut nodes: Vec<_> = known
             .map(|peer| {
                 let has = |role: &&&str| peer.tags().contains(&Tag::from(**role));

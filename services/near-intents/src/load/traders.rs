@@ -53,7 +53,7 @@ pub(super) fn users(network: &str) -> Vec<Wallet> {
 /// Publishes the planned intents, prints throughput and latency, and audits the settlements.
 pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let market = node.demo_market()?;
-    let network = node.join("traders").await?;
+    let network = node.join(&market, "traders").await?;
     let (council, mut notices) = node.council(&network, &market, Seat::Relayer).await?;
     council.group.when().online().await;
     let users = users(&node.network);

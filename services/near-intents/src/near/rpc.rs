@@ -79,6 +79,8 @@ pub(crate) enum RpcError {
     /// A view call panicked or exceeded a limit, with this message.
     #[error("{0}")]
     Panic(String),
+    #[error("the chain has no account `{0}`")]
+    UnknownAccount(String),
     #[error("the chain does not know this account or access key")]
     UnknownAccessKey,
     #[error("the server does not know the transaction")]
@@ -341,6 +343,10 @@ impl Server {
                     .as_str()
                     .or(error["data"].as_str());
                 execution_error(text.map_or(&cause.to_string(), |text| text))
+            }
+            Some("UNKNOWN_ACCOUNT") => {
+                let account = cause["info"]["requested_account_id"].as_str();
+                RpcError::UnknownAccount(quoted(account.unwrap_or_default()))
             }
             Some("UNKNOWN_ACCESS_KEY") => RpcError::UnknownAccessKey,
             Some("UNKNOWN_TRANSACTION") => RpcError::UnknownTransaction,

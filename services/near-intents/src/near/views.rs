@@ -126,6 +126,11 @@ impl Contract {
         }
     }
 
+    /// Fails unless the contract answers a view call.
+    pub(crate) async fn probe(&self) -> Result<(), RpcError> {
+        self.view::<Value>("fee", "{}", None).await.map(drop)
+    }
+
     /// Simulates `execute_intents`. Returns the block at which it succeeds, or else the contract's
     /// reason as [`RpcError::Panic`].
     pub(crate) async fn simulate(

@@ -69,8 +69,13 @@ pub(super) async fn connect(
     let contract = Contract::new(Rpc::new(endpoints)?, market.rules.contract.clone());
     contract.rpc.check_chain().await?;
     let (account, key) = (&credentials.account, credentials.wallet.public_key());
-    if contract.key_nonce(account, key).await == Err(RpcError::UnknownAccessKey) {
-        return Err(format!("{key} is not an access key of the account {account}").into());
+    let (nonce, probed) = tokio::join!(contract.key_nonce(account, key), contract.probe());
+    if let Err(why @ (RpcError::UnknownAccount(_) | RpcError::Panic(_))) = probed {
+        return Err(format!("the configuration's `contract` is not a verifier: {why}").into());
+    }
+    if let Err(RpcError::UnknownAccessKey | RpcError::UnknownAccount(_)) = nonce {
+        let hint = "if the key belongs to another account, name that with --account";
+        return Err(format!("{key} is not an access key of the account {account}; {hint}").into());
     }
     Ok((contract, credentials))
 }

@@ -73,6 +73,8 @@ const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
 /// The most readings in progress, and the most that wait. Requesters repeat dropped requests.
 const MAX_READINGS: usize = 64;
 const MAX_WANTS: usize = 1000;
+/// How long the built-in market's relayer waits for the lease before it says so.
+const FUNDING_HINT_DELAY: Duration = Duration::from_secs(7);
 /// The most settlements that wait for a doubt to clear, beside those in flight.
 const MAX_PARKED: usize = 1000;
 /// How long a request for a reading may wait. By then the requester has repeated it or given up.
@@ -89,7 +91,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
             Some(link::connect(&market, &market.rpc, credentials).await?)
         }
     };
-    let network = node.join("relayer").await?;
+    let network = node.join(&market, "relayer").await?;
     let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
     council.group.when().online().await;
     let demo = ACCOUNTS.map(|who| crate::market::wallet(&node.network, who).account().clone());
@@ -107,6 +109,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         readings: JoinSet::new(),
         settlements: JoinSet::new(),
         in_flight: Arc::new(Semaphore::new(market.max_in_flight)),
+        is_active: false,
         leased: None,
     };
     drop(notices);
@@ -127,7 +130,11 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     } else {
         built_in::wait_for_upgrades(&council, &network).await?;
         relayer.built_in = Some(BuiltIn::new(accounts.clone()));
+        let mut hint_at = Some(Instant::now() + FUNDING_HINT_DELAY);
         while !built_in::is_funded(&council, &accounts).await? {
+            if hint_at.take_if(|at| *at <= Instant::now()).is_some() {
+                eprintln!("--fund takes effect once the active relayer is idle or stops");
+            }
             relayer.turn(true).await?;
         }
         println!("deposits are made");
@@ -177,6 +184,7 @@ struct Relayer {
     readings: JoinSet<Hash>,
     settlements: JoinSet<Result<Hash, Failure>>,
     in_flight: Arc<Semaphore>,
+    is_active: bool,
     /// When this relayer last asked for the lease.
     leased: Option<Instant>,
 }
@@ -189,6 +197,9 @@ impl Relayer {
         let overview = self.council.overview(max).await?;
         self.wants.retain(|(.., at)| at.elapsed() < WANT_TIMEOUT);
         let is_active = overview.last_relayer == Some(self.me);
+        if std::mem::replace(&mut self.is_active, is_active) != is_active {
+            println!("{}", if is_active { "is active" } else { "stands by" });
+        }
         let is_reported = (overview.chain.as_ref()).is_some_and(|it| it.trouble.is_some());
         let has_work = needs_lease
             || overview.last_relayer.is_none()
