@@ -9,7 +9,7 @@ use {
     std::{
         env,
         fs::{self, File, OpenOptions},
-        io::{BufRead, BufReader},
+        io::{self, BufRead, BufReader},
         path::Path,
         process::Stdio,
         thread,
@@ -26,6 +26,14 @@ const TEST: &str = "full_disk_allows_reads_and_reopening_and_writes_resume_with_
 /// Environment variable that tells a child process either to mount the small file system, or to
 /// write the entry of `LOADS` with the given index. It is unset in the parent.
 const ROLE: &str = "MOSAIK_FULL_DISK";
+/// Environment variable that tells a writer how many batches it may add to each group.
+const BATCHES: &str = "MOSAIK_FULL_DISK_BATCHES";
+/// The most payload that is written before the disk is filled. A writer can fill the whole disk
+/// in the time that a busy machine takes to kill it, and then no space could be freed.
+const EARLY_BYTES: u64 = 12_000_000;
+/// Holds the largest load's journal (16 MiB), its early writes (about 21), the room for its later
+/// writes (39), and a whole reserve (36), without which writes do not resume.
+const DISK_MEBIBYTES: u32 = 128;
 
 #[derive(Clone, Copy, Debug)]
 struct Load {
@@ -103,8 +111,9 @@ impl Load {
         }
     }
 
-    /// Writes forever, printing each acknowledged batch, and `full` for each refused one.
-    fn write(self, directory: &Path) {
+    /// Adds `batches` to each group, printing each acknowledged batch, and `full` for each refused
+    /// one. Then waits to be killed.
+    fn write(self, directory: &Path, batches: u64) {
         const THREADS: u64 = 8;
         let store = self.open(directory).expect("opens");
         thread::scope(|scope| {
@@ -115,7 +124,7 @@ impl Load {
                     let mut lasts: Vec<(u64, u64)> = groups
                         .map(|group| (group, self.read(&mut store, group).expect("read")))
                         .collect();
-                    loop {
+                    for _ in 0..batches {
                         for (group, last) in &mut lasts {
                             self.write_next(&mut store, *group, *last);
                             *last += 1;
@@ -125,6 +134,7 @@ impl Load {
                 });
             }
         });
+        io::read_to_string(io::stdin()).expect("read");
     }
 
     fn write_next(self, store: &mut DiskStore, group: u64, last: u64) {
@@ -138,10 +148,13 @@ impl Load {
 }
 
 /// Kills a writer process after it has printed `enough` lines that start with `what`, and records
-/// its progress in `acknowledged`.
-fn write_and_kill(load: usize, what: &str, enough: usize, acknowledged: &mut [u64]) {
+/// its progress in `acknowledged`. The writer adds at most `batches` to each group.
+fn write_and_kill(load: usize, batches: u64, what: &str, enough: usize, acknowledged: &mut [u64]) {
     let mut command = test_command(None, TEST);
     command.env(ROLE, load.to_string()).stdout(Stdio::piped());
+    command
+        .env(BATCHES, batches.to_string())
+        .stdin(Stdio::piped());
     let mut writer = ChildGuard::spawn(&mut command);
     let output = BufReader::new(writer.stdout.take().expect("piped"));
     let mut heard = 0;
@@ -166,7 +179,8 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     let mut acknowledged = vec![0; load.groups as usize];
 
     // Kill the writer while some commits are only in its journal, then use up all free space.
-    write_and_kill(number, "0 ", 10, &mut acknowledged);
+    let batches = EARLY_BYTES / load.groups / load.payload_bytes.max(1_000) as u64;
+    write_and_kill(number, batches, "0 ", 10, &mut acknowledged);
     fs::remove_file(store.join("reserve")).expect("the reserve file exists");
     let filled = fill(&filler);
     match load.open(&store) {
@@ -190,7 +204,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     drop(file);
     fill(&filler);
     free(&filler, room);
-    write_and_kill(number, "full", 20, &mut acknowledged);
+    write_and_kill(number, u64::MAX, "full", 20, &mut acknowledged);
     fill(&filler);
     let mut opened = load.open(&store).expect("the reserve lets the store open");
     load.check(&mut opened, &acknowledged);
@@ -204,7 +218,11 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     let last = load.read(&mut opened, 0).expect("read");
     while let Err(error) = opened.write(load.batch(0, last + 1)) {
         assert!(matches!(error, StoreError::NoSpace { .. }), "{error}");
-        assert!(Instant::now() < deadline, "writes did not resume: {load:?}");
+        let lacks = opened.shortage();
+        assert!(
+            Instant::now() < deadline,
+            "writes did not resume: {load:?}, {lacks:?}"
+        );
         // Writes fail immediately until the store's periodic check finds free space.
         thread::yield_now();
     }
@@ -226,8 +244,11 @@ fn full_disk_allows_reads_and_reopening_and_writes_resume_with_space() {
                 println!("{load:?} took {:?}", began.elapsed());
             }
         }
-        Ok(load) => LOADS[load.parse::<usize>().expect("a load")].write(&disk.join("store")),
-        Err(_) => small_disk::run_test(TEST, 96, (ROLE, "disk")),
+        Ok(load) => {
+            let batches = env::var(BATCHES).expect("set").parse().expect("a number");
+            LOADS[load.parse::<usize>().expect("a load")].write(&disk.join("store"), batches);
+        }
+        Err(_) => small_disk::run_test(TEST, DISK_MEBIBYTES, (ROLE, "disk")),
     }
 }
 
