@@ -1,50 +1,31 @@
 //! Tests the gateway with generic HTTP and WebSocket clients.
 
-mod service;
-
 use {
-    hyper::header::HeaderName,
-    mosaik::futures::{SinkExt, StreamExt},
-    near_intents_core::{Hash, Nep413, Nonce, Wallet},
-    serde_json::{Value, json},
-    service::{KEYS, Service, until},
-    std::{
-        collections::HashMap,
-        time::{Duration, SystemTime},
+    crate::{
+        account::{Account, NEAR, USDC, diff},
+        client::{Client, KEYS},
+        http,
+        market::{self, Market},
+        nodes::until,
     },
+    mosaik::futures::{SinkExt, StreamExt},
+    near_intents_core::{Hash, Nonce},
+    serde_json::{Value, json},
     testkit::seconds,
-    tokio::net::TcpStream,
-    tokio_websockets::{ClientBuilder, CloseCode, MaybeTlsStream, Message, WebSocketStream},
+    tokio_websockets::{CloseCode, Message},
 };
 
-const USDC: &str = "nep141:17208628f84f5d6ad33f0da3bbbeb27ffcb398eac501a31bd6ad2011e36133a1";
-const NEAR: &str = "nep141:wrap.near";
 const MARKUP: &str = "<script>document.title='taken'</script>";
 
-/// Signs a trade and returns it in the JSON form that clients send.
-fn sign(wallet: &Wallet, number: u8, changes: [(&str, i128); 2], memo: &str) -> Value {
-    let diff: HashMap<_, _> = changes
-        .into_iter()
-        .map(|(token, delta)| (token, delta.to_string()))
-        .collect();
-    let deadline = SystemTime::UNIX_EPOCH.elapsed().unwrap() + Duration::from_mins(2);
-    let message = json!({
-        "signer_id": wallet.account(),
-        "deadline": { "timestamp": deadline.as_secs() },
-        "intents": [{ "intent": "token_diff", "diff": diff, "memo": memo }],
-    });
-    let signed = wallet.sign_message(Nep413 {
-        message: message.to_string(),
-        nonce: Nonce([number; 32]),
-        recipient: "intents.near".to_owned(),
-        callback_url: None,
-    });
-    serde_json::from_str(&signed.to_json()).unwrap()
+fn sign(account: &Account, number: u8, changes: [(&str, i128); 2], memo: &str) -> Value {
+    let mut intent = diff(changes);
+    intent["memo"] = json!(memo);
+    account.sign(Nonce([number; 32]), &[intent])
 }
 
 /// Runs a solver that offers 0.4 NEAR per USDC, and returns its first two settlement notifications.
-async fn solve(address: String, wallet: Wallet) -> [Value; 2] {
-    let mut socket = connect(&address).await;
+async fn solve(client: Client, solver: Account) -> [Value; 2] {
+    let mut socket = client.connect().await;
     for (id, topic) in ["quote", "quote_status"].into_iter().enumerate() {
         let subscribe =
             json!({ "jsonrpc": "2.0", "id": id, "method": "subscribe", "params": [topic] });
@@ -79,7 +60,7 @@ async fn solve(address: String, wallet: Wallet) -> [Value; 2] {
         let response = json!({ "jsonrpc": "2.0", "id": "q", "method": "quote_response", "params": [{
             "quote_id": data["quote_id"],
             "quote_output": { "amount_out": gives.to_string() },
-            "signed_data": sign(&wallet, number, [(USDC, takes), (NEAR, -gives)], ""),
+            "signed_data": sign(&solver, number, [(USDC, takes), (NEAR, -gives)], ""),
         }] });
         socket
             .send(Message::text(response.to_string()))
@@ -89,23 +70,15 @@ async fn solve(address: String, wallet: Wallet) -> [Value; 2] {
     panic!("the gateway disconnected the solver");
 }
 
-async fn connect(address: &str) -> WebSocketStream<MaybeTlsStream<TcpStream>> {
-    let uri = format!("ws://{address}/ws?events=event").parse().unwrap();
-    let client = ClientBuilder::from_uri(uri);
-    let key = HeaderName::from_static("x-api-key");
-    let client = client.add_header(key, KEYS[0].parse().unwrap()).unwrap();
-    client.connect().await.unwrap().0
-}
-
 struct Trade {
     quote: Value,
     signed: Value,
-    intent: Value,
+    intent: Hash,
 }
 
 impl Trade {
     /// Sells 5 USDC at the best quoted price.
-    fn make(service: &Service, user: &Wallet, number: u8) -> Self {
+    fn make(client: &Client, user: &Account, number: u8) -> Self {
         let asked = json!([{
             "defuse_asset_identifier_in": USDC,
             "defuse_asset_identifier_out": NEAR,
@@ -114,8 +87,8 @@ impl Trade {
             "min_wait_ms": 0,
         }]);
         // Retry until there is a quote, because the solver may not have subscribed yet.
-        let quote = until(|| {
-            let mut quotes = service.call("quote", &asked);
+        let quote = until("a quote", || {
+            let mut quotes = client.call("quote", &asked);
             quotes.is_array().then(|| quotes[0].take())
         });
         let amount = |name: &str| quote[name].as_str().unwrap().parse::<i128>().unwrap();
@@ -123,50 +96,53 @@ impl Trade {
         let changes = [(USDC, -amount("amount_in")), (NEAR, amount("amount_out"))];
         let signed = sign(user, number, changes, "for fun");
         let published = json!([{ "signed_data": signed, "quote_hashes": [quote["quote_hash"]] }]);
-        let mut answer = service.call("publish_intent", &published);
+        let answer = client.call("publish_intent", &published);
         assert_eq!(answer["status"], "OK", "{answer}");
-        let intent = answer["intent_hash"].take();
+        let intent = answer["intent_hash"].as_str().unwrap().parse().unwrap();
         Self {
             quote,
             signed,
             intent,
         }
     }
-
-    /// Waits for settlement, and returns the transaction hash.
-    fn settled(&self, service: &Service) -> Value {
-        until(|| {
-            let mut status = service.call("get_status", &json!([{ "intent_hash": self.intent }]));
-            (status["status"] == "SETTLED").then(|| status["data"]["hash"].take())
-        })
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wallet_and_a_solver_of_the_relay_trade_through_the_gateway() {
-    let (user, solver) = (Wallet::from_secret(&[1; 32]), Wallet::from_secret(&[2; 32]));
-    let mut service = Service::start();
-    let accounts = [user.account(), solver.account()];
-    let relayer = service.start_relayer(accounts);
-    let solving = tokio::spawn(solve(service.address.clone(), solver.clone()));
+    let accounts = [1, 2].map(Account::implicit);
+    let [user, solver] = accounts.clone();
+    let mut market = Market::new(&market::network("gateway"));
+    market.start_auctioneers("");
+    let client = market.start_gateway("", 100);
+    market.start_own_chain("first relayer", &accounts);
+    let solving = tokio::spawn(solve(client.clone(), solver));
 
-    let first = Trade::make(&service, &user, 100);
-    let transaction = first.settled(&service);
-    // The mock verifier uses the settlement id as the transaction hash.
-    let path = format!("/settlements/{}", transaction.as_str().unwrap());
-    let (status, batch) = service.get(&path);
-    assert_eq!((status, &batch[0]), (200, &first.signed));
-    assert_eq!(batch.as_array().unwrap().len(), 2);
+    let first = Trade::make(&client, &user, 100);
+    let transaction = client.settled(first.intent);
+    let id = until("the page to show the settlement", || {
+        let mut settlement = client.get("/state")["settlements"][0].clone();
+        (settlement["detail"] == json!(transaction)).then(|| settlement["id"].take())
+    });
+    let path = format!("/settlements/{}", id.as_str().unwrap());
+    let batch = client.get(&path);
+    assert_eq!(
+        (batch.as_array().unwrap().len(), &batch[0]),
+        (2, &first.signed)
+    );
+    assert_eq!(
+        client.get(&format!("{path}/arguments")),
+        json!({ "signed": batch })
+    );
 
-    too_long_a_message_ends_a_connection_with_a_reason(&service.address).await;
+    too_long_a_message_ends_a_connection_with_a_reason(&client).await;
 
     // Another relayer takes over from one that dies.
-    service.start_relayer(accounts);
-    service.kill(relayer);
-    let second = Trade::make(&service, &user, 101);
-    what_is_wrong_is_refused_and_disturbs_nothing(&service);
-    markup_stays_text(&service, &user);
-    let transactions = [transaction, second.settled(&service)];
+    market.start_own_chain("second relayer", &accounts);
+    market.nodes.kill("first relayer");
+    let second = Trade::make(&client, &user, 101);
+    what_is_wrong_is_refused_and_disturbs_nothing(&client);
+    markup_stays_text(&client, &user);
+    let transactions = [transaction, client.settled(second.intent)];
 
     let told = tokio::time::timeout(seconds(60), solving).await;
     for ((told, trade), transaction) in told
@@ -177,13 +153,13 @@ async fn a_wallet_and_a_solver_of_the_relay_trade_through_the_gateway() {
         .zip(transactions)
     {
         assert_eq!(told["quote_hash"], trade.quote["quote_hash"]);
-        assert_eq!(told["intent_hash"], trade.intent);
-        assert_eq!(told["tx_hash"], transaction);
+        assert_eq!(told["intent_hash"], json!(trade.intent));
+        assert_eq!(told["tx_hash"], json!(transaction));
     }
 }
 
-async fn too_long_a_message_ends_a_connection_with_a_reason(address: &str) {
-    let mut socket = connect(address).await;
+async fn too_long_a_message_ends_a_connection_with_a_reason(client: &Client) {
+    let mut socket = client.connect().await;
     socket
         .send(Message::text("x".repeat(70_000)))
         .await
@@ -193,12 +169,12 @@ async fn too_long_a_message_ends_a_connection_with_a_reason(address: &str) {
     assert_eq!(code, CloseCode::MESSAGE_TOO_BIG);
 }
 
-fn what_is_wrong_is_refused_and_disturbs_nothing(service: &Service) {
-    let json = "content-type: application/json\r\n";
+fn what_is_wrong_is_refused_and_disturbs_nothing(client: &Client) {
+    let json = http::JSON;
     let key = format!("x-api-key: {}\r\n", KEYS[0]);
     let code = |answer: &Value| answer["error"]["code"].as_i64();
     let status = |method: &str, path: &str, headers: &str, body: &str| {
-        let (status, answer) = service.request(method, path, headers, body);
+        let (status, answer) = client.request(method, path, headers, body);
         assert!(code(&answer).is_some(), "{method} {path}: {answer}");
         status
     };
@@ -216,12 +192,13 @@ fn what_is_wrong_is_refused_and_disturbs_nothing(service: &Service) {
     assert_eq!(status("GET", "/ws", &key, ""), 426);
     assert_eq!(status("GET", "/secrets", &key, ""), 404);
     assert_eq!(status("GET", "/settlements/1", &key, ""), 404);
+    assert_eq!(status("GET", "/settlements/1/arguments", &key, ""), 404);
     let elsewhere = format!("{both}origin: https://evil.example\r\n");
     assert_eq!(status("POST", "/rpc", &elsewhere, "{}"), 403);
     assert_eq!(status("POST", "/rpc", &both, "{"), 200);
 
     let batch = json!([{ "jsonrpc": "2.0", "id": 1, "method": "steal" }, 7]).to_string();
-    let (_, answers) = service.request("POST", "/rpc", &both, &batch);
+    let (_, answers) = client.request("POST", "/rpc", &both, &batch);
     assert_eq!(
         (code(&answers[0]), code(&answers[1])),
         (Some(-32601), Some(-32600))
@@ -231,25 +208,29 @@ fn what_is_wrong_is_refused_and_disturbs_nothing(service: &Service) {
     let greedy = format!("{json}x-api-key: {}\r\n", KEYS[1]);
     let one = json!({ "jsonrpc": "2.0", "id": 1, "method": "steal" });
     let batch = json!(vec![one; 20]).to_string();
-    until(|| {
+    until("the rate limit", || {
         // The batch uses up most of the token bucket, so a following request is soon refused.
-        service.request("POST", "/rpc", &greedy, &batch);
-        let (status, answer) = service.request("POST", "/rpc", &greedy, "{}");
+        client.request("POST", "/rpc", &greedy, &batch);
+        let (status, answer) = client.request("POST", "/rpc", &greedy, "{}");
         (status == 429).then(|| assert_eq!(code(&answer), Some(-32002)))
     });
     let hash = json!([{ "intent_hash": Hash([0; 32]) }]);
-    let status = service.call("get_status", &hash);
+    let status = client.call("get_status", &hash);
     assert_eq!(status["status"], "NOT_FOUND_OR_NOT_VALID");
 }
 
 /// Checks that user-supplied markup is served only as data, under a content security policy.
-fn markup_stays_text(service: &Service, user: &Wallet) {
+fn markup_stays_text(client: &Client, user: &Account) {
     let signed = sign(user, 102, [(USDC, -1_000_000), (NEAR, 1)], MARKUP);
-    let answer = service.call("publish_intent", &json!([{ "signed_data": signed }]));
+    let answer = client.call("publish_intent", &json!([{ "signed_data": signed }]));
     assert_eq!(answer["status"], "OK", "{answer}");
-    let (_, state) = service.get("/state");
-    let open = state["open"].as_array().unwrap();
-    assert!(open.iter().any(|open| open["memo"] == MARKUP), "{open:?}");
+    let state = until("the page to show the intent", || {
+        let state = client.get("/state");
+        let open = state["open"].as_array().unwrap();
+        open.iter()
+            .any(|open| open["memo"] == MARKUP)
+            .then_some(state)
+    });
     let roles: Vec<_> = state["nodes"]
         .as_array()
         .unwrap()
@@ -262,7 +243,7 @@ fn markup_stays_text(service: &Service, user: &Wallet) {
         "{roles:?}"
     );
 
-    let page = service.raw("GET", "/", "", "");
+    let page = http::send(&client.address, "GET", "/", "", "").unwrap();
     let head = page.split("\r\n\r\n").next().unwrap();
     assert!(
         head.contains("default-src 'none'; script-src 'self'"),

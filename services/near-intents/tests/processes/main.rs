@@ -1,0 +1,15 @@
+//! Tests the service with one process per node.
+
+mod account;
+mod chain;
+mod client;
+mod http;
+mod market;
+mod nodes;
+mod proxy;
+
+mod changes;
+mod gateway;
+mod kills;
+mod neighbours;
+mod outages;

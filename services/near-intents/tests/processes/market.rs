@@ -1,0 +1,111 @@
+//! [`Market`]: starts the auctioneers, the gateway and the relayers of one market.
+
+use {
+    crate::{
+        account::Account,
+        chain::Chain,
+        client::{Client, KEYS},
+        nodes::{Nodes, until},
+    },
+    std::fs,
+    testkit::TempDir,
+};
+
+pub(crate) const AUCTIONEERS: [&str; 3] = ["0", "1", "2"];
+
+pub(crate) struct Market {
+    pub(crate) nodes: Nodes,
+    network: String,
+    /// The settings of `--config`, without the RPC endpoints.
+    config: Option<String>,
+    /// Holds each auctioneer's data under its name.
+    pub(crate) directory: TempDir,
+}
+
+impl Market {
+    /// Prepares a market without `--config`.
+    pub(crate) fn new(network: &str) -> Self {
+        Self {
+            nodes: Nodes::new(),
+            network: network.to_owned(),
+            config: None,
+            directory: TempDir::new("market"),
+        }
+    }
+
+    /// Prepares a market with `--config`, in a network that only this test uses.
+    pub(crate) fn configured(test: &str, name: &str, chain_id: &str) -> Self {
+        let config = format!(
+            "name = {name:?}\nchain_id = {chain_id:?}\ncontract = \"intents.near\"\n\
+             rpc_timeout_ms = 1000\nmax_in_flight = 64\nwindow_ms = 300\n"
+        );
+        let mut market = Self::new(&network(test));
+        market.config = Some(config);
+        market
+    }
+
+    /// Starts a node. Only a relayer uses `rpc`.
+    pub(crate) fn start(&mut self, name: &str, role: &str, rpc: &str, options: &[String]) {
+        let mut arguments = vec![role.to_owned(), self.network.clone()];
+        if let Some(config) = &self.config {
+            let file = self.directory.file(format!("{name}.toml"));
+            fs::write(&file, format!("{config}rpc = [\"http://{rpc}\"]\n")).unwrap();
+            arguments.push(format!("--config={}", file.display()));
+        }
+        arguments.extend_from_slice(options);
+        self.nodes.start(name, &arguments);
+    }
+
+    pub(crate) fn start_auctioneers(&mut self, rpc: &str) {
+        for name in AUCTIONEERS {
+            let data = format!("--data-dir={}", self.directory.file(name).display());
+            self.start(name, "auctioneer", rpc, &[data]);
+        }
+    }
+
+    /// Starts the gateway, which admits `rate` requests per second from each client.
+    pub(crate) fn start_gateway(&mut self, rpc: &str, rate: u32) -> Client {
+        let keys = self.directory.file("keys");
+        fs::write(&keys, KEYS.join("\n")).unwrap();
+        let options = [
+            "--listen=127.0.0.1:0".to_owned(),
+            format!("--api-keys={}", keys.display()),
+            format!("--rate={rate}"),
+        ];
+        self.start("gateway", "gateway", rpc, &options);
+        let address = self.nodes.address("gateway");
+        Client { address }
+    }
+
+    /// Starts a relayer with a chain of its own, and waits until it has funded `accounts`.
+    pub(crate) fn start_own_chain(&mut self, name: &str, accounts: &[Account]) {
+        let funds = accounts.iter().map(|one| format!("--fund={}", one.id));
+        self.start(name, "relayer", "", &funds.collect::<Vec<_>>());
+        self.nodes.wait_for_line(name, "deposits are made");
+    }
+
+    /// Starts the auctioneers, a gateway, and a relayer that reaches `chain` at `rpc`.
+    pub(crate) fn open(&mut self, chain: &Chain, rpc: &str, relayer: usize) -> Client {
+        self.start_auctioneers(rpc);
+        self.start("relayer", "relayer", rpc, &[chain.credentials(relayer)]);
+        self.start_gateway(rpc, 100_000)
+    }
+
+    /// Returns the running auctioneer that was the last to become the leader.
+    pub(crate) fn leader(&self) -> &'static str {
+        let since = |name| Some((self.nodes.said(name, "leads")?.0, name));
+        until("a leader", || {
+            AUCTIONEERS.into_iter().filter_map(since).max()
+        })
+        .1
+    }
+
+    /// Returns the latest state that each auctioneer has printed.
+    pub(crate) fn states(&self) -> [Option<String>; 3] {
+        AUCTIONEERS.map(|name| Some(self.nodes.said(name, "commands: state")?.1))
+    }
+}
+
+pub(crate) fn network(test: &str) -> String {
+    format!("near-intents-{test}-{}", std::process::id())
+}
