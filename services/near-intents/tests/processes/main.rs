@@ -13,3 +13,4 @@ mod gateway;
 mod kills;
 mod neighbours;
 mod outages;
+mod released;

@@ -1,0 +1,125 @@
+//! Tests compatibility with the data of a released version.
+//!
+//! `fixtures/market-bc0eff1.txz` was written by commit `bc0eff1`, with `fixtures/write-market.rs`.
+
+use {
+    crate::{
+        account::{self, Account, FUNDS, NEAR, USDC, diff, transfer},
+        client::Client,
+        market::Market,
+        nodes::until,
+    },
+    near_intents_core::{
+        Auction, Fee, Salt,
+        auction::{Command, Config},
+    },
+    serde_json::Value,
+    std::{fs, path::Path, process},
+    testkit::TempDir,
+};
+
+const ARCHIVE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/fixtures/market-bc0eff1.txz"
+);
+const ETHER: &str = "nep141:eth.bridge.near";
+
+fn unpack(into: &Path, members: &[&str]) {
+    let mut tar = process::Command::new("tar");
+    let unpacked = tar
+        .args(["xf", ARCHIVE, "-C"])
+        .arg(into)
+        .args(members)
+        .status();
+    assert!(unpacked.unwrap().success());
+}
+
+/// Starts the auctioneers of a stored market, and returns it with `expected.json`.
+fn reopen(name: &str) -> (Market, Value) {
+    let mut market = Market::new(&format!("released-{name}"));
+    unpack(market.directory.path(), &["--strip-components=1", name]);
+    unpack(market.directory.path(), &["expected.json"]);
+    let expected = fs::read(market.directory.file("expected.json")).unwrap();
+    market.start_auctioneers("");
+    (market, serde_json::from_slice(&expected).unwrap())
+}
+
+#[test]
+fn a_released_snapshot_and_log_give_the_same_state_and_trading_continues() {
+    let (mut market, expected) = reopen("calm");
+    let state = expected["state"].as_str();
+    until("the state that the released version printed", || {
+        (market.states().iter().all(|one| one.as_deref() == state)).then_some(())
+    });
+    let client = market.start_gateway("", 100_000);
+    assert_trading_continues(&mut market, &client, &expected);
+}
+
+#[test]
+fn a_pending_intent_of_a_released_version_can_be_matched() {
+    let (mut market, expected) = reopen("busy");
+    let client = market.start_gateway("", 100_000);
+    assert_trading_continues(&mut market, &client, &expected);
+    let other_half = diff([(ETHER, -1_000_000), (USDC, 999_999)]);
+    client
+        .assert_settles(&Account::implicit(4).sign(account::nonce(Salt::default()), &[other_half]));
+    client.settled(account::parse(&expected["pending"]).hash());
+}
+
+fn assert_trading_continues(market: &mut Market, client: &Client, expected: &Value) {
+    let accounts = [1, 2, 3, 4].map(Account::implicit);
+    market.start_own_chain("relayer", &accounts);
+    let [settled, open] = ["settled", "open"].map(|name| expected[name].as_array().unwrap());
+    for signed in open {
+        client.settled(account::parse(signed).hash());
+    }
+    let sink = Account::named("sink");
+    for signed in settled.iter().chain(open) {
+        let payload = account::parse(signed).payload().clone();
+        let signer = accounts.iter().find(|one| one.id == payload.signer_id);
+        let again = signer
+            .unwrap()
+            .sign(payload.nonce, &[transfer(&sink, USDC, 1)]);
+        client.assert_refused(&again, "nonce was already used");
+    }
+    // The first two accounts have traded three times, and the first has given 500 four times.
+    for (account, token, balance) in [
+        (&accounts[0], USDC, FUNDS[0] - 3_000_000 - 2000),
+        (&accounts[0], NEAR, FUNDS[1] + 2_999_997),
+        (&accounts[1], USDC, FUNDS[0] + 2_999_997),
+        (&accounts[1], NEAR, FUNDS[1] - 3_000_000),
+        (&accounts[3], USDC, FUNDS[0]),
+    ] {
+        let spend = |amount| {
+            account.sign(
+                account::nonce(Salt::default()),
+                &[transfer(&sink, token, amount)],
+            )
+        };
+        client.assert_refused(&spend(balance + 1), "insufficient balance");
+        client.assert_settles(&spend(balance));
+    }
+}
+
+#[test]
+fn released_commands_lead_to_the_released_snapshot() {
+    let directory = TempDir::new("released");
+    unpack(directory.path(), &["commands", "snapshot"]);
+    let [commands, snapshot] =
+        ["commands", "snapshot"].map(|name| fs::read(directory.file(name)).unwrap());
+    let mut config = Config::new(
+        "intents.near".parse().unwrap(),
+        "fees.near".parse().unwrap(),
+    );
+    config.fee = Fee::from_pips(1).unwrap();
+    let (mut replayed, mut restored) = (Auction::new(config.clone()), Auction::new(config));
+    for (time_ms, command) in postcard::from_bytes::<Vec<(u64, Command)>>(&commands).unwrap() {
+        replayed.apply(time_ms, command);
+    }
+    restored.restore(&mut &snapshot[..]).unwrap();
+    for auction in [replayed, restored] {
+        let mut saved = Vec::new();
+        auction.save(&mut saved).unwrap();
+        assert!(saved == snapshot, "{auction:?}");
+    }
+}
