@@ -109,3 +109,33 @@ impl Open {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use {super::*, data_encoding::BASE64, mosaik::primitives::shape::Shape, std::sync::Arc};
+
+    /// Each type's name, and its `Shape::to_wire` at commit `bc0eff1` in base64.
+    const RELEASED: &str = include_str!("../tests/fixtures/shapes-bc0eff1.txt");
+
+    #[test]
+    fn released_programs_and_this_one_subscribe_to_each_other() {
+        for (name, shape) in [
+            ("Order", Shape::of::<Order>()),
+            ("Open", Shape::of::<Open>()),
+            ("Ask", Shape::of::<Ask>()),
+            ("Bid", Shape::of::<Bid>()),
+            ("Update", Shape::of::<Update>()),
+        ] {
+            let mut lines = RELEASED.lines().filter_map(|line| line.split_once(' '));
+            let (_, text) = lines.find(|(stored, _)| *stored == name).unwrap();
+            let released = Shape::from_wire(&BASE64.decode(text.as_bytes()).unwrap());
+            let (released, current) = (Arc::new(released.unwrap()), shape.unwrap());
+            if let Err(why) = released.reads(&current) {
+                panic!("a released program cannot read `{name}`: {why}");
+            }
+            if let Err(why) = current.reads(&released) {
+                panic!("a released program's `{name}` cannot be read: {why}");
+            }
+        }
+    }
+}
