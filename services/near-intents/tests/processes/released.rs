@@ -25,9 +25,15 @@ const ARCHIVE: &str = concat!(
 const ETHER: &str = "nep141:eth.bridge.near";
 
 fn unpack(into: &Path, members: &[&str]) {
-    let mut tar = process::Command::new("tar");
-    let unpacked = tar
-        .args(["xf", ARCHIVE, "-C"])
+    // `tar` would need the program `xz`, which not every machine has.
+    let (packed, archive) = (fs::read(ARCHIVE).unwrap(), into.join("market.tar"));
+    let mut bytes = Vec::new();
+    lzma_rs::xz_decompress(&mut packed.as_slice(), &mut bytes).unwrap();
+    fs::write(&archive, bytes).unwrap();
+    let unpacked = process::Command::new("tar")
+        .arg("xf")
+        .arg(archive)
+        .arg("-C")
         .arg(into)
         .args(members)
         .status();
