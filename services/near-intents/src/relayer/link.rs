@@ -116,7 +116,10 @@ impl Link {
 
     pub(super) fn note_refusal(&self, why: &str) {
         let why = format!("{} cannot send: {why}", self.credentials.account);
-        self.failures.add(&why);
+        // Not through `failures`, whose rate limit could drop the line that operators must see.
+        if self.is_healthy() {
+            eprintln!("{why}");
+        }
         self.health().refused = Some((Instant::now(), why));
     }
 

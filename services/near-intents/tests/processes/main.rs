@@ -13,4 +13,5 @@ mod gateway;
 mod kills;
 mod neighbours;
 mod outages;
+mod relayers;
 mod released;

@@ -44,12 +44,17 @@ impl Market {
         market
     }
 
-    /// Starts a node. Only a relayer uses `rpc`.
+    pub(crate) fn replace_in_config(&mut self, from: &str, to: &str) {
+        self.config = self.config.as_ref().map(|text| text.replace(from, to));
+    }
+
+    /// Starts a node. Only a relayer uses `rpc`, which lists addresses separated by spaces.
     pub(crate) fn start(&mut self, name: &str, role: &str, rpc: &str, options: &[String]) {
         let mut arguments = vec![role.to_owned(), self.network.clone()];
         if let Some(config) = &self.config {
             let file = self.directory.file(format!("{name}.toml"));
-            fs::write(&file, format!("{config}rpc = [\"http://{rpc}\"]\n")).unwrap();
+            let urls: Vec<_> = rpc.split(' ').map(|it| format!("http://{it}")).collect();
+            fs::write(&file, format!("{config}rpc = {urls:?}\n")).unwrap();
             arguments.push(format!("--config={}", file.display()));
         }
         arguments.extend_from_slice(options);
