@@ -70,7 +70,10 @@ impl Nodes {
 
     /// Like [`Self::start`], for a subcommand that takes no network name.
     pub(crate) fn spawn(&mut self, title: &str, arguments: &[&str]) -> Result<usize, Failure> {
+        // Killing and stopping nodes is part of the run, so warnings about it are noise.
+        let filter = std::env::var_os("RUST_LOG").unwrap_or_else(|| "mosaik=error".into());
         let mut child = Command::new(std::env::current_exe()?)
+            .env("RUST_LOG", filter)
             .arg("--attended")
             .args(arguments)
             .stdin(Stdio::piped())
