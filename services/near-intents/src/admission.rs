@@ -33,17 +33,13 @@ pub(crate) enum Read {
     IfRefused,
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("cannot read the chain: {0}")]
-pub(crate) struct Unreadable(String);
-
 /// Verifies a message's signature, and that the contract can parse it.
 pub(crate) fn verify(signed: Signed) -> Result<Verified, Refusal> {
     let verified = Verified::new(signed)?;
     verified.check_format().map(|()| verified)
 }
 
-/// Returns whether the auction would accept `proposal`. Fails with [`Unreadable`] if that depends
+/// Returns whether the auction would accept `proposal`. Fails if that depends
 /// on a chain that cannot be read.
 pub(crate) async fn check(
     council: &Council,
@@ -91,11 +87,17 @@ async fn want(council: &Council, needs: Needs, is_optional: bool) -> Result<(), 
         }
         let chain = council.overview(0).await?.chain;
         if let Some(why) = chain.and_then(|chain| chain.trouble) {
-            return Err(Unreadable(why).into());
+            return Err(unreadable(&why));
         }
     }
     if is_optional {
         return Ok(());
     }
-    Err(Unreadable(format!("no relayer answered within {timeout:?}")).into())
+    Err(unreadable(&format!(
+        "no relayer answered within {timeout:?}"
+    )))
+}
+
+fn unreadable(why: &str) -> Failure {
+    format!("cannot read the chain: {why}").into()
 }

@@ -1,29 +1,17 @@
-//! Reads files that contain secrets, in the encodings that text editors use.
+//! Reads secrets and settings, in the encodings that text editors use.
 
-use {crate::Failure, std::path::Path};
+use {crate::Failure, mosaik::primitives::text, std::path::Path};
 
 /// Reads a UTF-8 file, or a UTF-16 file with a byte-order mark. The mark is stripped, so that the
 /// secret does not depend on the editor that saved it.
 pub(crate) fn read(what: &str, file: &Path) -> Result<String, Failure> {
     let describe = |why: String| format!("{what} in {}: {why}", file.display());
     let bytes = std::fs::read(file).map_err(|why| describe(why.to_string()))?;
-    Ok(decode(bytes).ok_or_else(|| describe("not valid UTF-8 or UTF-16".into()))?)
+    Ok(decode(&bytes).map_err(|why| describe(why.to_string()))?)
 }
 
-fn decode(bytes: Vec<u8>) -> Option<String> {
-    let order: fn([u8; 2]) -> u16 = match *bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => {
-            let text = String::from_utf8(bytes).ok()?;
-            return Some(mosaik::primitives::text::strip_bom(&text).to_owned());
-        }
-    };
-    let (units, []) = bytes[2..].as_chunks() else {
-        return None;
-    };
-    let units: Vec<u16> = units.iter().map(|unit| order(*unit)).collect();
-    String::from_utf16(&units).ok()
+fn decode(bytes: &[u8]) -> Result<String, text::InvalidText> {
+    text::decode(bytes).map(|text| text::strip_bom(&text).to_owned())
 }
 
 #[cfg(test)]
@@ -41,10 +29,10 @@ mod tests {
             marked().flat_map(u16::to_be_bytes).collect(),
         ];
         for bytes in saved {
-            assert_eq!(decode(bytes).as_deref(), Some(text));
+            assert_eq!(decode(&bytes).as_deref(), Ok(text));
         }
         for broken in [&b"s\xe9same"[..], b"\xff\xfes", b"\xff\xfe\x00\xd8"] {
-            assert_eq!(decode(broken.to_vec()), None);
+            assert!(decode(broken).is_err());
         }
     }
 }

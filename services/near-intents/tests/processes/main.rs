@@ -11,6 +11,7 @@ mod proxy;
 mod changes;
 mod gateway;
 mod kills;
+mod mistakes;
 mod neighbours;
 mod outages;
 mod relayers;

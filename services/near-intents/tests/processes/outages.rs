@@ -1,4 +1,4 @@
-//! Tests a chain that is unreachable, limits its callers, or is the wrong one.
+//! Tests a chain that is unreachable or limits its callers.
 
 use {
     crate::{
@@ -79,19 +79,4 @@ fn assert_outage_is_reported(client: &Client, signed: &Value) {
         "{message}"
     );
     assert!(message.ends_with("; try again later"), "{message}");
-}
-
-#[test]
-fn a_relayer_refuses_a_chain_with_another_id() {
-    let chain = Chain::start(&[]);
-    let mut market = Market::configured("other-chain", "main", "mainnet");
-    market.start(
-        "relayer",
-        "relayer",
-        &chain.address,
-        &[chain.credentials(0)],
-    );
-    market.nodes.wait_for_failure("relayer");
-    let why = market.nodes.wait_for_line("relayer", "mainnet");
-    assert!(why.contains("simulated"), "{why}");
 }

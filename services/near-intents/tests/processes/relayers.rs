@@ -78,19 +78,3 @@ fn a_relayer_that_cannot_send_hands_over_and_then_leaves_the_log_alone() {
     });
     assert!(client.get("/state")["chain"]["trouble"].is_null());
 }
-
-#[test]
-fn a_relayer_refuses_a_contract_that_does_not_exist() {
-    let chain = Chain::start(&[]);
-    let mut market = Market::configured("other-contract", "main", "simulated");
-    market.replace_in_config("intents.near", "intent.near");
-    market.start(
-        "relayer",
-        "relayer",
-        &chain.address,
-        &[chain.credentials(0)],
-    );
-    market.nodes.wait_for_failure("relayer");
-    let why = market.nodes.wait_for_line("relayer", "`contract`");
-    assert!(why.contains("intent.near"), "{why}");
-}

@@ -1,0 +1,26 @@
+//! Tests that a node with an unsafe or wrong configuration exits and names the cause.
+
+use crate::{chain::Chain, market::Market};
+
+#[test]
+fn misconfigured_nodes_exit_with_the_cause() {
+    let chain = Chain::start(&[]);
+    let (key, north) = (vec![chain.credentials(0)], vec!["north".to_owned()]);
+    let other_chain = "serves the chain `simulated`, but `chain_id` is `mainnet`";
+    let no_contract = "`contract` is not a verifier: the chain has no account `intent.near`";
+    let (real, typo) = (("simulated", "mainnet"), ("intents.near", "intent.near"));
+    for (role, options, (from, to), cause) in [
+        ("relayer", key.clone(), real, other_chain),
+        ("relayer", key, typo, no_contract),
+        ("relayer", Vec::new(), real, "needs --credentials"),
+        ("auctioneer", Vec::new(), real, "needs --group-secret"),
+        ("solver", north, real, "only on a simulated chain"),
+        ("user", Vec::new(), real, "only on a simulated chain"),
+    ] {
+        let mut market = Market::configured("mistakes", "main", "simulated");
+        market.replace_in_config(from, to);
+        market.start(role, role, &chain.address, &options);
+        market.nodes.wait_for_failure(role);
+        market.nodes.wait_for_line(role, cause);
+    }
+}
