@@ -67,6 +67,7 @@ impl Verified {
     pub fn check_format(&self) -> Result<(), Refusal> {
         format::check(self.0.signed.text())?;
         match &self.0.signed {
+            #[cfg(feature = "chain")]
             Signed::TonConnect(message)
                 if message.timestamp > self.0.payload.deadline.to_millis() / 1000 =>
             {
@@ -153,6 +154,7 @@ impl Verified {
     ///
     /// A log written by that release replays to the same state only if such messages stay refused.
     pub fn unknown_to_first_release(&self) -> Option<&'static str> {
+        #[cfg(feature = "chain")]
         match self.0.signed {
             Signed::WebAuthn(_) => return Some("webauthn"),
             Signed::TonConnect(_) => return Some("ton_connect"),
@@ -209,7 +211,9 @@ enum Stored<'s> {
     Tip191(Cow<'s, str>, PublicKey, Signature),
     RawEd25519(Cow<'s, str>, PublicKey, Signature),
     Sep53(Cow<'s, str>, PublicKey, Signature),
+    #[cfg(feature = "chain")]
     WebAuthn(Cow<'s, WebAuthn>),
+    #[cfg(feature = "chain")]
     TonConnect {
         address: TonAddress,
         domain: Cow<'s, str>,
@@ -246,7 +250,9 @@ impl Serialize for Verified {
             Signed::Sep53 {
                 payload, signature, ..
             } => Stored::Sep53(payload.into(), key, *signature),
+            #[cfg(feature = "chain")]
             Signed::WebAuthn(assertion) => Stored::WebAuthn(Cow::Borrowed(assertion)),
+            #[cfg(feature = "chain")]
             Signed::TonConnect(message) => Stored::TonConnect {
                 address: message.address,
                 domain: (&message.domain).into(),
@@ -322,10 +328,12 @@ impl<'de> Deserialize<'de> for Verified {
                     public_key,
                 )
             }
+            #[cfg(feature = "chain")]
             Stored::WebAuthn(assertion) => {
                 let key = assertion.public_key;
                 (Signed::WebAuthn(assertion.into_owned()), key)
             }
+            #[cfg(feature = "chain")]
             Stored::TonConnect {
                 address,
                 domain,

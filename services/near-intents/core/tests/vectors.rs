@@ -74,6 +74,7 @@ fn a_changed_message_is_refused() {
             | Signed::Sep53 { payload, .. } => payload.push(' '),
             Signed::WebAuthn(message) => message.payload.push(' '),
             Signed::TonConnect(message) => message.payload.push(' '),
+            other => panic!("this test cannot change {other:?}"),
         }
         match Verified::new(signed) {
             Err(why) => assert!(matches!(

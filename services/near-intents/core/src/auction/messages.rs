@@ -15,6 +15,7 @@ use {
 
 /// An input to the auction. Every command is safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "chain", non_exhaustive)]
 pub enum Command {
     /// Only advances the clock; see [`Auction::next_tick_ms`](super::Auction::next_tick_ms).
     Tick,
@@ -56,6 +57,7 @@ pub enum Command {
         relayer: Hash,
     },
     /// Submits messages that execute in this order, all or none.
+    #[cfg(feature = "chain")]
     PublishBatch {
         /// The messages. They may have different signers.
         messages: Vec<Verified>,
@@ -63,6 +65,7 @@ pub enum Command {
         terms: Terms,
     },
     /// Reads from the chain, or tracks a settlement on it.
+    #[cfg(feature = "chain")]
     Chain(ChainCommand),
 }
 

@@ -119,11 +119,13 @@ impl Auction {
             Command::Ask(request) => self.ask(request),
             Command::Quote { subject, signed } => self.quote(subject, signed),
             Command::Publish { signed, terms } => self.publish(vec![signed], terms),
+            #[cfg(feature = "chain")]
             Command::PublishBatch { messages, terms } => self.publish(messages, terms),
             Command::Observe { .. } | Command::Report { .. } if self.state.chain.is_some() => {
                 let why = Refusal::Unsupported("reports without a block height".into());
                 self.refuse(Hash::default(), why);
             }
+            #[cfg(feature = "chain")]
             Command::Chain(command) => self.apply_chain(command),
             Command::Observe { position, news } => self.observe(position, news),
             Command::Report {
