@@ -8,6 +8,7 @@ mod args;
 mod commands;
 mod demo;
 mod failure;
+mod inspection;
 mod io;
 mod names;
 mod session;

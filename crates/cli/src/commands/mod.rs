@@ -5,18 +5,24 @@ pub(crate) mod attest;
 pub(crate) mod beacon;
 pub(crate) mod call;
 pub(crate) mod completions;
+pub(crate) mod dashboard;
 pub(crate) mod deployments;
 pub(crate) mod dht;
 pub(crate) mod doctor;
 pub(crate) mod group;
+pub(crate) mod id;
+pub(crate) mod inspect;
+pub(crate) mod lock;
 pub(crate) mod map;
 pub(crate) mod peers;
 pub(crate) mod publish;
+pub(crate) mod queue;
 #[cfg(feature = "relay")]
 pub(crate) mod relay;
 pub(crate) mod serve;
 pub(crate) mod subscribe;
 pub(crate) mod ticket;
+pub(crate) mod top;
 #[cfg(feature = "attest")]
 pub(crate) mod zone;
 
@@ -56,6 +62,15 @@ pub(crate) enum Command {
     /// Write the items of a stream to standard output.
     #[command(after_help = subscribe::HELP)]
     Sub(subscribe::SubArgs),
+    /// Show the problems, streams, functions and groups of running nodes.
+    #[command(after_help = inspect::HELP)]
+    Inspect(inspect::InspectArgs),
+    /// Watch running nodes in the terminal.
+    #[command(after_help = top::HELP)]
+    Top(top::TopArgs),
+    /// Watch running nodes in a browser, until interrupted.
+    #[command(after_help = dashboard::HELP)]
+    Dashboard(dashboard::DashboardArgs),
     /// List the nodes in a network and what they offer.
     Peers(peers::PeersArgs),
     /// List the deployments that the nodes in a network serve.
@@ -83,6 +98,12 @@ pub(crate) enum Command {
     /// Read, write and watch a map that all nodes of a network share.
     #[command(subcommand, after_help = map::HELP)]
     Map(map::MapCommand),
+    /// Run a command while holding a lock that all nodes of a network share.
+    #[command(after_help = lock::HELP)]
+    Lock(lock::LockArgs),
+    /// Add jobs to a queue that all nodes of a network share, and work on them.
+    #[command(after_help = queue::HELP)]
+    Queue(queue::QueueArgs),
     /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
     #[command(subcommand, after_help = group::HELP)]
     Group(group::GroupCommand),
@@ -94,6 +115,9 @@ pub(crate) enum Command {
     #[cfg(feature = "attest")]
     #[command(subcommand, after_help = zone::HELP)]
     Zone(zone::ZoneCommand),
+    /// Print the peer id of an identity, for example to issue a ticket to it.
+    #[command(after_help = id::HELP)]
+    Id(id::IdArgs),
     /// Issue and verify tickets, which admit peers.
     #[command(subcommand)]
     Ticket(ticket::TicketCommand),
@@ -105,7 +129,7 @@ pub(crate) enum Command {
 impl Command {
     /// Returns whether the command shows a full-screen view.
     pub(crate) fn draws(&self) -> bool {
-        matches!(self, Self::Demo(args) if args.draws())
+        matches!(self, Self::Top(_)) || matches!(self, Self::Demo(args) if args.draws())
     }
 }
 
@@ -114,6 +138,9 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Demo(args) => Box::pin(demo::run(args)).await,
         Command::Pub(args) => Box::pin(publish::run(args)).await,
         Command::Sub(args) => Box::pin(subscribe::run(args)).await,
+        Command::Inspect(args) => Box::pin(inspect::run(args)).await,
+        Command::Top(args) => Box::pin(top::run(args)).await,
+        Command::Dashboard(args) => Box::pin(dashboard::run(args)).await,
         Command::Peers(args) => Box::pin(peers::run(args)).await,
         Command::Deployments(args) => Box::pin(deployments::run(args)).await,
         Command::Doctor(args) => Box::pin(doctor::run(args)).await,
@@ -124,11 +151,14 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Call(args) => Box::pin(call::run(args)).await,
         Command::Serve(args) => Box::pin(serve::run(args)).await,
         Command::Map(command) => Box::pin(map::run(command)).await,
+        Command::Lock(args) => Box::pin(lock::run(args)).await,
+        Command::Queue(args) => Box::pin(queue::run(args)).await,
         Command::Group(command) => Box::pin(group::run(command)).await,
         #[cfg(feature = "attest")]
         Command::Attest(command) => Box::pin(attest::run(&command)).await,
         #[cfg(feature = "attest")]
         Command::Zone(command) => Box::pin(zone::run(command)).await,
+        Command::Id(args) => Box::pin(id::run(args)).await,
         Command::Ticket(command) => ticket::run(&command),
         Command::Completions(args) => completions::run(&args),
     }

@@ -1,27 +1,36 @@
 //! End-to-end tests of the command-line tool, using real processes on loopback.
 #![cfg(unix)]
 
+mod admission;
 #[cfg(feature = "attest")]
 mod collateral;
 #[cfg(feature = "relay")]
 mod company;
+mod dashboard;
 mod demo;
 mod deployments;
 mod failures;
 mod finding;
 mod functions;
 mod groups;
+mod inspect;
 mod lan;
 mod lifecycles;
+mod lock;
 mod map;
 mod pipes;
+mod planted;
 mod programs;
 #[cfg(feature = "relay")]
 mod proxy;
+mod queue;
 #[cfg(feature = "relay")]
 mod relay;
 mod suspended;
 mod tickets;
 mod tool;
+mod top;
+mod typed;
+mod typed_map;
 #[cfg(feature = "attest")]
 mod zones;

@@ -1,0 +1,10 @@
+//! Collects the nodes' reports and combines them into the [`Overview`] that `mosaik inspect`,
+//! `mosaik top` and `mosaik dashboard` show.
+
+pub(crate) mod overview;
+mod watcher;
+
+pub(crate) use {
+    overview::Overview,
+    watcher::{SourceArgs, Watcher},
+};
