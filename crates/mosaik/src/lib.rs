@@ -42,6 +42,7 @@ pub mod collections;
 pub mod declare;
 pub mod deployments;
 pub mod discovery;
+pub mod dynamic;
 mod ext;
 pub mod functions;
 #[cfg(fuzzing)]

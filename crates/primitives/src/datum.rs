@@ -4,6 +4,7 @@ use {
     crate::{
         codec::{DecodeError, EncodeError},
         digest::Digest,
+        dynamic::ValueError,
         encoding::{self, Unreadable},
         shape::Shape,
     },
@@ -74,6 +75,20 @@ pub trait Datum: Sized + Send + 'static {
     fn decode_from(writer: Option<&Shape>, bytes: &[u8]) -> Result<Self, Unreadable> {
         let _ = writer;
         Self::decode(bytes).map_err(Unreadable::new)
+    }
+
+    /// Encodes the value for a shape that was chosen at run time. Only dynamic values use it.
+    #[doc(hidden)]
+    fn encode_as(&self, shape: &Shape) -> Result<Bytes, ValueError> {
+        let _ = shape;
+        self.encode().map_err(ValueError::new)
+    }
+
+    /// Like `decode_from`, into the shape `reader` that was chosen at run time.
+    #[doc(hidden)]
+    fn decode_as(reader: &Shape, writer: &Shape, bytes: &[u8]) -> Result<Self, Unreadable> {
+        let _ = reader;
+        Self::decode_from(Some(writer), bytes)
     }
 
     /// Checks that this type can decode `bytes`, which it has just encoded.

@@ -7,6 +7,7 @@ pub mod backoff;
 pub mod codec;
 pub mod datum;
 mod digest;
+pub mod dynamic;
 mod encoding;
 mod fmt;
 pub mod iter;

@@ -14,6 +14,7 @@
 
 mod byte;
 mod compact;
+pub(crate) mod dynamic;
 mod named;
 mod reader;
 #[cfg(test)]
@@ -21,6 +22,7 @@ mod tests;
 mod tree;
 mod unknown;
 
+pub(crate) use reader::MAX_DEPTH;
 use {
     crate::{
         codec::{self, DecodeError, EncodeError},
@@ -232,12 +234,7 @@ pub(crate) fn why_refused<T: Serialize + DeserializeOwned>(value: &T) -> String 
 fn read<T: DeserializeOwned>(form: Form<'_>, bytes: &[u8]) -> Result<T, Unreadable> {
     let mut input = Input::new(bytes);
     let value = T::deserialize(Value::read(&mut input, form)?)?;
-    match input.left() {
-        0 => Ok(value),
-        left => Err(Unreadable::new(format_args!(
-            "{left} bytes follow the value"
-        ))),
-    }
+    input.end().map(|()| value)
 }
 
 /// Decodes a value from either encoding.

@@ -22,7 +22,7 @@ use {
     },
 };
 
-pub(super) const MAX_DEPTH: u16 = 256;
+pub(crate) const MAX_DEPTH: u16 = 256;
 /// The decoder visits at most this many values, plus [`STEPS_PER_BYTE`] per input byte.
 const STEPS: usize = 4_096;
 const STEPS_PER_BYTE: usize = 64;
@@ -46,7 +46,7 @@ impl Unreadable {
         }))
     }
 
-    fn within(mut self, name: &str) -> Self {
+    pub(super) fn within(mut self, name: &str) -> Self {
         // The name comes from a peer, so truncate it for the error message.
         self.0.path.push(name.chars().take(64).collect());
         self
@@ -102,6 +102,16 @@ impl<'de> Input<'de> {
 
     pub(super) const fn left(&self) -> usize {
         self.rest.len()
+    }
+
+    /// Fails if there are bytes left.
+    pub(super) fn end(&self) -> Result<()> {
+        match self.left() {
+            0 => Ok(()),
+            left => Err(Unreadable::new(format_args!(
+                "{left} bytes follow the value"
+            ))),
+        }
     }
 
     fn byte(&mut self) -> Result<u8> {

@@ -28,23 +28,41 @@ impl Mismatch {
 /// Decodes a producer's values as the consumer's type. `Reading::default()` assumes that
 /// the two types are the same.
 #[derive(Clone, Debug, Default)]
-pub struct Reading(Option<Arc<Shape>>);
+pub struct Reading {
+    /// The producer's shape, unless it has the consumer's layout.
+    writer: Option<Arc<Shape>>,
+    /// The consumer's shape, if it is known only at run time.
+    reader: Option<Arc<Shape>>,
+}
 
 impl Reading {
     /// Decodes values of the shape `writer` by name, even if [`Shape::reads`] rejects that shape.
     /// Only the values that do not fit then fail, such as those with an unknown variant.
     pub const fn by_name(writer: Arc<Shape>) -> Self {
-        Self(Some(writer))
+        Self {
+            writer: Some(writer),
+            reader: None,
+        }
+    }
+
+    /// Sets the consumer's shape, for a type that gets its shape at run time.
+    #[must_use]
+    pub fn into_shape(self, reader: Option<Arc<Shape>>) -> Self {
+        Self { reader, ..self }
     }
 
     /// Decodes a value sent by the producer.
     pub fn decode<D: Datum>(&self, bytes: &[u8]) -> Result<D, Unreadable> {
-        D::decode_from(self.0.as_deref(), bytes)
+        let writer = self.writer.as_deref();
+        match &self.reader {
+            None => D::decode_from(writer, bytes),
+            Some(reader) => D::decode_as(reader, writer.unwrap_or(reader), bytes),
+        }
     }
 
     /// Returns `true` if both types have the same layout, so that values need no translation.
     pub const fn is_direct(&self) -> bool {
-        self.0.is_none()
+        self.writer.is_none()
     }
 }
 
@@ -55,8 +73,8 @@ impl Shape {
     pub fn reads(&self, writer: &Arc<Self>) -> Result<Reading, Mismatch> {
         match self.compared_to(writer).differences {
             found if !found.is_empty() => Err(Mismatch(found)),
-            _ if self.is_laid_out_as(writer) => Ok(Reading(None)),
-            _ => Ok(Reading(Some(Arc::clone(writer)))),
+            _ if self.is_laid_out_as(writer) => Ok(Reading::default()),
+            _ => Ok(Reading::by_name(Arc::clone(writer))),
         }
     }
 
@@ -284,7 +302,7 @@ impl Field {
 }
 
 impl Shape {
-    fn is_octet(&self, id: Id) -> bool {
+    pub(crate) fn is_octet(&self, id: Id) -> bool {
         matches!(self.node(id), Node::Number(Number::U8))
     }
 

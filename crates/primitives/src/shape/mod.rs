@@ -9,14 +9,17 @@
 
 mod compare;
 mod dummy;
+mod node;
 mod probe;
 #[cfg(test)]
 mod tests;
+mod text;
 
 pub(crate) use probe::{Probed, probe};
 pub use {
     crate::encoding::{Stored, WouldErase},
     compare::{Mismatch, Reading},
+    node::{Field, Id, Node, Number, Record, Variant},
 };
 use {
     crate::{
@@ -26,76 +29,23 @@ use {
     bytes::Bytes,
     core::fmt,
     serde::{Deserialize, Serialize},
-    std::sync::Arc,
+    std::{collections::HashSet, sync::Arc},
 };
 
 /// Maximum size of an encoded shape in bytes. [`Shape::of`] returns `None` for larger shapes.
 pub const MAX_WIRE_BYTES: usize = 32 << 10;
 pub(crate) const MAX_NODES: usize = 4_096;
 
-/// The index of a node in a shape. The root is 0.
-pub(crate) type Id = u16;
-
-/// One type within a shape.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Node {
-    /// A self-describing or unknown type.
-    Any,
-    Unit,
-    Bool,
-    Number(Number),
-    Char,
-    Text,
-    Bytes,
-    Option(Id),
-    Seq(Id),
-    /// A fixed-size array: its length and element type.
-    Array(u32, Id),
-    Tuple(Vec<Id>),
-    Map(Id, Id),
-    Struct(Record),
-    Enum(Vec<Variant>),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Number {
-    I8,
-    I16,
-    I32,
-    I64,
-    I128,
-    U8,
-    U16,
-    U32,
-    U64,
-    U128,
-    F32,
-    F64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Record {
-    pub(crate) fields: Vec<Field>,
-    /// Whether unknown fields are rejected.
-    pub(crate) is_strict: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Field {
-    pub(crate) name: Box<str>,
-    pub(crate) aliases: Vec<Box<str>>,
-    pub(crate) of: Id,
-    /// Whether decoding fails if the field is missing.
-    pub(crate) is_required: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Variant {
-    pub(crate) name: Box<str>,
-    pub(crate) of: Option<Id>,
-}
+/// Why a shape could not be parsed or built.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ShapeError(String);
 
 /// The structure of a type's values.
+///
+/// Get one from a Rust type with [`Shape::of`], from text with `str::parse` (see
+/// [`Shape::to_text`]), or from its parts with [`Shape::from_nodes`]. `==` compares the nodes one by
+/// one. [`Shape::reads`] tells whether two types are compatible.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Shape {
     nodes: Vec<Node>,
@@ -112,6 +62,48 @@ impl Shape {
         D::shape()
     }
 
+    /// Builds a shape whose root is the first node.
+    ///
+    /// Fails if a node refers to a missing one, if a struct or enum repeats a name, or if there are
+    /// more than 4,096 nodes or [`MAX_WIRE_BYTES`].
+    pub fn from_nodes(nodes: Vec<Node>) -> Result<Self, ShapeError> {
+        let shape = Self { nodes };
+        if shape.nodes.len() > MAX_NODES || shape.to_wire().len() > MAX_WIRE_BYTES {
+            return Err(ShapeError("the type is too large".to_owned()));
+        }
+        if !shape.is_whole() {
+            return Err(ShapeError("a node of the type is missing".to_owned()));
+        }
+        for node in &shape.nodes {
+            let names: Vec<&Box<str>> = match node {
+                Node::Struct(record) => (record.fields.iter())
+                    .flat_map(|field| field.aliases.iter().chain([&field.name]))
+                    .collect(),
+                Node::Enum(variants) => variants.iter().map(|variant| &variant.name).collect(),
+                _ => continue,
+            };
+            let mut seen = HashSet::new();
+            if let Some(name) = names.into_iter().find(|name| !seen.insert(*name)) {
+                return Err(ShapeError(format!(
+                    "the name \"{}\" occurs twice",
+                    Shown(name)
+                )));
+            }
+        }
+        Ok(shape)
+    }
+
+    /// Returns the types within the shape, indexed by [`Id`]. The first is the root.
+    pub fn nodes(&self) -> &[Node] {
+        &self.nodes
+    }
+
+    fn is_whole(&self) -> bool {
+        let mut parts = self.nodes.iter().flat_map(Node::parts);
+        (1..=MAX_NODES).contains(&self.nodes.len())
+            && parts.all(|id| usize::from(id) < self.nodes.len())
+    }
+
     /// Encodes the shape, to send it to other nodes.
     pub fn to_wire(&self) -> Bytes {
         self.to_versioned().unwrap_or_default()
@@ -120,12 +112,7 @@ impl Shape {
     /// Decodes the output of [`Shape::to_wire`].
     pub fn from_wire(bytes: &[u8]) -> Result<Self, BoundedDecodeError> {
         let shape = Self::from_versioned(bytes, MAX_WIRE_BYTES)?;
-        let is_whole = (1..=MAX_NODES).contains(&shape.nodes.len())
-            && shape
-                .nodes
-                .iter()
-                .all(|node| Self::parts(node).all(|id| usize::from(id) < shape.nodes.len()));
-        if is_whole {
+        if shape.is_whole() {
             Ok(shape)
         } else {
             Err(DecodeError::DeserializeBadEncoding.into())
@@ -180,25 +167,6 @@ impl Shape {
             _ => &[],
         })
     }
-
-    fn parts(node: &Node) -> Box<dyn Iterator<Item = Id> + '_> {
-        match node {
-            Node::Any
-            | Node::Unit
-            | Node::Bool
-            | Node::Number(_)
-            | Node::Char
-            | Node::Text
-            | Node::Bytes => Box::new(core::iter::empty()),
-            Node::Option(of) | Node::Seq(of) | Node::Array(_, of) => {
-                Box::new(core::iter::once(*of))
-            }
-            Node::Tuple(of) => Box::new(of.iter().copied()),
-            Node::Map(key, value) => Box::new([*key, *value].into_iter()),
-            Node::Struct(record) => Box::new(record.fields.iter().map(|field| field.of)),
-            Node::Enum(variants) => Box::new(variants.iter().filter_map(|variant| variant.of)),
-        }
-    }
 }
 
 impl fmt::Display for Number {
@@ -226,7 +194,7 @@ const SHOWN_PARTS: usize = 12;
 const SHOWN_NAME: usize = 64;
 
 /// Displays a name truncated and escaped, because it may come from a peer.
-struct Shown<'s>(&'s str);
+pub(crate) struct Shown<'s>(pub(crate) &'s str);
 
 impl fmt::Display for Shown<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -235,14 +203,14 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
-struct Part<'s> {
+pub(crate) struct Part<'s> {
     shape: &'s Shape,
     id: Id,
     depth: usize,
 }
 
 impl Shape {
-    fn part(&self, id: Id) -> Part<'_> {
+    pub(crate) fn part(&self, id: Id) -> Part<'_> {
         Part {
             shape: self,
             id,

@@ -1,0 +1,161 @@
+//! [`Node`]: one type within a shape.
+
+use {
+    core::iter,
+    serde::{Deserialize, Serialize},
+};
+
+/// The index of a node in [`Shape::nodes`](super::Shape::nodes). The root is 0.
+pub type Id = u16;
+
+/// One type within a shape. It refers to its parts by index, so a type can contain itself.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Node {
+    /// A self-describing or unknown type.
+    Any,
+    /// `()` or a unit struct.
+    Unit,
+    /// A boolean.
+    Bool,
+    /// An integer or a float.
+    Number(Number),
+    /// A character.
+    Char,
+    /// A string.
+    Text,
+    /// A byte string, such as `Bytes`. A `Vec<u8>` is a sequence.
+    Bytes,
+    /// An `Option`.
+    Option(Id),
+    /// A sequence or set.
+    Seq(Id),
+    /// A fixed-size array, or a tuple whose elements have one type: its length and element type.
+    Array(u32, Id),
+    /// A tuple or tuple struct.
+    Tuple(Vec<Id>),
+    /// A map: its key type and its value type.
+    Map(Id, Id),
+    /// A struct with named fields.
+    Struct(Record),
+    /// An enum, with its variants in the order of their declaration.
+    Enum(Vec<Variant>),
+}
+
+/// One of Rust's number types. `usize` and `isize` count as 64 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each variant is named after its type")]
+pub enum Number {
+    I8,
+    I16,
+    I32,
+    I64,
+    I128,
+    U8,
+    U16,
+    U32,
+    U64,
+    U128,
+    F32,
+    F64,
+}
+
+/// The fields of a struct.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Record {
+    /// The fields, in the order of their declaration.
+    pub fields: Vec<Field>,
+    /// Whether unknown fields are rejected.
+    pub is_strict: bool,
+}
+
+/// A field of a struct.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Field {
+    /// The name under which the field is written.
+    pub name: Box<str>,
+    /// Other names under which the field is read.
+    pub aliases: Vec<Box<str>>,
+    /// The field's type.
+    pub of: Id,
+    /// Whether decoding fails if the field is missing.
+    pub is_required: bool,
+}
+
+/// A variant of an enum.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Variant {
+    /// The variant's name.
+    pub name: Box<str>,
+    /// The type of the variant's content, or `None` for a unit variant.
+    pub of: Option<Id>,
+}
+
+impl Node {
+    /// Returns the types that this type refers to directly.
+    pub fn parts(&self) -> Box<dyn Iterator<Item = Id> + '_> {
+        match self {
+            Self::Any
+            | Self::Unit
+            | Self::Bool
+            | Self::Number(_)
+            | Self::Char
+            | Self::Text
+            | Self::Bytes => Box::new(iter::empty()),
+            Self::Option(of) | Self::Seq(of) | Self::Array(_, of) => Box::new(iter::once(*of)),
+            Self::Tuple(of) => Box::new(of.iter().copied()),
+            Self::Map(key, value) => Box::new([*key, *value].into_iter()),
+            Self::Struct(record) => Box::new(record.fields.iter().map(|field| field.of)),
+            Self::Enum(variants) => Box::new(variants.iter().filter_map(|variant| variant.of)),
+        }
+    }
+
+    /// Returns the type of each element. The iterator is endless for a sequence or an array.
+    pub(crate) fn elements(&self) -> Box<dyn Iterator<Item = Id> + '_> {
+        match self {
+            Self::Seq(of) | Self::Array(_, of) => Box::new(iter::repeat(*of)),
+            _ => self.parts(),
+        }
+    }
+}
+
+impl Record {
+    /// Creates a struct that ignores unknown fields.
+    pub const fn new(fields: Vec<Field>) -> Self {
+        Self {
+            fields,
+            is_strict: false,
+        }
+    }
+
+    /// Returns the field that has this name or alias.
+    pub fn field(&self, name: &str) -> Option<&Field> {
+        self.fields.iter().find(|field| field.is_called(name))
+    }
+}
+
+impl Field {
+    /// Creates a required field without aliases.
+    pub fn new(name: impl Into<Box<str>>, of: Id) -> Self {
+        Self {
+            name: name.into(),
+            aliases: Vec::new(),
+            of,
+            is_required: true,
+        }
+    }
+}
+
+impl Variant {
+    /// Creates a variant.
+    pub fn new(name: impl Into<Box<str>>, of: Option<Id>) -> Self {
+        Self {
+            name: name.into(),
+            of,
+        }
+    }
+}
