@@ -11,7 +11,7 @@ const ROOT: &str = "crates/mosaik/src/";
 /// The library's folders by layer, lowest first. Folders in one layer must not use each other.
 const LAYERS: &[&[&str]] = &[
     &["util"],
-    &["primitives"],
+    &["primitives", "dynamic"],
     &["transport"],
     &["peer"],
     &["tickets"],
