@@ -12,6 +12,7 @@ mod inspection;
 mod io;
 mod names;
 mod session;
+mod terminal;
 
 use {clap::Parser, commands::Cli, failure::Failure, std::process::ExitCode};
 
