@@ -46,6 +46,17 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
+/// Formats a number of things whose plural ends in `s`: `1 node`, `2 nodes`.
+pub(crate) fn counted(number: usize, noun: &str) -> String {
+    let ending = if number == 1 { "" } else { "s" };
+    format!("{} {noun}{ending}", count(number as u64))
+}
+
+/// Formats milliseconds like [`duration`]. A number that is not a valid duration gives `-`.
+pub(crate) fn millis(number: f64) -> String {
+    Duration::try_from_secs_f64(number / 1e3).map_or_else(|_| "-".to_owned(), duration)
+}
+
 /// Formats a duration in a suitable unit: `85 µs`, `1.24 ms`, `12.3 s`.
 pub(crate) fn duration(time: Duration) -> String {
     let micros = time.as_secs_f64() * 1e6;

@@ -1,0 +1,302 @@
+//! The columns of the table for each [`Section`] of an overview.
+
+use {
+    super::{
+        problems,
+        table::{Builder, Table},
+    },
+    crate::{
+        inspection::overview::{Flow, Group, Link, NodeState, Overview, Stream},
+        io::units,
+    },
+    core::time::Duration,
+    ratatui::{
+        style::{Style, Stylize},
+        text::Span,
+    },
+};
+
+/// Stands for a value that is not known.
+const UNKNOWN: &str = "-";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Section {
+    #[default]
+    Problems,
+    Nodes,
+    #[value(alias = "links")]
+    Peers,
+    Streams,
+    Functions,
+    #[value(alias = "collections")]
+    Groups,
+    Tickets,
+    Refusals,
+    Waits,
+}
+
+impl Section {
+    pub(crate) const ALL: [Self; 9] = [
+        Self::Problems,
+        Self::Nodes,
+        Self::Peers,
+        Self::Streams,
+        Self::Functions,
+        Self::Groups,
+        Self::Tickets,
+        Self::Refusals,
+        Self::Waits,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Problems => "problems",
+            Self::Nodes => "nodes",
+            Self::Peers => "peers",
+            Self::Streams => "streams",
+            Self::Functions => "functions",
+            Self::Groups => "groups",
+            Self::Tickets => "tickets",
+            Self::Refusals => "refusals",
+            Self::Waits => "waits",
+        }
+    }
+
+    /// Returns one row for each item of the overview's list. The rows of problems follow
+    /// [`problems::ordered`].
+    pub(crate) fn table(self, overview: &Overview) -> Table {
+        match self {
+            Self::Problems => problems(overview),
+            Self::Nodes => nodes(overview),
+            Self::Peers => links(&overview.links),
+            Self::Streams => streams(overview),
+            Self::Functions => functions(overview),
+            Self::Groups => groups(overview),
+            Self::Tickets => tickets(overview),
+            Self::Refusals => refusals(overview),
+            Self::Waits => waits(overview),
+        }
+    }
+}
+
+fn problems(overview: &Overview) -> Table {
+    let all = problems::ordered(overview);
+    Builder::new(all, |p| format!("{}\n{}", p.kind, p.subject))
+        .text("SEVERITY", |p| {
+            Span::styled(problems::word(p.severity), problems::style(p.severity))
+        })
+        .text("PROBLEM", |p| &p.kind)
+        .text("SUBJECT", |p| &p.subject)
+        .text("DETAIL", |p| &p.detail)
+        .detail("REMEDY", |p| &p.remedy)
+        .detail("NODES", |p| p.nodes.join(", "))
+        .build()
+}
+
+fn nodes(overview: &Overview) -> Table {
+    Builder::new(&overview.nodes, |n| n.name.clone())
+        .text("NODE", |n| &n.name)
+        .text("STATE", |n| state(n.state))
+        .number("PEERS", |n| n.peers.to_string())
+        .number("UPTIME", |n| known(n.uptime_s, span))
+        .number("PID", |n| known(n.process, |id| id.to_string()))
+        .text("NETWORK", |n| network(overview, &n.network))
+        .text("TAGS", |n| n.tags.join(", "))
+        .text("NOTE", |n| n.note.as_deref().unwrap_or_default())
+        .text("VERSION", |n| n.version.as_deref().unwrap_or_default())
+        .detail("ID", |n| &n.id)
+        .detail("ADDRESSES", |n| n.addresses.join(", "))
+        .build()
+}
+
+pub(crate) fn links<'a>(links: impl IntoIterator<Item = &'a Link>) -> Table {
+    Builder::new(links, |l| format!("{}\n{}", l.from, l.to))
+        .text("NODE", |l| &l.from)
+        .text("PEER", |l| &l.to)
+        .number("RTT", |l| units::millis(l.rtt_ms))
+        .text("PATH", |l| warn_if(l.is_relayed, l.path.clone()))
+        .build()
+}
+
+fn streams(overview: &Overview) -> Table {
+    Builder::new(&overview.streams, |s| format!("{}\n{}", s.network, s.name))
+        .text("STREAM", |s| subject(overview, &s.name))
+        .text("NETWORK", |s| network(overview, &s.network))
+        .number("ITEMS/S", |s| known(s.items_per_s, units::scaled))
+        .number("BYTES/S", |s| known(s.bytes_per_s, units::bytes))
+        .number("LAG", |s| units::count(s.lag))
+        .number("LOST", |s| faults(s.lost))
+        .text("PRODUCERS", |s| names(&s.producers))
+        .text("CONSUMERS", |s| names(&s.consumers))
+        .text("TYPE", |s| &s.item_type)
+        .build()
+}
+
+/// Returns the flows of `streams` that `is_wanted` accepts.
+pub(crate) fn flows(streams: &[Stream], is_wanted: impl Fn(&Flow) -> bool) -> Table {
+    let all = streams
+        .iter()
+        .flat_map(|stream| stream.flows.iter().map(move |flow| (stream, flow)));
+    let mut wanted: Vec<_> = all.filter(|(_, flow)| is_wanted(flow)).collect();
+    wanted.sort_by_key(|(_, flow)| core::cmp::Reverse((flow.lag, flow.lost)));
+    Builder::new(wanted, |_| String::new())
+        .text("FLOW", |(stream, _)| &stream.name)
+        .text("FROM", |(_, f)| &f.from)
+        .text("TO", |(_, f)| &f.to)
+        .number("ITEMS/S", |(_, f)| known(f.items_per_s, units::scaled))
+        .number("LAG", |(_, f)| units::count(f.lag))
+        .number("LOST", |(_, f)| faults(f.lost))
+        .build()
+}
+
+fn functions(overview: &Overview) -> Table {
+    Builder::new(&overview.functions, |f| {
+        format!("{}\n{}", f.network, f.name)
+    })
+    .text("FUNCTION", |f| subject(overview, &f.name))
+    .text("NETWORK", |f| network(overview, &f.network))
+    .number("CALLS/S", |f| known(f.calls_per_s, units::scaled))
+    .number("ERRORS", |f| faults(f.errors))
+    .number("P50", |f| known(f.p50_ms, units::millis))
+    .number("P99", |f| known(f.p99_ms, units::millis))
+    .number("RUNNING", |f| units::count(f.running))
+    .number("OLDEST", |f| {
+        known(f.oldest_ms, |age| match age {
+            0..120_000 => units::millis(age as f64),
+            _ => span(age / 1000),
+        })
+    })
+    .text("HANDLERS", |f| names(&f.handlers))
+    .text("CALLERS", |f| names(&f.callers))
+    .number("CALLS", |f| units::count(f.calls))
+    .number("ERRORS/S", |f| known(f.errors_per_s, units::scaled))
+    .build()
+}
+
+fn groups(overview: &Overview) -> Table {
+    Builder::new(&overview.groups, |g| format!("{}\n{}", g.network, g.id))
+        .text("GROUP", |g| subject(overview, &g.name))
+        .text("NETWORK", |g| network(overview, &g.network))
+        .text("KIND", |g| &g.kind)
+        .text("LEADER", |g| {
+            g.leader.as_ref().map_or_else(|| "none".red(), Span::raw)
+        })
+        .number("VOTERS", |g| {
+            let voters = g.members.iter().filter(|member| member.standing == "voter");
+            match voters.filter(|member| member.is_missing).count() {
+                0 => Span::raw(g.voters.to_string()),
+                missing => format!("{} of {}", g.voters.saturating_sub(missing), g.voters).yellow(),
+            }
+        })
+        .number("CAN LOSE", |g| known(g.can_lose, |count| count.to_string()))
+        .number("COMMITS/S", |g| known(g.commits_per_s, units::scaled))
+        .number("LAG", |g| units::count(g.lag))
+        .number("COMMITTED", |g| units::count(g.committed))
+        .text("ID", |g| &g.id)
+        .build()
+}
+
+pub(crate) fn members(groups: &[Group]) -> Table {
+    let all = groups
+        .iter()
+        .flat_map(|group| group.members.iter().map(move |member| (group, member)));
+    Builder::new(all, |_| String::new())
+        .text("MEMBER", |(_, m)| &m.node)
+        .text("GROUP", |(group, _)| &group.name)
+        .text("STANDING", |(_, m)| &m.standing)
+        .text("STATE", |(group, m)| match &group.leader {
+            _ if m.is_missing => "missing".red(),
+            Some(leader) if *leader == m.node => "leader".into(),
+            _ => "present".into(),
+        })
+        .number("LAG", |(_, m)| known(m.lag, units::count))
+        .build()
+}
+
+fn tickets(overview: &Overview) -> Table {
+    Builder::new(&overview.tickets, |t| format!("{}\n{}", t.node, t.name))
+        .text("TICKET", |t| &t.name)
+        .text("NODE", |t| &t.node)
+        .text("EXPIRES", |t| match t.expires_in_s {
+            None => UNKNOWN.into(),
+            Some(left @ 0..) => format!("in {}", span(left.unsigned_abs())).into(),
+            Some(past) => format!("expired {} ago", span(past.unsigned_abs())).red(),
+        })
+        .build()
+}
+
+fn refusals(overview: &Overview) -> Table {
+    Builder::new(&overview.refusals, |r| {
+        format!("{}\n{}\n{}", r.node, r.peer, r.subject)
+    })
+    .text("REFUSED", |r| &r.subject)
+    .text("PEER", |r| &r.peer)
+    .text("BY", |r| &r.node)
+    .text("REASON", |r| &r.reason)
+    .number("TIMES", |r| units::count(r.count))
+    .number("AGO", |r| span(r.ago_s))
+    .build()
+}
+
+fn waits(overview: &Overview) -> Table {
+    Builder::new(&overview.waits, |w| format!("{}\n{}", w.node, w.subject))
+        .text("WAITING FOR", |w| &w.subject)
+        .text("NODE", |w| &w.node)
+        .number("TIME", |w| span(w.for_s))
+        .text("DETAIL", |w| &w.detail)
+        .build()
+}
+
+pub(super) fn state(state: NodeState) -> Span<'static> {
+    match state {
+        NodeState::Up => "up".into(),
+        NodeState::Silent => "silent".yellow(),
+        NodeState::Dead => "dead".red(),
+        NodeState::Uninspected => "uninspected".dim(),
+    }
+}
+
+/// Colours `name` like the worst problem that has it as its subject.
+fn subject<'a>(overview: &Overview, name: &'a str) -> Span<'a> {
+    let about = overview.problems.iter().filter(|p| p.subject == name);
+    let worst = about.map(|problem| problem.severity).min();
+    Span::styled(name, worst.map_or_else(Style::new, problems::style))
+}
+
+/// Returns `name` only if there are several networks, so that the column is otherwise omitted.
+fn network<'a>(overview: &Overview, name: &'a str) -> &'a str {
+    if overview.networks.len() > 1 {
+        name
+    } else {
+        ""
+    }
+}
+
+/// Lists nodes. A long list starts with its length, because its end may be clipped.
+fn names(nodes: &[String]) -> String {
+    match nodes.len() {
+        0 => "none".to_owned(),
+        1 => nodes[0].clone(),
+        count => format!("{count}: {}", nodes.join(", ")),
+    }
+}
+
+fn known<T>(value: Option<T>, format: impl Fn(T) -> String) -> String {
+    value.map_or_else(|| UNKNOWN.to_owned(), format)
+}
+
+fn faults(count: u64) -> Span<'static> {
+    warn_if(count > 0, units::count(count))
+}
+
+fn warn_if(is_notable: bool, text: String) -> Span<'static> {
+    if is_notable {
+        text.yellow()
+    } else {
+        text.into()
+    }
+}
+
+fn span(seconds: u64) -> String {
+    units::span(Duration::from_secs(seconds))
+}
