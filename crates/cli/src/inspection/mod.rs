@@ -2,6 +2,7 @@
 //! `mosaik top` and `mosaik dashboard` show.
 
 pub(crate) mod overview;
+pub(crate) mod text;
 mod watcher;
 
 pub(crate) use {
