@@ -1,0 +1,136 @@
+// The JSON form of `Overview`. Its fields are documented in `inspection/overview.rs`.
+
+export interface Overview {
+  time_ms: number;
+  networks: string[];
+  problems: Problem[];
+  nodes: Peer[];
+  links: Link[];
+  streams: Stream[];
+  functions: RemoteFunction[];
+  groups: Group[];
+  tickets: Ticket[];
+  refusals: Refusal[];
+  waits: Wait[];
+}
+
+export interface Problem {
+  severity: "error" | "warning";
+  kind: string;
+  subject: string;
+  nodes: string[];
+  detail: string;
+  remedy: string;
+}
+
+/** `Node` in Rust. The DOM has taken that name. */
+export interface Peer {
+  name: string;
+  id: string;
+  network: string;
+  state: "up" | "silent" | "dead" | "uninspected";
+  note: string | null;
+  is_local: boolean;
+  process: number | null;
+  version: string | null;
+  uptime_s: number | null;
+  tags: string[];
+  addresses: string[];
+  peers: number;
+}
+
+export interface Link {
+  from: string;
+  to: string;
+  is_relayed: boolean;
+  path: string;
+  rtt_ms: number;
+}
+
+export interface Stream {
+  name: string;
+  network: string;
+  item_type: string;
+  producers: string[];
+  consumers: string[];
+  items_per_s: number | null;
+  bytes_per_s: number | null;
+  lag: number;
+  lost: number;
+  flows: Flow[];
+}
+
+export interface Flow {
+  from: string;
+  to: string;
+  items_per_s: number | null;
+  lag: number;
+  lost: number;
+}
+
+export interface RemoteFunction {
+  name: string;
+  network: string;
+  handlers: string[];
+  callers: string[];
+  calls: number;
+  errors: number;
+  calls_per_s: number | null;
+  errors_per_s: number | null;
+  p50_ms: number | null;
+  p99_ms: number | null;
+  running: number;
+  oldest_ms: number | null;
+}
+
+export interface Group {
+  name: string;
+  id: string;
+  network: string;
+  kind: string;
+  leader: string | null;
+  voters: number;
+  can_lose: number | null;
+  committed: number;
+  commits_per_s: number | null;
+  lag: number;
+  members: Member[];
+}
+
+export interface Member {
+  node: string;
+  standing: string;
+  is_missing: boolean;
+  lag: number | null;
+}
+
+export interface Ticket {
+  node: string;
+  name: string;
+  expires_in_s: number | null;
+}
+
+export interface Refusal {
+  node: string;
+  peer: string;
+  subject: string;
+  reason: string;
+  count: number;
+  ago_s: number;
+}
+
+export interface Wait {
+  node: string;
+  subject: string;
+  detail: string;
+  for_s: number;
+}
+
+/** Everything that the page is drawn from. */
+export interface View {
+  overview: Overview;
+  /** The name of the node by which the tables are filtered. */
+  selected: string | null;
+  /** The keys of the lists that the user has expanded. */
+  expanded: Set<string>;
+}
