@@ -16,6 +16,7 @@ use {
     serde::{Deserialize, Serialize},
     std::{
         collections::BTreeMap,
+        io::{self, Read, Write},
         ops::Range,
         sync::{
             Arc, Mutex, PoisonError,
@@ -59,6 +60,17 @@ impl StateMachine for Counts {
 
     fn query(&self, (): ()) -> BTreeMap<usize, u64> {
         self.0.clone()
+    }
+
+    // Without snapshots, the log of a demo that is left running would grow without limit.
+    fn save(&self, out: &mut dyn Write) -> io::Result<bool> {
+        serde_json::to_writer(out, &self.0)?;
+        Ok(true)
+    }
+
+    fn restore(&mut self, from: &mut dyn Read) -> io::Result<bool> {
+        self.0 = serde_json::from_reader(from)?;
+        Ok(true)
     }
 
     fn state_sync(&self) -> LogReplaySync<Self> {
@@ -308,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_never_decrease() {
+    fn counts_never_decrease_and_survive_a_snapshot() {
         struct Nowhere(UniqueId);
 
         impl ApplyContext for Nowhere {
@@ -338,5 +350,9 @@ mod tests {
             counts.apply(Received { member, readings }, &Nowhere(UniqueId::zero()));
         }
         assert_eq!(counts.query(()), BTreeMap::from([(1, 9), (2, 1)]));
+        let (mut snapshot, mut restored) = (Vec::new(), Counts::default());
+        assert!(counts.save(&mut snapshot).expect("saved"));
+        assert!(restored.restore(&mut &snapshot[..]).expect("restored"));
+        assert_eq!(restored.0, counts.0);
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! `nodes`, `group` and `map` run the workload, `runtime` makes nodes killable, and `reading`
 //! verifies delivery. `board` holds the statistics, `view` draws them with `canvas`, and `screen`
-//! controls the terminal.
+//! controls the terminal. With `--dashboard`, the nodes are inspected like those of any program.
 
 #[cfg_attr(
     not(unix),
@@ -27,7 +27,9 @@ pub(crate) use screen::restore_terminal;
 
 use {
     crate::{
+        commands::dashboard::Server,
         failure::Failure,
+        inspection::Watcher,
         io::{output, units},
         session::{interrupted, say},
     },
@@ -48,37 +50,59 @@ const FRAME_INTERVAL: Duration = Duration::from_millis(100);
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often plain output prints a progress line.
 const LINE_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer, so that the dashboard's URL stays on the screen.
+const DASHBOARD_LINE_INTERVAL: Duration = Duration::from_secs(10);
+const DEFAULT_SECONDS: u32 = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
     /// Number of nodes. One of them streams to the others.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..=64))]
     pub(crate) nodes: u16,
-    /// How many seconds to stream.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) seconds: u32,
+    /// How many seconds to stream [default: 10, or until interrupted with --dashboard]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) seconds: Option<u32>,
     /// Items per second; 0 means as many as possible.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) rate: u32,
     /// Print plain progress lines instead of the full-screen view.
     #[arg(long)]
     pub(crate) plain: bool,
+    /// Show the nodes in a browser, as `mosaik dashboard` does. Implies --plain.
+    #[arg(long)]
+    pub(crate) dashboard: bool,
 }
 
 impl DemoArgs {
     pub(crate) fn draws(&self) -> bool {
         let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
-        cfg!(unix) && !self.plain && !is_dumb && std::io::stdout().is_terminal()
+        let is_plain = self.plain || self.dashboard;
+        cfg!(unix) && !is_plain && !is_dumb && std::io::stdout().is_terminal()
+    }
+
+    /// Returns how long to stream, or `None` to stream until interrupted.
+    fn length(&self) -> Option<Duration> {
+        let default = (!self.dashboard).then_some(DEFAULT_SECONDS);
+        Some(Duration::from_secs(self.seconds.or(default)?.into()))
     }
 }
 
 /// Runs the demo. Fails unless all surviving consumers received every item in order, no count was
 /// lost, and all copies of the map agree.
 pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
-    let length = Duration::from_secs(u64::from(args.seconds));
     let nodes = Nodes::start(usize::from(args.nodes)).await?;
-    let mut board = Board::new(length, nodes.names());
-    let report = show(&nodes, &mut board, &args).await;
+    // The full-screen view tells nodes apart by two letters, for which only ids will do.
+    let names = if args.dashboard {
+        (0..usize::from(args.nodes)).map(nodes::name).collect()
+    } else {
+        nodes.short_ids()
+    };
+    let mut board = Board::new(args.length().unwrap_or(Duration::MAX), names);
+    let report = if args.dashboard {
+        show_with_dashboard(&nodes, &mut board, &args).await
+    } else {
+        show(&nodes, &mut board, &args).await
+    };
     let outcome = report.and_then(|report| conclude(&board, &report));
     // Ignore a timeout: closing waits for acknowledgements that the killed node never sends.
     let _ = timeout(CLOSE_TIMEOUT, nodes.close()).await;
@@ -90,6 +114,20 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+async fn show_with_dashboard(
+    nodes: &Nodes,
+    board: &mut Board,
+    args: &DemoArgs,
+) -> Result<Report, Failure> {
+    let server = Server::bind(None).await?;
+    server.print_url()?;
+    let mut watcher = Watcher::local(Some(&nodes.network_name));
+    tokio::select! {
+        report = show(nodes, board, args) => report,
+        Err(failure) = server.serve(&mut watcher) => Err(failure),
+    }
+}
+
 /// Runs the workload and displays its progress. Restores the terminal before returning.
 async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Report, Failure> {
     let mut screen = if args.draws() {
@@ -98,11 +136,13 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Repor
         None
     };
     let (stop, stopped) = watch::channel(false);
-    let mut work = std::pin::pin!(nodes.stream(board.length, args.rate, stopped));
+    let mut work = std::pin::pin!(nodes.stream(args.length(), args.rate, stopped));
     let mut interrupt = std::pin::pin!(interrupted());
     let mut unread = std::pin::pin!(output::reader_left());
     let mut ticks = interval(if screen.is_some() {
         FRAME_INTERVAL
+    } else if args.dashboard {
+        DASHBOARD_LINE_INTERVAL
     } else {
         LINE_INTERVAL
     });

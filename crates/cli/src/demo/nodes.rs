@@ -42,8 +42,12 @@ const MAX_BUFFER_ITEMS: u64 = 2_000_000;
 const MAX_BUFFER_BYTES: usize = 128 << 20;
 /// The pause between bursts when the rate is limited.
 const BURST_INTERVAL: Duration = Duration::from_millis(2);
+/// When the leader is killed in a run without an end. This leaves time to open the dashboard.
+const ENDLESS_STRIKE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Nodes {
+    /// Differs from run to run, so that a dashboard shows only its own demo.
+    pub(crate) network_name: String,
     networks: Vec<Network>,
     /// The dedicated runtime of each node. Only group members have one.
     runtimes: Vec<Option<Arc<NodeRuntime>>>,
@@ -83,7 +87,7 @@ impl Nodes {
     /// Starts the nodes. The first is the bootstrap peer of the others.
     pub(crate) async fn start(count: usize) -> Result<Self, Failure> {
         assert!(count >= 2, "a producer and a consumer");
-        let network_id = Digest::random();
+        let network_name = format!("demo-{}", &Digest::random().to_string()[..6]);
         let mut networks: Vec<Network> = Vec::with_capacity(count);
         let mut runtimes = Vec::with_capacity(count);
         let started = Instant::now();
@@ -95,7 +99,7 @@ impl Nodes {
             }
             let mut limits = Limits::DEFAULT;
             limits.producer_bytes = MAX_BUFFER_BYTES;
-            let building = Network::builder(network_id)
+            let building = Network::builder(network_name.as_str())
                 .with_preset(Preset::Isolated)
                 .with_limits(limits)
                 .with_discovery(discovery)
@@ -126,6 +130,7 @@ impl Nodes {
         let counting = Counting::start(members).await?;
         let sharing = Sharing::start(&networks, &runtimes);
         Ok(Self {
+            network_name,
             networks,
             runtimes,
             tallies,
@@ -135,7 +140,7 @@ impl Nodes {
         })
     }
 
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub(crate) fn short_ids(&self) -> Vec<String> {
         self.networks
             .iter()
             .map(|network| network.local().id().to_string()[..6].into())
@@ -180,10 +185,10 @@ impl Nodes {
         }
     }
 
-    /// Streams for `length` or until stopped, then waits for the items in flight.
+    /// Streams for `length`, if any, or until stopped. Then waits for the items in flight.
     pub(crate) async fn stream(
         &self,
-        length: Duration,
+        length: Option<Duration>,
         rate: u32,
         mut stopped: watch::Receiver<bool>,
     ) -> Result<Report, Failure> {
@@ -195,10 +200,11 @@ impl Nodes {
         // If the producer cannot buffer the items that then pile up for that node, kill the leader
         // at the end instead.
         let (buffer, strike) = if (1..=MAX_BUFFER_ITEMS).contains(&held) {
-            (held.max(1_024), length / 3)
+            (held.max(1_024), length.map(|length| length / 3))
         } else {
             (1_024, length)
         };
+        let strike = strike.unwrap_or(ENDLESS_STRIKE);
         let mut producer = self.networks[0]
             .streams()
             .producer::<Reading>()
@@ -224,7 +230,7 @@ impl Nodes {
             return Err(Failure::new("the nodes did not find each other"));
         }
         let begun = Instant::now();
-        let until = begun + length;
+        let until = length.map(|length| begun + length);
         let mut interrupted = stopped.clone();
         let striking = async {
             tokio::select! {
@@ -346,17 +352,25 @@ impl Nodes {
     }
 }
 
+/// Returns the name under which the node at `index` is inspected.
+pub(crate) fn name(index: usize) -> String {
+    match index {
+        0 => "producer".to_owned(),
+        _ => format!("consumer-{index}"),
+    }
+}
+
 /// Sends readings at the given rate and returns how many were sent.
 async fn produce(
     producer: &mut Producer<Reading>,
-    until: Instant,
+    until: Option<Instant>,
     rate: u32,
     tally: &Tally,
     stopped: watch::Receiver<bool>,
 ) -> Result<u64, Failure> {
     let begun = Instant::now();
     let mut sent = 0u64;
-    while Instant::now() < until && !*stopped.borrow() {
+    while until.is_none_or(|until| Instant::now() < until) && !*stopped.borrow() {
         let due = match rate {
             0 => sent + 1_000,
             rate => (begun.elapsed().as_secs_f64() * f64::from(rate)) as u64 + 1,
