@@ -1,13 +1,13 @@
 //! The arguments and parsers that several commands share.
 
 use {
-    crate::names,
+    crate::{admission::AdmissionArgs, names},
     clap::{
         Args, ValueHint,
         builder::{PossibleValuesParser, TypedValueParser},
     },
     core::{str::FromStr, time::Duration},
-    mosaik::{Digest, PeerId, SecretKey, iroh::RelayUrl, network::Preset},
+    mosaik::{PeerId, iroh::RelayUrl, network::Preset},
     std::path::PathBuf,
 };
 
@@ -25,10 +25,6 @@ pub(crate) struct NetworkArgs {
     /// processes of the same user on one machine.
     #[arg(short, long = "peer", visible_alias = "peers", value_name = "PEER")]
     pub(crate) peers: Vec<Peer>,
-    /// This node's identity: a secret key as 64 hex digits, or any text to derive one from. Nodes
-    /// that run at the same time need different ones [default: a new one]
-    #[arg(short = 's', long, alias = "secret", value_name = "SECRET", value_parser = parse_secret)]
-    pub(crate) identity: Option<Secret>,
     /// Do not use the DHT, even if the preset does.
     #[arg(long)]
     pub(crate) no_dht: bool,
@@ -47,6 +43,8 @@ pub(crate) struct NetworkArgs {
     /// public ones [default: `MOSAIK_RELAY_CA` if set]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) relay_ca: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) admission: AdmissionArgs,
 }
 
 /// The `--timeout` option.
@@ -81,24 +79,6 @@ impl FromStr for Peer {
             address: address.map(parse_host).transpose()?,
         })
     }
-}
-
-/// A secret key that is redacted in `Debug` output.
-#[derive(Clone)]
-pub(crate) struct Secret(pub(crate) SecretKey);
-
-impl core::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str("Secret")
-    }
-}
-
-fn parse_secret(text: &str) -> Result<Secret, &'static str> {
-    if text.trim().is_empty() {
-        // Reject empty text, or all nodes started with an unset shell variable would share a key.
-        return Err("an identity cannot be empty; is a variable unset?");
-    }
-    Ok(Secret(SecretKey::from_bytes(Digest::from(text).as_bytes())))
 }
 
 fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
@@ -168,6 +148,7 @@ mod tests {
         super::*,
         crate::commands::{Cli, Command},
         clap::{CommandFactory, Parser},
+        mosaik::SecretKey,
     };
 
     fn parse(line: &str) -> Result<Command, clap::Error> {
@@ -223,7 +204,11 @@ mod tests {
         assert_eq!(args.tags, ["x"]);
         assert!(args.no_relay);
         assert_eq!(
-            args.network.identity.map(|secret| secret.0.public()),
+            args.network
+                .admission
+                .identity
+                .secret
+                .map(|secret| secret.0.public()),
             Some(id)
         );
         let address = Some("127.0.0.1:9".to_owned());

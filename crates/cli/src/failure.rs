@@ -39,10 +39,15 @@ impl Failure {
     }
 
     /// The output pipe was closed, for example by `head`. Exits silently with code 0.
-    pub(crate) fn unread() -> Self {
+    pub(crate) const fn unread() -> Self {
+        Self::exit(0)
+    }
+
+    /// Exits silently with `code`, for example to pass on the exit code of a child process.
+    pub(crate) const fn exit(code: u8) -> Self {
         Self {
             message: String::new(),
-            code: 0,
+            code,
         }
     }
 
@@ -60,9 +65,9 @@ impl Failure {
         }
     }
 
-    /// Prints the message, unless the exit code is 0, and returns the code.
+    /// Prints the message, if there is one, and returns the code.
     pub(crate) fn report(&self) -> ExitCode {
-        if self.code != 0 {
+        if !self.message.is_empty() {
             complain(format_args!("{}", self.message));
         }
         ExitCode::from(self.code)

@@ -4,6 +4,7 @@
 //! control interface to reach running nodes and data directories. Results go to standard output,
 //! everything else to standard error.
 
+mod admission;
 mod args;
 mod commands;
 mod demo;

@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        admission::AdmissionArgs,
         args::{NetworkArgs, Peer, TimeoutArgs},
         commands::ticket,
         failure::Failure,
@@ -15,7 +16,7 @@ use {
     },
     iroh::EndpointAddr,
     mosaik::{
-        Network, Tag,
+        Network, NetworkId, Tag,
         discovery::{self, Event},
         iroh,
         network::{NetworkBuilder, Preset, RelayMode},
@@ -23,6 +24,7 @@ use {
     std::{
         fs::File,
         io::{self, IsTerminal, Write},
+        path::PathBuf,
         sync::LazyLock,
     },
     tokio::{
@@ -37,6 +39,8 @@ use {
 };
 
 static QUIET: AtomicBool = AtomicBool::new(false);
+/// Whether a full-screen view occupies the terminal that standard error goes to.
+static DRAWS: AtomicBool = AtomicBool::new(false);
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 /// The environment variable that stands in for `--relay-ca`.
 const RELAY_CA_ENV: &str = "MOSAIK_RELAY_CA";
@@ -52,6 +56,7 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     QUIET.store(quiet, Ordering::Relaxed);
     let is_terminal = std::io::stderr().is_terminal();
     if draws && is_terminal {
+        DRAWS.store(true, Ordering::Relaxed);
         return;
     }
     // Mute the warnings that gossip and QUIC log when a peer exits. Also mute the library's
@@ -100,6 +105,13 @@ pub(crate) use say;
 /// Implements `say!`.
 pub(crate) fn note(text: fmt::Arguments<'_>) {
     if !QUIET.load(Ordering::Relaxed) {
+        warn(text);
+    }
+}
+
+/// Prints a message to standard error, even with `--quiet`, but not over a full-screen view.
+pub(crate) fn warn(text: fmt::Arguments<'_>) {
+    if !DRAWS.load(Ordering::Relaxed) {
         complain(text);
     }
 }
@@ -156,7 +168,7 @@ impl NetworkArgs {
             .with_private_dht(self.private_dht.iter().cloned())
     }
 
-    pub(crate) async fn builder(&self, tags: Vec<Tag>) -> Result<NetworkBuilder, Failure> {
+    pub(crate) async fn builder(&self, tags: Vec<Tag>) -> Result<Joining, Failure> {
         warn_odd_names([self.network.as_str()]);
         let mut peers = Vec::new();
         for peer in &self.peers {
@@ -166,22 +178,22 @@ impl NetworkArgs {
         let builder = Network::builder(self.network.as_str())
             .with_preset(self.preset()?)
             .with_discovery(discovery);
-        let builder = match &self.identity {
-            Some(identity) => builder.with_secret_key(identity.0.clone()),
-            None => builder,
-        };
         // The preset's relays need this too, if a proxy inspects TLS.
-        let builder = match self.relay_authorities()? {
+        let mut builder = match self.relay_authorities()? {
             Some(pem) => builder.with_relay_certificates(pem),
             None => builder,
         };
-        if self.relays.is_empty() {
-            return Ok(builder);
+        if !self.relays.is_empty() {
+            builder = builder.with_relay_mode(RelayMode::custom(self.relays.iter().cloned()));
         }
-        let builder = builder.with_relay_mode(RelayMode::custom(self.relays.iter().cloned()));
-        Ok(match &self.relay_token {
-            Some(file) => builder.with_relay_token(ticket::read(file)?.trim()),
-            None => builder,
+        if let Some(file) = &self.relay_token {
+            builder = builder.with_relay_token(ticket::read(file)?.trim());
+        }
+        Ok(Joining {
+            builder,
+            network: self.network.as_str().into(),
+            admission: self.admission.clone(),
+            data_dir: None,
         })
     }
 
@@ -209,9 +221,35 @@ impl NetworkArgs {
     }
 }
 
-pub(crate) async fn start(builder: NetworkBuilder) -> Result<Network, Failure> {
+/// A node that is about to [`start`]. Its identity and tickets are read only then, because they
+/// depend on its data directory.
+#[must_use]
+pub(crate) struct Joining {
+    builder: NetworkBuilder,
+    network: NetworkId,
+    admission: AdmissionArgs,
+    data_dir: Option<PathBuf>,
+}
+
+impl Joining {
+    pub(crate) fn with_data_dir(mut self, directory: impl Into<PathBuf>) -> Self {
+        let directory = self.data_dir.insert(directory.into()).clone();
+        self.with(|builder| builder.with_data_dir(directory))
+    }
+
+    /// Changes any other setting of the library's builder.
+    pub(crate) fn with(mut self, change: impl FnOnce(NetworkBuilder) -> NetworkBuilder) -> Self {
+        self.builder = change(self.builder);
+        self
+    }
+}
+
+pub(crate) async fn start(node: Joining) -> Result<Network, Failure> {
+    let started = node
+        .admission
+        .start(node.builder, node.network, node.data_dir.as_deref());
     tokio::select! {
-        network = Box::pin(builder.build()) => Ok(network?),
+        network = Box::pin(started) => network,
         () = interrupted() => Err(Failure::interrupted()),
     }
 }

@@ -54,11 +54,11 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     let preset = args.network.preset()?;
     let mut builder = args.network.builder(tags.collect()).await?;
     if args.no_relay {
-        builder = builder.with_relay_mode(RelayMode::Disabled);
+        builder = builder.with(|it| it.with_relay_mode(RelayMode::Disabled));
     }
     let addresses = addresses(&args, preset);
     if !addresses.is_empty() {
-        builder = builder.with_addresses(addresses);
+        builder = builder.with(|it| it.with_addresses(addresses));
     }
     let network = session::start(builder).await?;
     names::announce(&network, args.tags.iter().map(String::as_str));
@@ -71,7 +71,9 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     if matches!(preset, Preset::Isolated | Preset::Local) {
         say!("only local processes can join; use --preset lan or internet for other machines");
     }
-    if args.network.identity.is_none() || (args.port.is_none() && args.listen.is_empty()) {
+    if !args.network.admission.identity.is_given()
+        || (args.port.is_none() && args.listen.is_empty())
+    {
         say!("the --peer value changes at every start, unless --identity and --port are given");
     }
     tokio::select! {

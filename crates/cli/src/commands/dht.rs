@@ -60,7 +60,7 @@ pub(crate) async fn run(args: DhtArgs) -> Result<(), Failure> {
     let discovery = args.network.discovery().with_dht_publishing(false);
     let builder = args.network.builder(Vec::new()).await?;
     let preset = args.network.preset_of_programs()?;
-    let builder = builder.with_preset(preset).with_discovery(discovery);
+    let builder = builder.with(|it| it.with_preset(preset).with_discovery(discovery));
     let network = session::start(builder).await?;
     let outcome = tokio::select! {
         outcome = list(&network, &args) => outcome,

@@ -60,7 +60,7 @@ pub(crate) struct DoctorArgs {
 pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     let preset = args.network.preset_of_programs()?;
     let builder = args.network.builder(Vec::new()).await?;
-    let network = session::start(builder.with_preset(preset)).await?;
+    let network = session::start(builder.with(|it| it.with_preset(preset))).await?;
     let facts = tokio::select! {
         facts = examine(&network, &args, preset) => Ok(facts),
         () = output::reader_left() => Err(Failure::unread()),
@@ -493,7 +493,7 @@ fn advice(obstacle: &Obstacle) -> &'static str {
         Obstacle::OtherNetwork => "Use exactly the same network name on both nodes",
         Obstacle::TicketRefusedHere(_) => "Give the peer a ticket that this network accepts",
         Obstacle::TicketRefusedThere => {
-            "The peer requires a valid ticket; its log gives the reason for the refusal"
+            "The peer requires a valid ticket (--ticket); its log gives the reason for the refusal"
         }
         Obstacle::Clocks { .. } => "Synchronize the clocks of both machines",
         _ => "Check that both nodes run the same version",

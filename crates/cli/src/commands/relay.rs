@@ -8,7 +8,7 @@ use {
     },
     clap::{Args, ValueHint},
     core::num::{NonZeroU32, NonZeroUsize},
-    mosaik::NetworkId,
+    mosaik::{NetworkId, tickets::Jwt},
     mosaik_relay::{Access, Config, Limits, Relay, TlsFiles},
     std::{
         io::{self, Write},
@@ -118,10 +118,11 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
         .map(|name| name.as_str().into())
         .collect();
     config.access = match &tickets {
-        Some(tickets) => Access::Tickets {
-            policy: Box::new(tickets.policy(args.peer_claim.as_deref())),
-            networks,
-        },
+        Some(tickets) => {
+            let policy = tickets.policy(Vec::new())?;
+            let policy = Box::new(args.peer_claim.iter().fold(policy, Jwt::with_peer_claim));
+            Access::Tickets { policy, networks }
+        }
         None if networks.is_empty() => Access::Everyone,
         None => Access::Networks(networks),
     };
@@ -141,7 +142,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
         return Err(error.into());
     }
     tokio::select! {
-        () = renew(tickets.as_ref(), &args) => {}
+        () = renew(tickets.as_ref()) => {}
         () = interrupted() => {}
     }
     relay.close().await;
@@ -149,9 +150,9 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
 }
 
 /// Reloads the key and revocation files when they change. Never returns.
-async fn renew(trust: Option<&Trust>, args: &RelayArgs) {
-    match trust.zip(args.tickets.as_deref()) {
-        Some((trust, keys)) => trust.follow(keys, args.revocations.as_deref()).await,
+async fn renew(trust: Option<&Trust>) {
+    match trust {
+        Some(trust) => trust.follow().await,
         None => std::future::pending().await,
     }
 }
@@ -160,7 +161,7 @@ fn read_trust(args: &RelayArgs) -> Result<Option<Trust>, Failure> {
     let Some(keys) = &args.tickets else {
         return Ok(None);
     };
-    let trust = Trust::read(keys, args.revocations.as_deref())?;
-    trust.report_skipped(keys);
+    let trust = Trust::read(Some(keys), None, args.revocations.as_deref())?;
+    trust.report_skipped();
     Ok(Some(trust))
 }

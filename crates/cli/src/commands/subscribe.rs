@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        admission::{StreamTickets, refusal},
         args::{NetworkArgs, TimeoutArgs},
         failure::Failure,
         io::{
@@ -11,16 +12,17 @@ use {
             units,
         },
         names,
-        session::{self, interrupted, report_peers, say},
+        session::{self, interrupted, report_peers, say, warn},
     },
     bytes::Bytes,
     clap::Args,
     core::time::Duration,
     mosaik::{
         Criteria, Network, StreamId,
+        futures::StreamExt,
         streams::{
             Consumer,
-            consumer::{Source, SourceState},
+            consumer::{Builder, ConsumerEvent, Events, Source, SourceState},
         },
     },
     std::num::NonZeroU64,
@@ -51,6 +53,8 @@ pub(crate) struct SubArgs {
     pub(crate) network: NetworkArgs,
     #[command(flatten)]
     pub(crate) timeout: TimeoutArgs,
+    #[command(flatten)]
+    pub(crate) tickets: StreamTickets,
     /// The stream's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     pub(crate) stream: String,
@@ -87,18 +91,22 @@ pub(crate) async fn run(args: SubArgs) -> Result<(), Failure> {
 
 async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
     let stream = StreamId::from(args.stream.as_str());
-    let mut consumer = network
+    let consumer = network
         .streams()
         .consumer::<Shown>()
         .with_stream_id(stream)
-        .with_criteria(args.criteria.clone().unwrap_or_default())
-        .build();
+        .with_criteria(args.criteria.clone().unwrap_or_default());
+    let validators = args.tickets.validators();
+    let mut consumer = validators.fold(consumer, Builder::require_ticket).build();
     say!("subscribing as {}", network.local().id());
     let mut opaque = Listener::new(network, stream);
+    let has_tickets = !args.network.admission.ticket_files().is_empty();
+    let refusals = report_refusals(consumer.events(), has_tickets);
     let output = Output::to(std::io::stdout())?;
     let outcome = tokio::select! {
         outcome = copy(&mut consumer, &output, args) => outcome,
         () = opaque.listen() => Ok(()),
+        () = refusals => Ok(()),
         () = output::reader_left() => return Ok(()),
         // Writing failed. Just stop here, because `output.finish()` below returns the error.
         () = output.failed() => Ok(()),
@@ -122,6 +130,26 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         Ok(()) => verdict(&consumer.sources(), args.until_end),
         outcome => outcome,
     }
+}
+
+/// Reports publishers that refuse this node, which would otherwise just seem to be silent. Never
+/// resolves.
+async fn report_refusals(mut events: Events, has_tickets: bool) {
+    let mut is_reported = false;
+    while let Some(event) = events.next().await {
+        match event {
+            ConsumerEvent::Connected { .. } => is_reported = false,
+            // If this node refuses the publisher, the reason has more text and the library logs it.
+            ConsumerEvent::Refused { producer, reason }
+                if reason.reason == "NotAllowed" && !core::mem::replace(&mut is_reported, true) =>
+            {
+                let (publisher, why) = (producer.fmt_short(), refusal(has_tickets));
+                warn(format_args!("publisher {publisher} {why}"));
+            }
+            _ => {}
+        }
+    }
+    std::future::pending().await
 }
 
 async fn copy(

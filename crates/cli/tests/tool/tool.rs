@@ -34,6 +34,10 @@ impl Place {
             .env("MOSAIK_RUNTIME_DIR", self.0.file("run"))
             .env_remove("MOSAIK_PRESET")
             .env_remove("MOSAIK_RELAY_CA")
+            .env_remove("MOSAIK_IDENTITY")
+            .env_remove("MOSAIK_IDENTITY_FILE")
+            .env_remove("MOSAIK_TICKET_FILE")
+            .env_remove("MOSAIK_REQUIRE_NETWORK_TICKET")
             .env_remove("RUST_LOG");
         piped(without_proxies(&mut command));
         command

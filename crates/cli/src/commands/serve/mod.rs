@@ -6,6 +6,7 @@ mod program;
 pub(crate) use job::kill_all;
 use {
     crate::{
+        admission::{FunctionTickets, PRIVATE_VARIABLES},
         args::NetworkArgs,
         failure::Failure,
         names,
@@ -28,7 +29,8 @@ writes to its standard output is the answer, which must be text of less than 64 
 the caller gets what it wrote to its standard error.
   mosaik serve -n office upper -- tr a-z A-Z
   mosaik call -n office upper 'hello'
-The command runs directly, without a shell. Anyone who knows the network's name can call it.
+The command runs directly, without a shell. Unless it requires a ticket, anyone who knows the
+network's name can call it.
 If a caller gives up, the command and its child processes are killed. On SIGTERM, SIGINT or SIGHUP,
 running commands get 10 s to finish and deliver their answers. Another signal, a second or more
 later, kills them at once.";
@@ -37,6 +39,8 @@ later, kills them at once.";
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     network: NetworkArgs,
+    #[command(flatten)]
+    tickets: FunctionTickets,
     /// Maximum number of concurrent calls.
     #[arg(long, value_name = "CALLS", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..))]
     at_once: u16,
@@ -61,9 +65,14 @@ pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     }
     let network = args.network.join().await?;
     let command = Arc::new(args.command);
-    let handler = network
-        .functions()
-        .handler_of(definition(&args.function))
+    let mut handler = network.functions().handler_of(definition(&args.function));
+    for validator in args.tickets.of_callers() {
+        handler = handler.require_caller_ticket(validator);
+    }
+    for validator in args.tickets.of_handlers() {
+        handler = handler.require_handler_ticket(validator);
+    }
+    let handler = handler
         .with_max_concurrent(args.at_once.into())
         .serve(move |request, context| {
             let command = Arc::clone(&command);
@@ -99,6 +108,9 @@ async fn answer(
     command
         .args(args)
         .env("MOSAIK_CALLER", context.caller().id().to_string());
+    for name in PRIVATE_VARIABLES {
+        command.env_remove(name);
+    }
     let job = Job::start(&mut command).map_err(failed)?;
     let Output {
         status,

@@ -31,8 +31,9 @@ If the file exists, its key is kept, and the same key set is written again.
 On Windows the file inherits the permissions of its directory, so choose a private one.";
 
 const ISSUE_HELP: &str = "\
-Everybody in the network can read a ticket, and only the peer can use it. Its program shows it with
-`discovery().add_ticket(Ticket::new(Jwt::CLASS, text.into()))`.
+Everybody in the network can read a ticket, and only the peer can use it. A command presents it with
+--ticket FILE, and a program with `with_ticket(Ticket::new(Jwt::CLASS, text.into()))` on its builder.
+`mosaik id` prints the id for --peer.
 
 FILE is a JWK, an RSA, ECDSA or Ed25519 key in PEM, or an Ed25519 key as 64 hex digits.";
 
@@ -102,6 +103,9 @@ pub(crate) struct VerifyArgs {
     /// The required subject.
     #[arg(long, value_name = "NAME")]
     pub(crate) subject: Option<String>,
+    /// A required claim. The value is JSON or plain text. Repeatable.
+    #[arg(long = "claim", value_name = "NAME=VALUE", value_parser = parse_claim)]
+    pub(crate) claims: Vec<(String, Value)>,
     /// A file with revocations: `token ID`, `peer ID` or `issuer NAME` on each line. Append `issued
     /// before TIME` to keep newer tickets valid. Put a name with punctuation in double quotes.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
@@ -125,7 +129,7 @@ fn parse_lifetime(text: &str) -> Result<Lifetime, &'static str> {
     }
 }
 
-fn parse_claim(text: &str) -> Result<(String, Value), &'static str> {
+pub(crate) fn parse_claim(text: &str) -> Result<(String, Value), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
     Ok((name.into(), value))

@@ -1,9 +1,8 @@
-//! Reads the files with keys and revocations, for `mosaik ticket` and `mosaik relay` alike.
+//! Reads and writes the files that hold keys, tickets and revocations.
 
 use {
     crate::failure::Failure,
     core::fmt::Display,
-    mosaik::tickets::{Jwt, KeySet, Revocations},
     std::{
         fs::{File, OpenOptions},
         io::{self, Read, Write},
@@ -13,44 +12,6 @@ use {
 
 /// The maximum number of bytes read from a file or standard input.
 const MAX_TEXT: u64 = 16 << 20;
-
-/// The keys and revocations that tickets are checked against.
-pub(crate) struct Trust {
-    pub(crate) keys: KeySet,
-    pub(crate) revocations: Revocations,
-}
-
-impl Trust {
-    pub(crate) fn read(keys: &Path, revocations: Option<&Path>) -> Result<Self, Failure> {
-        let trust = Self {
-            keys: KeySet::new("keys", &read(keys)?).map_err(|why| in_file(keys, why))?,
-            revocations: Revocations::new(),
-        };
-        if let Some(path) = revocations {
-            let revoked = trust.revoke(&read(path)?);
-            revoked.map_err(|why| in_file(path, why))?;
-        }
-        Ok(trust)
-    }
-
-    /// Replaces the revocations with those in `text`.
-    pub(crate) fn revoke(&self, text: &str) -> Result<(), String> {
-        let read = Revocations::parse(text).and_then(|read| self.revocations.replace(read));
-        read.map_err(|why| why.to_string())
-    }
-
-    pub(crate) fn policy(&self, peer_claim: Option<&str>) -> Jwt {
-        let policy = Jwt::with_jwks(self.keys.clone()).with_revocations(self.revocations.clone());
-        peer_claim.into_iter().fold(policy, Jwt::with_peer_claim)
-    }
-
-    /// Prints why each unusable key of the file at `path` was skipped.
-    pub(crate) fn report_skipped(&self, path: &Path) {
-        for why in self.keys.skipped() {
-            crate::session::say!("{}: skipping {why}", path.display());
-        }
-    }
-}
 
 /// Writes a line to a new file that only its owner can read. Fails if the file exists.
 pub(crate) fn create_secret_file(path: &Path, line: &str) -> Result<(), Failure> {

@@ -4,12 +4,14 @@
 
 mod args;
 mod files;
-#[cfg(feature = "relay")]
 mod reload;
+mod trust;
 
 pub(crate) use {
-    args::TicketCommand,
-    files::{Trust, create_secret_file, in_file, read},
+    args::{TicketCommand, parse_claim},
+    files::{create_secret_file, in_file, read},
+    reload::{POLL_INTERVAL, Watched},
+    trust::Trust,
 };
 
 use {
@@ -117,18 +119,22 @@ fn inspect(args: &InspectArgs) -> Result<(), Failure> {
 }
 
 fn verify(args: &VerifyArgs) -> Result<(), Failure> {
-    let trust = Trust::read(&args.keys, args.revocations.as_deref())?;
-    let mut policy = trust.policy(args.peer_claim.as_deref());
+    let trust = Trust::read(Some(&args.keys), None, args.revocations.as_deref())?;
+    let mut policy = trust.policy(Vec::new())?;
+    policy = args.peer_claim.iter().fold(policy, Jwt::with_peer_claim);
     if args.allow_non_expiring {
         policy = policy.allow_non_expiring();
     }
     policy = args.issuer.iter().fold(policy, Jwt::allow_issuer);
     policy = args.audience.iter().fold(policy, Jwt::allow_audience);
     policy = args.subject.iter().fold(policy, Jwt::require_subject);
+    for (name, value) in &args.claims {
+        policy = policy.require_claim(name, value.clone());
+    }
     let token = token(args.token.as_deref())?;
     // A skipped key may be why the signature cannot be verified.
     let claims = policy.read(token.as_bytes());
-    let claims = claims.inspect_err(|_| trust.report_skipped(&args.keys))?;
+    let claims = claims.inspect_err(|_| trust.report_skipped())?;
     let peer = match (&args.peer, policy.peers(&claims).first(), &args.peer_claim) {
         (Some(peer), ..) => *peer.as_bytes(),
         (None, Some(peer), _) => *peer,
@@ -159,11 +165,18 @@ fn token(given: Option<&str>) -> Result<String, Failure> {
         Some(token) => token.to_owned(),
         None => files::text(io::stdin())?,
     };
+    Ok(bare_token(&token))
+}
+
+/// Returns a token without what copying it may have added.
+pub(crate) fn bare_token(token: &str) -> String {
     // Remove all whitespace, because mail programs and terminals wrap long tokens.
-    let parts = mosaik::primitives::text::strip_bom(&token).split_whitespace();
+    let parts = mosaik::primitives::text::strip_bom(token).split_whitespace();
     // Tokens are often copied from an `Authorization` header.
-    let parts = parts.skip_while(|word| word.eq_ignore_ascii_case("bearer"));
-    Ok(parts.collect())
+    let parts = parts.skip_while(|word| {
+        word.eq_ignore_ascii_case("bearer") || word.eq_ignore_ascii_case("authorization:")
+    });
+    parts.collect()
 }
 
 fn write(text: &str) -> Result<(), Failure> {

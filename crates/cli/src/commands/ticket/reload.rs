@@ -1,54 +1,37 @@
-//! Keeps a [`Trust`] up to date with its files.
+//! [`Watched`]: applies the changes to a file while a command runs.
 
 use {
-    super::files::{Trust, text},
-    crate::session::complain,
+    super::files::text,
+    crate::session::warn,
     core::time::Duration,
     std::{fs::File, path::Path},
 };
 
-/// How often the files are read.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-impl Trust {
-    /// Applies changes to the files, and never returns. A problem with one file does not hold up the
-    /// other.
-    pub(crate) async fn follow(&self, keys: &Path, revocations: Option<&Path>) {
-        let (mut keys, mut revocations) = (Watched::new(keys), revocations.map(Watched::new));
-        loop {
-            let (path, skipped) = (keys.path, self.keys.skipped());
-            keys.poll(|text| self.keys.replace(text).map_err(|why| why.to_string()));
-            if self.keys.skipped() != skipped {
-                self.report_skipped(path);
-            }
-            if let Some(revocations) = &mut revocations {
-                revocations.poll(|text| self.revoke(text));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-}
+/// How often watched files are read.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 type Content = Result<String, String>;
 
-struct Watched<'a> {
+pub(crate) struct Watched<'a> {
     path: &'a Path,
     seen: Option<Content>,
     is_applied: bool,
 }
 
 impl<'a> Watched<'a> {
-    const fn new(path: &'a Path) -> Self {
-        Self {
+    /// Returns `None` for a pipe, such as the shell's `<(command)`, which can be read only once.
+    pub(crate) fn new(path: &'a Path) -> Option<Self> {
+        let is_pipe = path.metadata().is_ok_and(|file| !file.is_file());
+        (!is_pipe).then_some(Self {
             path,
             seen: None,
             is_applied: false,
-        }
+        })
     }
 
     /// Applies new content once two consecutive reads agree. A single read may see a half-written
     /// list, which would readmit revoked clients.
-    fn poll(&mut self, apply: impl FnOnce(&str) -> Result<(), String>) {
+    pub(crate) fn poll(&mut self, apply: impl FnOnce(&str) -> Result<(), String>) {
         let now = File::open(self.path).and_then(text);
         let now = now.map_err(|why| why.to_string());
         if self.seen.as_ref() != Some(&now) {
@@ -57,7 +40,7 @@ impl<'a> Watched<'a> {
             && let Err(why) = now.and_then(|text| apply(&text))
         {
             let path = self.path.display();
-            complain(format_args!("{path}: {why}; keeping the previous version"));
+            warn(format_args!("{path}: {why}; keeping the previous version"));
         }
     }
 }

@@ -1,0 +1,169 @@
+//! [`Identity`]: the secret key that a command's node runs with, and where it comes from.
+
+use {
+    super::{HEADING, variable},
+    crate::{
+        commands::ticket::{in_file, read},
+        failure::Failure,
+        session::meanwhile,
+    },
+    clap::{Args, ValueHint},
+    core::{fmt, time::Duration},
+    mosaik::{
+        Digest, NetworkId, PeerId, SecretKey, discovery::Discovery, primitives::text::strip_bom,
+        tickets::Unproven,
+    },
+    std::{
+        fs::{File, TryLockError},
+        path::{Path, PathBuf},
+    },
+    tokio::time::{Instant, sleep},
+};
+
+pub(super) const SECRET_ENV: &str = "MOSAIK_IDENTITY";
+pub(super) const FILE_ENV: &str = "MOSAIK_IDENTITY_FILE";
+/// How long a command waits for another process with its identity to exit.
+const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+const TURN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct IdentityArgs {
+    /// This node's identity: a secret key as 64 hex digits, or any text to derive one from. Other
+    /// users can see it in the process list, so prefer --identity-file [default: `MOSAIK_IDENTITY`
+    /// if set, otherwise a new one]
+    #[arg(short = 's', long = "identity", alias = "secret", value_name = "SECRET", value_parser = parse_secret, help_heading = HEADING)]
+    pub(crate) secret: Option<Secret>,
+    /// A file with this node's identity, as `mosaik id --create` writes it. Nodes that run at the
+    /// same time need different identities [default: `MOSAIK_IDENTITY_FILE` if set]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "secret", help_heading = HEADING)]
+    identity_file: Option<PathBuf>,
+}
+
+impl IdentityArgs {
+    /// Returns whether an option names the identity, which overrides the environment.
+    pub(crate) const fn is_explicit(&self) -> bool {
+        self.secret.is_some() || self.identity_file.is_some()
+    }
+
+    /// Returns whether the options or the environment name an identity.
+    pub(crate) fn is_given(&self) -> bool {
+        self.is_explicit() || variable(FILE_ENV).is_some() || variable(SECRET_ENV).is_some()
+    }
+
+    /// Returns the identity file that the options or the environment name.
+    pub(crate) fn file(&self) -> Option<PathBuf> {
+        if self.is_explicit() {
+            return self.identity_file.clone();
+        }
+        variable(FILE_ENV).map(PathBuf::from)
+    }
+
+    pub(crate) fn read(&self) -> Result<Option<Identity>, Failure> {
+        let text = variable(SECRET_ENV).filter(|_| !self.is_explicit());
+        let file = self.file();
+        let key = match (&self.secret, &file, text) {
+            (Some(secret), ..) => secret.0.clone(),
+            (None, Some(_), Some(_)) => {
+                let both = format!("{SECRET_ENV} and {FILE_ENV} are both set; unset one");
+                return Err(Failure::usage(both));
+            }
+            (None, Some(file), None) => {
+                parse_saved(&read(file)?).map_err(|why| in_file(file, why))?
+            }
+            (None, None, Some(text)) => {
+                let key = text.to_str().ok_or("not UTF-8").and_then(parse_saved);
+                key.map_err(|why| Failure::usage(format!("{SECRET_ENV}: {why}")))?
+            }
+            (None, None, None) => return Ok(None),
+        };
+        Ok(Some(Identity { key, file }))
+    }
+}
+
+pub(crate) struct Identity {
+    pub(crate) key: SecretKey,
+    file: Option<PathBuf>,
+}
+
+impl Identity {
+    /// Waits until no other process of this user runs in `network` with this identity. Two such
+    /// nodes cannot connect to each other, and each gets messages that are meant for the other.
+    ///
+    /// Returns a lock on the identity's file. Hold it until the node is listed in the runtime
+    /// directory, so that two commands that start at the same moment notice each other.
+    pub(super) async fn wait_for_turn(&self, network: NetworkId) -> Result<Option<File>, Failure> {
+        let (peer, deadline) = (self.key.public(), Instant::now() + TURN_TIMEOUT);
+        let turn = async {
+            loop {
+                match self.file.as_deref().map(lock).transpose() {
+                    Ok(lock) if !is_running(network, peer) => return Ok(lock.flatten()),
+                    _ if Instant::now() < deadline => {}
+                    _ => return Err(in_use(peer)),
+                }
+                sleep(TURN_POLL_INTERVAL).await;
+            }
+        };
+        meanwhile(turn, "waiting for another process with this identity").await
+    }
+}
+
+struct Locked;
+
+/// Locks a file if the system has advisory locks for it.
+fn lock(path: &Path) -> Result<Option<File>, Locked> {
+    // On Windows a lock would keep others from reading the file, and opening a pipe can block.
+    let file = (cfg!(unix) && path.is_file()).then(|| File::open(path));
+    let Some(Ok(file)) = file else {
+        return Ok(None);
+    };
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Err(Locked),
+        Err(TryLockError::Error(_)) => Ok(None),
+    }
+}
+
+fn is_running(network: NetworkId, peer: PeerId) -> bool {
+    let networks = Discovery::networks_on_this_machine();
+    networks.get(&network).is_some_and(|at| at.contains(&peer))
+}
+
+fn in_use(peer: PeerId) -> Failure {
+    Failure::new(format!(
+        "another process is in this network with the same identity ({}). Commands that run at the \
+         same time each need their own identity and ticket; see `mosaik id --help`",
+        peer.fmt_short()
+    ))
+}
+
+/// A secret key that is redacted in `Debug` output.
+#[derive(Clone)]
+pub(crate) struct Secret(pub(crate) SecretKey);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+fn parse_secret(text: &str) -> Result<Secret, &'static str> {
+    if text.trim().is_empty() {
+        // Reject empty text, or all nodes started with an unset shell variable would share a key.
+        return Err("an identity cannot be empty; is a variable unset?");
+    }
+    Ok(Secret(SecretKey::from_bytes(Digest::from(text).as_bytes())))
+}
+
+/// Parses the content of a file or variable. Any text gives a key, so a mixed-up file has to be
+/// recognized here: a key that is derived from a ticket or a key set would be public.
+fn parse_saved(text: &str) -> Result<SecretKey, &'static str> {
+    let text = strip_bom(text).trim();
+    let last_word = text.split_whitespace().last().unwrap_or_default();
+    if Unproven::read(last_word.as_bytes()).is_ok() {
+        Err("this is a ticket, not an identity; pass it with --ticket")
+    } else if text.starts_with('{') || text.contains(char::is_control) {
+        Err("an identity is one line with a secret, as `mosaik id --create` writes it")
+    } else {
+        parse_secret(text).map(|secret| secret.0)
+    }
+}

@@ -1,0 +1,32 @@
+//! The options with which commands present tickets and require them of peers.
+//!
+//! Programs require tickets for a whole network (`node`), or for one stream, function or collection
+//! (`required`). The ids of functions and collections depend on their validators, so a [`Rule`] can
+//! express every setting of a `Jwt` validator that is part of its signature.
+
+mod identity;
+mod node;
+mod presented;
+mod required;
+mod rule;
+
+pub(crate) use {
+    identity::IdentityArgs,
+    node::AdmissionArgs,
+    presented::refusal,
+    required::{CollectionTickets, FunctionTickets, StreamTickets},
+    rule::Rule,
+};
+
+/// The section of `--help` that lists these options.
+const HEADING: &str = "Identity and tickets";
+
+/// The variables that a command's child processes must not inherit. They give away this node's
+/// secret, and a child could not use that identity while this node runs.
+pub(crate) const PRIVATE_VARIABLES: [&str; 3] =
+    [identity::SECRET_ENV, identity::FILE_ENV, node::TICKET_ENV];
+
+/// Returns an environment variable, unless it is unset or empty.
+fn variable(name: &str) -> Option<std::ffi::OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
+}

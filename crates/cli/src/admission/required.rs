@@ -1,0 +1,77 @@
+//! The options that require tickets for one stream, function or collection.
+//!
+//! Each option has the name of the library's method that it calls.
+
+use {
+    super::{HEADING, Rule},
+    clap::Args,
+    mosaik::{collections::CollectionConfig, tickets::Jwt},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct StreamTickets {
+    /// Exchange this stream's items only with peers whose ticket meets the rule. Repeatable. See
+    /// --require-network-ticket for the syntax.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_ticket: Vec<Rule>,
+}
+
+impl StreamTickets {
+    pub(crate) fn validators(&self) -> impl Iterator<Item = Jwt> {
+        self.require_ticket.iter().map(Rule::validator)
+    }
+}
+
+#[derive(Debug, Args)]
+#[expect(clippy::struct_field_names, reason = "the fields name the options")]
+pub(crate) struct FunctionTickets {
+    /// Callers and handlers need a ticket that meets the rule. Repeatable. Both sides must give the
+    /// same rules in the same order. See --require-network-ticket for the syntax.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_ticket: Vec<Rule>,
+    /// Like --require-ticket, but only callers need the ticket.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_caller_ticket: Vec<Rule>,
+    /// Like --require-ticket, but only handlers need the ticket.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_handler_ticket: Vec<Rule>,
+}
+
+impl FunctionTickets {
+    /// Returns the validators for `require_caller_ticket`.
+    pub(crate) fn of_callers(&self) -> impl Iterator<Item = Jwt> {
+        let rules = self.require_ticket.iter();
+        rules
+            .chain(&self.require_caller_ticket)
+            .map(Rule::validator)
+    }
+
+    /// Returns the validators for `require_handler_ticket`.
+    pub(crate) fn of_handlers(&self) -> impl Iterator<Item = Jwt> {
+        let rules = self.require_ticket.iter();
+        rules
+            .chain(&self.require_handler_ticket)
+            .map(Rule::validator)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CollectionTickets {
+    /// Readers and writers need a ticket that meets the rule. Repeatable. All nodes must give the
+    /// same rules in the same order, because other rules open another collection. See
+    /// --require-network-ticket for the syntax.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_ticket: Vec<Rule>,
+    /// Like --require-ticket, but only writers need the ticket. Readers must give the rule too.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_writer_ticket: Vec<Rule>,
+}
+
+impl CollectionTickets {
+    pub(crate) fn apply(&self, config: CollectionConfig) -> CollectionConfig {
+        let members = self.require_ticket.iter().map(Rule::validator);
+        let writers = self.require_writer_ticket.iter().map(Rule::validator);
+        let config = members.fold(config, CollectionConfig::require_ticket);
+        writers.fold(config, CollectionConfig::require_writer_ticket)
+    }
+}
