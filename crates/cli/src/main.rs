@@ -11,6 +11,8 @@ mod demo;
 mod failure;
 mod inspection;
 mod io;
+#[cfg(all(test, feature = "attest", feature = "relay"))]
+mod manual_tests;
 mod names;
 mod session;
 mod terminal;
