@@ -313,10 +313,34 @@ async fn every_documented_metric_is_served(
         let page = scrape(address).await;
         let missing = missing(&page);
         if missing.is_empty() {
+            matches_the_reference(&page);
             break;
         }
         assert!(Instant::now() < deadline, "{missing:#?} in\n{page}");
         tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Checks the type and labels of each series against `docs/metrics.md`.
+fn matches_the_reference(page: &str) {
+    let reference = include_str!("../../../docs/metrics.md");
+    let (mut name, mut kind) = ("", "");
+    for line in page.lines() {
+        if let Some(declared) = line.strip_prefix("# TYPE ") {
+            (name, kind) = declared.split_once(' ').unwrap();
+        } else if line.starts_with("mosaik_") {
+            let labels = line.split(['{', ',']).filter_map(|it| it.split_once("=\""));
+            let labels = labels.map(|(key, _)| key);
+            let labels = labels.filter(|key| !matches!(*key, "network" | "quantile"));
+            let labels: Vec<_> = labels.map(|key| format!("`{key}`")).collect();
+            let labels = if labels.is_empty() {
+                "–".to_owned()
+            } else {
+                labels.join(", ")
+            };
+            let row = format!("| `{name}` | {kind} | {labels} |");
+            assert!(reference.contains(&row), "docs/metrics.md lacks {row}");
+        }
     }
 }
 
