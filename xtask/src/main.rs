@@ -2,15 +2,18 @@
 //!
 //! CI runs `test`, `tidy`, `outside` and the programs that `examples` lists. `release` and `image` run
 //! before a release (see `CONTRIBUTING.md`). `compare` measures mosaik beside other systems (see
-//! `BENCHMARKS.md`). The other commands are long test runs (see `docs/testing.md`).
+//! `BENCHMARKS.md`). mdBook calls `book-links`. The other commands are long test runs (see
+//! `docs/testing.md`).
 
 mod cargo;
 mod compare;
 mod examples;
 mod faults;
+mod files;
 mod fuzz;
 mod image;
 mod lifecycles;
+mod manual;
 mod outside;
 mod release;
 mod soak;
@@ -47,6 +50,9 @@ fn main() -> ExitCode {
             "outside",
             outside::check(&root).map_err(std::io::Error::other),
         ),
+        ["book-links"] => ended("book-links", manual::book::preprocess(&root)),
+        // mdBook first asks whether the preprocessor supports its renderer.
+        ["book-links", "supports", _] => ExitCode::SUCCESS,
         ["examples"] => list_examples(&root),
         ["release"] => ended("release", release::run(&root, None)),
         ["release", check] => ended("release", release::run(&root, Some(check))),

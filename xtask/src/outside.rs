@@ -1,7 +1,11 @@
-//! Runs `cargo package`, and compiles the README's programs against the packaged crates.
+//! Runs `cargo package`, and compiles the code of the README and the manual against the packaged
+//! crates.
 
 use {
-    crate::cargo,
+    crate::{
+        cargo, files,
+        manual::{DIRECTORY, code},
+    },
     std::{
         fmt::Write as _,
         fs,
@@ -22,8 +26,31 @@ const PACKAGES: [&str; 8] = [
 ];
 /// The packages that only the command-line tool needs.
 const TOOL: [&str; 2] = ["mosaik-cli", "mosaik-relay"];
+/// The page whose blocks are the parts of a single program.
+const ONE_PROGRAM: &str = "docs/build-your-own-service.md";
+/// The manifest of a user's crate, without mosaik's packages. It has the name of the tutorial's
+/// crate, whose programs share a library.
+const MANIFEST: &str = r#"[package]
+name = "weather"
+version = "0.0.0"
+edition = "2024"
+[workspace]
+[features]
+default = ["mosaik/default", "attested"]
+attested = ["mosaik/zones", "mosaik/tee-testing", "dep:mosaik-image"]
+[[bin]]
+name = "fragments"
+required-features = ["attested"]
+[dependencies]
+futures = "0.3"
+mosaik-image = { version = "*", optional = true }
+serde = { version = "1", features = ["derive"] }
+serde_json = "1"
+tokio = { version = "1", features = ["full"] }
+tracing-subscriber = "0.3"
+"#;
 
-/// Packages the crates, and compiles the README's programs with and without features.
+/// Packages the crates, and compiles the documentation's code with and without features.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
     let mut pack = vec![
         "package",
@@ -45,17 +72,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     let manifest = manifest(root, &outside)?;
     let lock = fs::read_to_string(root.join("Cargo.lock")).map_err(|error| error.to_string())?;
     write(&outside.join("Cargo.lock"), &lock)?;
-    let readme = fs::read_to_string(root.join("README.md")).map_err(|error| error.to_string())?;
-    let programs = programs(&readme);
-    if programs.is_empty() {
-        return Err("README.md has no program".to_owned());
-    }
-    for (number, program) in programs.iter().enumerate() {
-        write(&source.join(format!("readme-{number}.rs")), program)?;
-    }
-    // The program of the guide "Build your own service".
-    let guide = root.join("examples/invoices.rs");
-    fs::copy(&guide, source.join("invoices.rs")).map_err(|error| failed(&guide, &error))?;
+    write_code(root, &source)?;
     write(&outside.join("Cargo.toml"), &manifest)?;
     for features in [&[][..], &["--no-default-features"]] {
         let mut command = cargo::fresh();
@@ -70,7 +87,8 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
         if !output.status.success() {
             let status = output.status;
             return Err(format!(
-                "a crate outside of the workspace does not build ({status})"
+                "a crate outside of the workspace does not build ({status}); \
+                 its files have the names and line numbers of the pages that they come from"
             ));
         }
         if said.lines().any(is_our_warning) {
@@ -78,6 +96,48 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Writes one binary for each complete program, and one for the fragments of all pages.
+fn write_code(root: &Path, binaries: &Path) -> Result<(), String> {
+    let fragments = binaries.join("fragments");
+    fs::create_dir_all(&fragments).map_err(|error| failed(&fragments, &error))?;
+    write(&fragments.join("prelude.rs"), code::PRELUDE)?;
+    let mut main = "#![allow(unused)]\nfn main() {}\nmod prelude;\n".to_owned();
+    for (page, text) in files::read_all(root, "md")? {
+        if page != "README.md" && !page.starts_with(DIRECTORY) {
+            continue;
+        }
+        let name = page
+            .trim_end_matches(".md")
+            .replace(['/', '-'], "_")
+            .to_lowercase();
+        if page == ONE_PROGRAM {
+            let parts = code::blocks(&text).into_iter().map(|(_, block)| block);
+            write(
+                &binaries.join(format!("{name}.rs")),
+                &parts.collect::<String>(),
+            )?;
+            continue;
+        }
+        let code = code::extract(&text);
+        let mut modules = Vec::from_iter(code.fragments.map(|module| (name.clone(), module)));
+        for (number, program) in code.programs.into_iter().enumerate() {
+            // A build script uses `mosaik-image`, which only the fragments can depend on.
+            if program.contains("// build.rs") {
+                modules.push((format!("{name}_{number}"), program));
+            } else if program.contains(code::LIBRARY) {
+                write(&binaries.with_file_name("lib.rs"), &program)?;
+            } else {
+                write(&binaries.join(format!("{name}_{number}.rs")), &program)?;
+            }
+        }
+        for (name, module) in modules {
+            write(&fragments.join(format!("{name}.rs")), &module)?;
+            writeln!(main, "mod {name};").expect("writing to a String cannot fail");
+        }
+    }
+    write(&fragments.join("main.rs"), &main)
 }
 
 /// Returns whether this line of Cargo's output reports warnings in one of our packages.
@@ -95,11 +155,7 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
 
 /// Unpacks the packages and returns the manifest of a crate that uses them.
 fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
-    let mut manifest = "[package]\nname = \"outside\"\nversion = \"0.0.0\"\nedition = \"2024\"\n\
-         [workspace]\n[features]\ndefault = [\"mosaik/default\", \"attested\"]\n\
-         attested = [\"mosaik/tdx\", \"mosaik/tee-testing\"]\n[dependencies]\nfutures = \"0.3\"\n\
-         serde = { version = \"1\", features = [\"derive\"] }\ntokio = { version = \"1\", features = [\"full\"] }\n"
-        .to_owned();
+    let mut manifest = MANIFEST.to_owned();
     let mut patches = "[patch.crates-io]\n".to_owned();
     for package in PACKAGES {
         let path = unpack(root, outside, package)?;
@@ -130,26 +186,5 @@ fn unpack(root: &Path, outside: &Path, package: &str) -> Result<PathBuf, String>
         Ok(outside.join(name))
     } else {
         Err(format!("{} cannot be unpacked", archive.display()))
-    }
-}
-
-/// Returns the Rust code blocks of a Markdown page that are complete programs.
-fn programs(page: &str) -> Vec<&str> {
-    page.split("```rust\n")
-        .skip(1)
-        .filter_map(|rest| rest.split("```").next())
-        .filter(|block| block.contains("fn main("))
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_complete_programs_are_extracted() {
-        let page =
-            "a\n```rust\nfn main() {}\n```\n```rust\nlet x = 1;\n```\n```sh\nfn main(\n```\n";
-        assert_eq!(programs(page), ["fn main() {}\n"]);
     }
 }

@@ -4,14 +4,16 @@ mod deps;
 mod guarantees;
 mod layers;
 mod lexer;
+mod links;
+mod metrics;
 mod source;
 
 use {
-    crate::cargo,
-    std::{
-        fmt, fs, io,
-        path::{Path, PathBuf},
+    crate::{
+        cargo,
+        files::{read, read_all},
     },
+    std::{fmt, path::Path},
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,18 +41,18 @@ impl fmt::Display for Violation {
 /// Returns the violations under `root`, or an error if the checks could not run.
 pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
     let mut violations = Vec::new();
-    let mut files = Vec::new();
-    rust_files(root, &mut files).map_err(|error| format!("{}: {error}", root.display()))?;
-    let mut sources = Vec::new();
-    for file in &files {
-        let text = read(file)?;
-        let name = relative(root, file);
-        violations.extend(source::check(&name, &text));
-        sources.push((name, text));
+    let sources = read_all(root, "rs")?;
+    for (name, text) in &sources {
+        violations.extend(source::check(name, text));
     }
     violations.extend(layers::check(&sources));
     let promises = read(&root.join(guarantees::FILE))?;
     violations.extend(guarantees::check(&promises, &sources));
+    let pages = read_all(root, "md")?;
+    violations.extend(links::check(&pages, |file| root.join(file).is_file()));
+    let reference = read(&root.join(metrics::FILE))?;
+    let alerts = read(&root.join(metrics::ALERTS))?;
+    violations.extend(metrics::check(&reference, &alerts, &sources));
     let metadata = cargo::run(
         root,
         &[
@@ -86,31 +88,4 @@ pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
         }
     }
     Ok(violations)
-}
-
-fn read(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
-}
-
-fn relative(root: &Path, file: &Path) -> String {
-    let relative = file.strip_prefix(root).unwrap_or(file);
-    relative.to_string_lossy().replace('\\', "/")
-}
-
-/// Collects the `.rs` files under `dir` in a stable order, skipping hidden directories, build
-/// output and npm packages.
-fn rust_files(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
-    let mut entries = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-    entries.sort_by_key(fs::DirEntry::file_name);
-    for entry in entries {
-        let (path, name) = (entry.path(), entry.file_name());
-        let name = name.to_string_lossy();
-        let kind = entry.file_type()?;
-        if kind.is_dir() && !matches!(&*name, "target" | "node_modules") && !name.starts_with('.') {
-            rust_files(&path, files)?;
-        } else if kind.is_file() && name.ends_with(".rs") {
-            files.push(path);
-        }
-    }
-    Ok(())
 }

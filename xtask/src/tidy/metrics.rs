@@ -1,0 +1,184 @@
+//! Compares `docs/metrics.md` with the code, in both directions, and checks that the alert rules
+//! use only documented metrics.
+//!
+//! So that no metric is missed, every string in the library that starts with `mosaik.` counts as
+//! one, unless it is listed in [`NOT_METRICS`]. The test `crates/mosaik/tests/prometheus.rs` checks
+//! the labels, which are known only at run time.
+
+use {
+    super::{
+        Violation,
+        lexer::{self, is_word},
+        source::line_of,
+    },
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+pub(crate) const FILE: &str = "docs/metrics.md";
+pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
+const LIBRARY: &str = "crates/mosaik/src/";
+const RELAY: &str = "crates/relay/src/metrics.rs";
+/// Labels of key derivations and names of internal collections.
+const NOT_METRICS: [&str; 4] = [
+    "mosaik.collections.places",
+    "mosaik.derived",
+    "mosaik.group.bond.id",
+    "mosaik.zone.register",
+];
+
+/// A place in the code that names a metric.
+struct Mention {
+    at: String,
+    /// The name as Prometheus shows it.
+    name: String,
+    kind: Option<&'static str>,
+}
+
+/// Checks the `reference` and the `alerts` against `sources`, the name and text of every Rust file.
+pub(crate) fn check(reference: &str, alerts: &str, sources: &[(String, String)]) -> Vec<Violation> {
+    let documented = rows(reference);
+    let mut unused: BTreeSet<_> = documented.keys().copied().collect();
+    let mut found = Vec::new();
+    for Mention { at, name, kind } in sources.iter().flat_map(|(file, text)| mentions(file, text)) {
+        unused.remove(&*name);
+        let what = match (documented.get(&*name), kind) {
+            (None, _) => format!("{name} is neither in {FILE} nor in tidy's NOT_METRICS"),
+            (Some(shown), Some(kind)) if *shown != kind => {
+                format!("{name} is a {kind}, but {FILE} says {shown}")
+            }
+            _ => continue,
+        };
+        found.push(Violation::new(at, what));
+    }
+    for name in unused {
+        found.push(Violation::new(FILE, format!("{name} is not in the code")));
+    }
+    for name in alerts.split(|c| !is_word(c)) {
+        let summary = name.trim_end_matches("_sum").trim_end_matches("_count");
+        let is_known = documented.contains_key(name) || documented.get(summary) == Some(&"summary");
+        if name.starts_with("mosaik_") && !is_known {
+            found.push(Violation::new(ALERTS, format!("{name} is not in {FILE}")));
+        }
+    }
+    found
+}
+
+/// Returns the name and type of each metric in the reference's tables.
+fn rows(reference: &str) -> BTreeMap<&str, &str> {
+    let rows = reference.lines().filter_map(|line| {
+        let (name, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
+        let (kind, _) = rest.split_once(" |")?;
+        name.starts_with("mosaik_").then_some((name, kind))
+    });
+    rows.collect()
+}
+
+fn mentions(file: &str, text: &str) -> Vec<Mention> {
+    if file == RELAY {
+        of_relay(text)
+    } else if file.starts_with(LIBRARY) && !file.contains("tests") {
+        of_library(file, text)
+    } else {
+        Vec::new()
+    }
+}
+
+fn of_library(file: &str, text: &str) -> Vec<Mention> {
+    let text = text
+        .split("#[cfg(test)]\nmod tests {")
+        .next()
+        .unwrap_or(text);
+    let comments = lexer::split(text).comments;
+    let code = text.chars().zip(comments.chars());
+    let code: String = code
+        .map(|(c, comment)| if comment.is_whitespace() { c } else { ' ' })
+        .collect();
+    let mentions = code.match_indices('"').filter_map(|(at, _)| {
+        let (before, name) = (&code[..at], code[at + 1..].split('"').next()?);
+        let created = created_kind(before);
+        let has_prefix = name.starts_with("mosaik.") && !before.ends_with('b');
+        (created.is_some() || has_prefix && !NOT_METRICS.contains(&name)).then(|| Mention {
+            at: format!("{file}:{}", line_of(&code, at)),
+            name: name.replace('.', "_"),
+            kind: created.or_else(|| described_kind(before)),
+        })
+    });
+    mentions.collect()
+}
+
+/// Returns the type of the metric that is created with the string that follows `before`.
+fn created_kind(before: &str) -> Option<&'static str> {
+    let callee = before.trim_end().strip_suffix('(')?.trim_end_matches('!');
+    let kinds = [
+        ("counter", "counter"),
+        ("ByReason::new", "counter"),
+        ("gauge", "gauge"),
+        // The exporter renders histograms as summaries.
+        ("histogram", "summary"),
+    ];
+    let found = kinds.iter().find(|(name, _)| callee.ends_with(name));
+    found.map(|(_, kind)| *kind)
+}
+
+/// Returns the type of the metrics in the table of descriptions in which `before` ends.
+fn described_kind(before: &str) -> Option<&'static str> {
+    let (_, item) = before.rsplit_once("const ")?;
+    match item.split_once(':')? {
+        (_, value) if value.contains("];") => None,
+        ("COUNTERS", _) => Some("counter"),
+        ("GAUGES", _) => Some("gauge"),
+        ("HISTOGRAMS", _) => Some("summary"),
+        _ => None,
+    }
+}
+
+/// Reads the one list from which the relay generates its metrics.
+fn of_relay(text: &str) -> Vec<Mention> {
+    let code = lexer::split(text).code;
+    let list = code.split("\ncounters! {").nth(1).unwrap_or_default();
+    let names = list.split('}').next().unwrap_or_default().split(',');
+    let names = names.map(str::trim).filter(|name| !name.is_empty());
+    let mentions = names.map(|name| Mention {
+        at: RELAY.to_owned(),
+        name: format!("mosaik_relay_{name}"),
+        kind: Some(if name.ends_with("_total") {
+            "counter"
+        } else {
+            "gauge"
+        }),
+    });
+    mentions.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_difference_is_reported() {
+        let reference = "| `mosaik_a` | counter | |\n| `mosaik_b` | summary | |\n\
+            | `mosaik_gone` | gauge | |\n| `mosaik_relay_c_total` | counter | |\n";
+        let library = "gauge!(\"mosaik.a\"); // \"mosaik.comment\"\n\
+            const HISTOGRAMS: T = &[(\"mosaik.b\", \"text\")];\n\
+            const NEW: &str = \"mosaik.new\"; hash(b\"mosaik.bytes\"); f(\"mosaik.derived\");\n\
+            counter(\"other\");\n#[cfg(test)]\nmod tests { counter!(\"hits\"); }";
+        let sources = [
+            (format!("{LIBRARY}a.rs"), library.to_owned()),
+            (
+                RELAY.to_owned(),
+                "\ncounters! {\n/// One, two.\nc_total,\n}".to_owned(),
+            ),
+        ];
+        let found = check(reference, "expr: mosaik_b_sum > mosaik_a_count", &sources);
+        assert_eq!(
+            found.into_iter().map(|it| it.what).collect::<Vec<_>>(),
+            [
+                "mosaik_a is a gauge, but docs/metrics.md says counter",
+                "mosaik_new is neither in docs/metrics.md nor in tidy's NOT_METRICS",
+                "other is neither in docs/metrics.md nor in tidy's NOT_METRICS",
+                "mosaik_gone is not in the code",
+                "mosaik_a_count is not in docs/metrics.md",
+            ]
+        );
+    }
+}
