@@ -1,0 +1,76 @@
+# Alert rules for mosaik nodes. ../metrics.md describes them, and alerts.test.yml tests them.
+groups:
+  - name: mosaik
+    rules:
+      - alert: MosaikQuorumLost
+        expr: mosaik_groups_can_lose < 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.group }} has no leader on {{ $labels.instance }}. Run `mosaik group status` there."
+
+      # Groups of one or two voters have no redundancy to lose.
+      - alert: MosaikNoRedundancy
+        expr: mosaik_groups_can_lose == 0 and mosaik_groups_raft_committee_voters >= 3
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} loses its majority if one more voter fails."
+
+      - alert: MosaikGroupLag
+        expr: mosaik_groups_lag > 1000
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value }} commands behind in group {{ $labels.group }}."
+
+      # A divergence does not heal, so this fires until the node restarts.
+      - alert: MosaikStateDiverged
+        expr: mosaik_groups_divergences > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The members of group {{ $labels.group }} have different states."
+
+      # The default buffer of a producer holds 1,024 items.
+      - alert: MosaikStreamLag
+        expr: mosaik_streams_lag > 500
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A consumer of stream {{ $labels.stream }} is {{ $value }} items behind."
+
+      - alert: MosaikItemsDropped
+        expr: increase(mosaik_streams_producer_items_dropped[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumers of stream {{ $labels.stream }} missed items from {{ $labels.instance }}."
+
+      # `Renewal` replaces a ticket when a third of its lifetime is left. Keep the threshold below that.
+      - alert: MosaikTicketExpiring
+        expr: (mosaik_tickets_expiry - time() > 0) < 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ticket {{ $labels.ticket }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+
+      - alert: MosaikTicketExpired
+        expr: mosaik_tickets_expiry <= time()
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ticket {{ $labels.ticket }} of {{ $labels.instance }} has expired."
+
+      - alert: MosaikProblem
+        expr: mosaik_problems > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run `mosaik inspect`."
