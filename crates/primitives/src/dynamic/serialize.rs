@@ -12,7 +12,7 @@ use {
 pub const VARIANT: &str = "$mosaik::Variant";
 
 /// Structs are serialized as maps, and variants as in JSON, because serde needs their names at
-/// compile time. Use [`Shape::encode`](crate::shape::Shape::encode) for mosaik's encoding.
+/// compile time. Use [`Shape::encode_value`](crate::shape::Shape::encode_value) for mosaik's encoding.
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {

@@ -136,11 +136,13 @@ where
     for shape in [&*derived, &parsed] {
         assert_eq!(shape.encode_key(&json(&text)).unwrap(), bytes, "{text}");
         assert_eq!(
-            shape.encode(&shape.fit(&json(&text)).unwrap()).unwrap(),
+            shape
+                .encode_value(&shape.fit(&json(&text)).unwrap())
+                .unwrap(),
             bytes
         );
         let decoded = shape.decode(&bytes).unwrap();
-        assert_eq!(shape.encode(&decoded).unwrap(), bytes, "{text}");
+        assert_eq!(shape.encode_value(&decoded).unwrap(), bytes, "{text}");
         assert_eq!(json(&decoded.to_json()), json(&text));
         assert_eq!(serde_json::to_string(&decoded).unwrap(), text);
         assert_eq!(&T::decode(&decoded.encode().unwrap()).unwrap(), value);
@@ -170,11 +172,11 @@ fn keys_and_ids_that_json_lacks_have_a_text_form() {
     let (shape, bytes) = (Shape::of::<Nested>().unwrap(), map.encode().unwrap());
     let text = shape.decode(&bytes).unwrap().to_json();
     assert_eq!(text, r#"{"[\"Sell\",{}]":4,"[\"Buy\",[[1,2]]]":3}"#);
-    assert_eq!(shape.encode(&json(&text)).unwrap(), bytes);
+    assert_eq!(shape.encode_value(&json(&text)).unwrap(), bytes);
 
     let id = Digest::hash(b"id");
     let hex = json(&serde_json::to_string(&id).unwrap());
-    let bytes = Shape::of::<Digest>().unwrap().encode(&hex).unwrap();
+    let bytes = Shape::of::<Digest>().unwrap().encode_value(&hex).unwrap();
     assert_eq!(bytes, id.encode().unwrap());
 }
 
@@ -199,7 +201,7 @@ fn the_receiver_fills_in_omitted_defaults() {
         note: None,
     };
     assert_eq!(
-        Job::decode(&shape.encode(&json("{}")).unwrap()).unwrap(),
+        Job::decode(&shape.encode_value(&json("{}")).unwrap()).unwrap(),
         job
     );
     assert_eq!(shape.encode_key(&json("{}")).unwrap_err().path(), "retries");
@@ -266,7 +268,10 @@ fn misfits_are_refused_with_their_path() {
             "state.Paid: -1 is out of range for u64",
         ),
     ] {
-        assert_eq!(shape.encode(&json(text)).unwrap_err().to_string(), message);
+        assert_eq!(
+            shape.encode_value(&json(text)).unwrap_err().to_string(),
+            message
+        );
     }
 }
 
@@ -320,7 +325,7 @@ fn shapes_are_parsed_or_refused_with_a_position() {
 #[test]
 fn hostile_shapes_cost_little() {
     let shape = |text: &str| text.parse::<Shape>().unwrap();
-    assert!(shape("T = optional T").encode(&json("1")).is_err());
+    assert!(shape("T = optional T").encode_value(&json("1")).is_err());
     assert!(shape("T = (T, T)").decode(&[]).is_err());
     assert!(
         shape("[[nothing; 4000000000]; 4000000000]")
