@@ -12,6 +12,7 @@ use {
         predicate::{Predicate, Test},
     },
     core::fmt::Display,
+    mosaik_primitives::dynamic::VARIANT,
     serde::{Serialize, Serializer, ser},
 };
 
@@ -88,6 +89,8 @@ pub(super) struct Walk<'w> {
     /// Whether this value is an element of the sequence being tested. If so, only
     /// [`Predicate::Has`] tests are evaluated against it.
     element: bool,
+    /// Whether the value is a map that stands for a variant of a dynamic value.
+    is_variant: bool,
     outcomes: &'w mut Outcomes,
 }
 
@@ -98,6 +101,7 @@ impl<'w> Walk<'w> {
             base: 0,
             depth: 0,
             element: false,
+            is_variant: false,
             outcomes,
         }
     }
@@ -173,6 +177,7 @@ impl Compound<'_> {
             base: self.walk.base + self.ending.len() + from,
             depth: self.walk.depth + 1,
             element: false,
+            is_variant: false,
             outcomes: self.walk.outcomes,
         })
     }
@@ -191,6 +196,7 @@ impl Compound<'_> {
                 base: self.walk.base,
                 depth: self.walk.depth,
                 element: true,
+                is_variant: false,
                 outcomes: self.walk.outcomes,
             })?;
         }
@@ -291,10 +297,11 @@ impl<'w> Serializer for Walk<'w> {
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
-        self,
-        _: &'static str,
+        mut self,
+        name: &'static str,
         value: &T,
     ) -> Result<(), Unreadable> {
+        self.is_variant = name == VARIANT;
         value.serialize(self)
     }
 
@@ -359,6 +366,7 @@ impl Compound<'_> {
         let (from, to) = self.find(name);
         let base = self.walk.base + self.ending.len() + from;
         let inside = Walk {
+            is_variant: false,
             tests: &self.through[from..to],
             base,
             depth: self.walk.depth + 1,
@@ -420,6 +428,11 @@ impl ser::SerializeMap for Compound<'_> {
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Unreadable> {
         self.key = (0, 0);
+        if self.walk.is_variant {
+            key.serialize(Key(|name: &str| {
+                self.walk.observe(Scalar::Blob(name.as_bytes()))
+            }))?;
+        }
         if !self.through.is_empty() {
             // A key that cannot be a path segment, such as a tuple, matches no test.
             self.key = key
