@@ -6,33 +6,134 @@
 
 use {
     crate::{
-        primitives::Datum,
+        dynamic::{Node, Value},
+        primitives::{Datum, encoding::EncodeError},
         util::{LogOnce, PeerId},
     },
-    bytes::Bytes,
+    bytes::{Bytes, BytesMut},
+    core::{
+        any::TypeId,
+        sync::atomic::{AtomicU32, Ordering},
+        time::Duration,
+    },
     mosaik_primitives::shape::{Mismatch, Reading, Shape},
-    std::sync::Arc,
+    parking_lot::Mutex,
+    std::sync::{Arc, OnceLock},
+    tokio::sync::watch,
+    tokio_util::sync::CancellationToken,
 };
+
+/// How long a producer that learns its shape keeps consumers that read anything waiting, in case
+/// one with a definite type follows.
+const LEARNING_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Where a producer's shape comes from.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Typing {
+    #[default]
+    OfType,
+    Given(Arc<Shape>),
+    /// The shape is taken from the first consumers.
+    Learned,
+}
 
 /// The schema of a producer's item type, against which consumers' types are checked.
 pub(super) struct Offered {
-    shape: Option<Arc<Shape>>,
+    of_type: Option<Arc<Shape>>,
+    /// The shape that replaces the item type's, if any. Unset while the producer is learning.
+    chosen: OnceLock<Option<Arc<Shape>>>,
+    /// Cancelled when learning ends.
+    has_learned: CancellationToken,
+    /// The number of consumers that read anything and arrived during learning.
+    undemanding: AtomicU32,
+    /// The shape of the latest admitted consumer that has a definite type.
+    pub(super) requested: watch::Sender<Option<Arc<Shape>>>,
     /// Consumers whose type mismatch was already reported.
     logged: LogOnce,
 }
 
 impl Offered {
-    pub(super) fn new<D: Datum>() -> Self {
+    pub(super) fn new<D: Datum>(typing: Typing) -> Self {
         Self {
-            shape: Shape::of::<D>(),
+            of_type: Shape::of::<D>(),
+            chosen: match typing {
+                Typing::OfType => None.into(),
+                Typing::Given(shape) => Some(shape).into(),
+                Typing::Learned => OnceLock::new(),
+            },
+            has_learned: CancellationToken::new(),
+            undemanding: AtomicU32::new(0),
+            requested: watch::Sender::new(None),
             logged: LogOnce::default(),
+        }
+    }
+
+    /// Returns the shape of the items. `None` if it is unknown or has not been learned yet.
+    pub(super) fn shape(&self) -> Option<&Arc<Shape>> {
+        self.chosen.get()?.as_ref().or(self.of_type.as_ref())
+    }
+
+    /// Ends learning with `shape`, unless it has ended, and returns the shape that was chosen.
+    #[inline]
+    fn choose(&self, shape: Option<Arc<Shape>>) -> Option<&Arc<Shape>> {
+        if let Some(chosen) = self.chosen.get() {
+            return chosen.as_ref();
+        }
+        let chosen = self.chosen.get_or_init(|| shape);
+        self.has_learned.cancel();
+        chosen.as_ref()
+    }
+
+    /// Notes the encoded schema of an admitted consumer, and resolves once the producer has a
+    /// shape. `expected` returns the number of consumers that discovery knows of.
+    pub(super) async fn learn(&self, wanted: &[u8], expected: impl FnOnce() -> u32) {
+        let wanted = Shape::from_wire(wanted).ok();
+        let wanted = wanted.filter(|shape| !is_anything(shape)).map(Arc::new);
+        if let Some(wanted) = wanted {
+            let own = self.of_type.as_ref().filter(|own| !is_anything(own));
+            let is_readable = own.is_some_and(|own| wanted.reads(own).is_ok());
+            self.choose((!is_readable).then(|| Arc::clone(&wanted)));
+            self.requested.send_replace(Some(wanted));
+        } else if self.chosen.get().is_none() {
+            if self.undemanding.fetch_add(1, Ordering::Relaxed) + 1 < expected() {
+                let learned = self.has_learned.cancelled();
+                // After the timeout, the item type's own shape applies.
+                let _ = tokio::time::timeout(LEARNING_TIMEOUT, learned).await;
+            }
+            self.choose(None);
+        }
+    }
+
+    /// Appends the encoding of an item. The first item ends learning.
+    #[inline]
+    pub(super) fn encode<D: Datum>(&self, item: &D, out: &mut BytesMut) -> Result<(), EncodeError> {
+        let Some(shape) = self.choose(None) else {
+            return item.encode_into(out);
+        };
+        let bytes = item.encode_as(shape);
+        out.extend_from_slice(&bytes.map_err(|_| EncodeError::SerdeSerCustom)?);
+        Ok(())
+    }
+
+    /// Returns why [`Offered::encode`] fails for an item.
+    pub(super) fn why_refused<D: Datum>(&self, item: &D) -> String {
+        match self.choose(None).map(|shape| item.encode_as(shape)) {
+            Some(Err(misfit)) => misfit.to_string(),
+            _ => item.why_refused(),
+        }
+    }
+
+    /// Decodes the output of [`Offered::encode`].
+    pub(super) fn decode<D: Datum>(&self, bytes: &[u8]) -> Option<D> {
+        match self.choose(None) {
+            Some(shape) => D::decode_as(shape, shape, bytes).ok(),
+            None => D::decode(bytes).ok(),
         }
     }
 
     /// Returns the encoded schema of the item type, or empty bytes if the type has no schema.
     pub(super) fn to_wire(&self) -> Bytes {
-        self.shape
-            .as_ref()
+        self.shape()
             .map(|shape| shape.to_wire())
             .unwrap_or_default()
     }
@@ -40,7 +141,7 @@ impl Offered {
     /// Returns why a consumer with the encoded schema `wanted` cannot read the items, if it cannot.
     pub(super) fn differs(&self, wanted: &[u8]) -> Option<Mismatch> {
         let reader = Shape::from_wire(wanted).ok()?;
-        reader.reads(self.shape.as_ref()?).err()
+        reader.reads(self.shape()?).err()
     }
 
     /// Records that `consumer` has an incompatible type. Returns `true` if this has not been
@@ -50,16 +151,40 @@ impl Offered {
     }
 }
 
-/// Returns the encoded schema of `D`, or no bytes if it has none or it exceeds `max` bytes.
-pub(super) fn wanted<D: Datum>(max: usize) -> Bytes {
-    let shape = Shape::of::<D>().map(|shape| shape.to_wire());
-    shape.filter(|wire| wire.len() <= max).unwrap_or_default()
+fn is_anything(shape: &Shape) -> bool {
+    shape.nodes()[0] == Node::Any
 }
 
-/// Returns how to decode a producer's items as `D`. `offered` is the producer's encoded schema.
-pub(super) fn reading<D: Datum>(offered: &[u8]) -> Result<Reading, Mismatch> {
-    match (Shape::of::<D>(), Shape::from_wire(offered)) {
-        (Some(reader), Ok(writer)) => reader.reads(&Arc::new(writer)),
-        _ => Ok(Reading::default()),
+/// The schema of a consumer's item type, against which producers' types are checked.
+#[derive(Default)]
+pub(super) struct Wanted {
+    /// The shape that replaces the item type's, if any.
+    pub(super) chosen: Option<Arc<Shape>>,
+    /// The shape of the latest producer. Only consumers of [`Value`] keep it.
+    pub(super) offered: Mutex<Option<Arc<Shape>>>,
+}
+
+impl Wanted {
+    fn shape<D: Datum>(&self) -> Option<Arc<Shape>> {
+        self.chosen.clone().or_else(Shape::of::<D>)
+    }
+
+    /// Returns the encoded schema, or no bytes if there is none or it exceeds `max` bytes.
+    pub(super) fn to_wire<D: Datum>(&self, max: usize) -> Bytes {
+        let shape = self.shape::<D>().map(|shape| shape.to_wire());
+        shape.filter(|wire| wire.len() <= max).unwrap_or_default()
+    }
+
+    /// Returns how to decode a producer's items as `D`. `offered` is the producer's encoded schema.
+    pub(super) fn reading<D: Datum>(&self, offered: &[u8]) -> Result<Reading, Mismatch> {
+        let writer = Shape::from_wire(offered).ok().map(Arc::new);
+        if TypeId::of::<D>() == TypeId::of::<Value>() {
+            self.offered.lock().clone_from(&writer);
+        }
+        let reading = match (self.shape::<D>(), writer) {
+            (Some(reader), Some(writer)) => reader.reads(&writer)?,
+            _ => Reading::default(),
+        };
+        Ok(reading.into_shape(self.chosen.clone()))
     }
 }

@@ -13,6 +13,7 @@ use {
             Criteria, Streams, backoff, config,
             producer::{OnlineWhen, Require},
             status::{ChannelConditions, ChannelInfo, ChannelsSender, Online, Stats, When},
+            types::Wanted,
         },
         tickets::{Policy, TicketValidator},
         util::{self, StreamId},
@@ -65,6 +66,7 @@ pub struct Builder<'s, D: Datum> {
     config: ConsumerConfig,
     requirements: Vec<Require>,
     preferred: Option<Preferred>,
+    pub(super) wanted: Wanted,
     datum: core::marker::PhantomData<fn() -> D>,
 }
 
@@ -89,6 +91,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             config,
             requirements: Vec::new(),
             preferred: None,
+            wanted: Wanted::default(),
             datum: core::marker::PhantomData,
         }
     }
@@ -211,6 +214,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             taken: Taken::default(),
             config: self.config,
             preferred: self.preferred,
+            wanted: self.wanted,
             policy,
             streams: streams.clone(),
             channels,
@@ -271,6 +275,7 @@ pub(super) struct Shared<D> {
     pub(super) policy: Policy,
     /// Restricts subscriptions to the best-ranked producers.
     pub(super) preferred: Option<Preferred>,
+    pub(super) wanted: Wanted,
     pub(super) streams: Streams,
     pub(super) queue: Arc<Queue<D>>,
     pub(super) stats: Arc<Stats>,

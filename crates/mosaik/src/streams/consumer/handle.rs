@@ -31,7 +31,7 @@ use {
 ///
 /// Dropping the consumer ends its subscriptions.
 pub struct Consumer<D: Datum> {
-    shared: Arc<Shared<D>>,
+    pub(super) shared: Arc<Shared<D>>,
     when: When,
     /// Items moved out of the queue but not yet returned to the application. `SyncWrapper`
     /// makes the consumer `Sync` without requiring `D: Sync`.

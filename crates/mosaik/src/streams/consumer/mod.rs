@@ -2,6 +2,7 @@
 
 mod builder;
 mod coordinator;
+mod dynamic;
 mod event;
 mod handle;
 mod offsets;

@@ -19,7 +19,6 @@ use {
             producer::expired,
             report::{self, Reporter},
             status::{ChannelInfo, State, Stats},
-            types,
         },
         tickets::{Denial, Expiration},
         transport::{
@@ -237,7 +236,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let Ok(reply) = Reply::from_versioned(&opened.reply, limits.reply_bytes) else {
             return self.refused(&LinkError::Malformed);
         };
-        let reading = match types::reading::<D>(&reply.shape) {
+        let reading = match self.shared.wanted.reading::<D>(&reply.shape) {
             Ok(reading) => reading,
             Err(mismatch) => return self.handle_mismatch(&mismatch),
         };
@@ -367,7 +366,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let greeting = Subscribe {
             criteria,
             resume,
-            shape: types::wanted::<D>(capacity),
+            shape: self.shared.wanted.to_wire::<D>(capacity),
         };
         let greeting = greeting.to_versioned().map_err(|_| LinkError::Malformed)?;
         let addr = self.target.info.address().clone();

@@ -6,7 +6,7 @@ use {
         handle::{Core, Producer},
         keeper,
         place::RESUME_WINDOW,
-        shared::{Meter, Registered, Shared},
+        shared::{Matches, Meter, Registered, Shared},
     },
     crate::{
         discovery::waiting,
@@ -16,14 +16,13 @@ use {
             Streams,
             frame::{self, Frame, Parsed},
             status::{ChannelConditions, ChannelsSender},
-            types::Offered,
+            types::{Offered, Typing},
         },
         tickets::{Policy, TicketValidator},
         util::{NetworkId, StreamId},
     },
     core::{any::TypeId, fmt, time::Duration},
     mosaik_primitives::Digest,
-    mosaik_protocol::subscription::Selector,
     std::sync::{Arc, Weak},
     tokio::sync::mpsc::UnboundedSender,
 };
@@ -81,6 +80,7 @@ pub struct Builder<'s, D: Datum> {
     config: ProducerConfig,
     requirements: Vec<Require>,
     undelivered: Option<UnboundedSender<D>>,
+    pub(super) typing: Typing,
 }
 
 impl<D: Datum> fmt::Debug for Builder<'_, D> {
@@ -108,6 +108,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             config,
             requirements: Vec::new(),
             undelivered: None,
+            typing: Typing::default(),
         }
     }
 
@@ -244,7 +245,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         let streams = self.streams;
 
         // `Offered::new` runs application code that may be slow, so call it before locking.
-        let offered = Arc::new(Offered::new::<D>());
+        let offered = Arc::new(Offered::new::<D>(self.typing));
         let mut producers = streams.0.producers.lock();
         let of_stream = producers.entry(stream_id).or_default();
         if let Some(existing) = existing::<D>(of_stream) {
@@ -255,7 +256,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             self.config,
             policy,
             session(),
-            matches::<D>,
+            matches::<D>(Arc::clone(&offered)),
             ChannelsSender::new(),
             Meter::new(&labels),
             streams.0.links.limits().producer_bytes,
@@ -268,6 +269,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             Arc::clone(&shared),
             streams.clone(),
             self.undelivered,
+            Arc::clone(&offered),
         ));
         let weak: Weak<Core<D>> = Arc::downgrade(&core);
         let registered = Registered {
@@ -303,11 +305,13 @@ fn existing<D: Datum>(of_stream: &[(TypeId, Registered)]) -> Option<Producer<D>>
         .map(Producer::new)
 }
 
-fn matches<D: Datum>(selector: &mut Selector, framed: &[u8]) -> bool {
-    match frame::parse(framed, usize::MAX) {
-        Ok(Parsed::Frame(Frame::Item(bytes), _)) => {
-            D::decode(bytes).is_ok_and(|item| selector.wants(&item))
-        }
-        _ => false,
-    }
+fn matches<D: Datum>(offered: Arc<Offered>) -> Matches {
+    Box::new(
+        move |selector, framed| match frame::parse(framed, usize::MAX) {
+            Ok(Parsed::Frame(Frame::Item(bytes), _)) => offered
+                .decode::<D>(bytes)
+                .is_some_and(|item| selector.wants(&item)),
+            _ => false,
+        },
+    )
 }

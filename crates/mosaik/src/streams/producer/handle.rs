@@ -14,6 +14,7 @@ use {
         streams::{
             Streams, frame,
             status::{ChannelInfo, When},
+            types::Offered,
         },
         util::StreamId,
     },
@@ -53,7 +54,7 @@ use {
 /// consumers have confirmed everything that was accepted. It succeeds even if the producer has given up on
 /// a consumer, so use [`Producer::finish`] if that matters.
 pub struct Producer<D: Datum> {
-    core: Arc<Core<D>>,
+    pub(super) core: Arc<Core<D>>,
     when: When,
     /// Set by `close`, after which this clone rejects items.
     closed: bool,
@@ -73,6 +74,7 @@ pub(super) struct Core<D: Datum> {
     shared: Arc<Shared>,
     streams: Streams,
     undelivered: Option<UnboundedSender<D>>,
+    pub(super) offered: Arc<Offered>,
     max_frame_bytes: usize,
 }
 
@@ -84,12 +86,14 @@ impl<D: Datum> Core<D> {
         shared: Arc<Shared>,
         streams: Streams,
         undelivered: Option<UnboundedSender<D>>,
+        offered: Arc<Offered>,
     ) -> Self {
         let max_frame_bytes = streams.0.links.limits().frame_bytes;
         Self {
             shared,
             streams,
             undelivered,
+            offered,
             max_frame_bytes,
         }
     }
@@ -105,7 +109,7 @@ impl<D: Datum> Core<D> {
             let start = match self.encode(&item, scratch) {
                 Ok(start) => start,
                 Err(error) => {
-                    tracing::warn!(why = %item.why_refused(), "failed to encode an item");
+                    tracing::warn!(why = %self.offered.why_refused(&item), "failed to encode an item");
                     return Err(Error::Encoding(item, error));
                 }
             };
@@ -133,7 +137,7 @@ impl<D: Datum> Core<D> {
 
     fn encode(&self, item: &D, scratch: &mut BytesMut) -> Result<usize, EncodeError> {
         frame::begin_item(scratch);
-        item.encode_into(scratch)?;
+        self.offered.encode(item, scratch)?;
         if scratch.len() - frame::MAX_PREFIX > self.max_frame_bytes {
             return Err(EncodeError::SerializeBufferFull);
         }

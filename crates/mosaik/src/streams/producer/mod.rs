@@ -3,6 +3,7 @@
 mod absence;
 mod admission;
 mod builder;
+mod dynamic;
 mod error;
 mod fanout;
 mod handle;

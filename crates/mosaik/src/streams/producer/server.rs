@@ -99,6 +99,14 @@ async fn admit(
     }
     let admitted = shared.policy.admit_when_decided(&peer, limits).await;
     let expiration = admitted.map_err(|_| refuse(NotAllowed::REASON))?;
+    let expected = || {
+        let peers = streams.0.discovery.infos();
+        let counts = peers
+            .iter()
+            .filter_map(|peer| peer.consumers_of(&incoming.resource));
+        counts.fold(0, u32::saturating_add)
+    };
+    offered.learn(&greeting.shape, expected).await;
     // A validator that checks connections sees only the peer's open ones. If this connection
     // closed during validation, it may have escaped that check, so refuse the subscription.
     if !incoming.is_connected() {

@@ -43,7 +43,7 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Evaluates a filter on an encoded item.
-type Matches = fn(&mut Selector, &[u8]) -> bool;
+pub(super) type Matches = Box<dyn Fn(&mut Selector, &[u8]) -> bool + Send + Sync>;
 
 /// A producer's entry in the node's registry of producers. It hides the item type, and does
 /// not keep the producer open.
@@ -398,7 +398,7 @@ impl Shared {
         } else {
             criteria.history()
         };
-        let history = state.history.last(wanted, &mut selector, self.matches);
+        let history = state.history.last(wanted, &mut selector, &self.matches);
         let head = state.fanout.head();
         let known = history.len() as u64 + missed.at_least();
         let start = head.saturating_sub(known);
@@ -878,7 +878,7 @@ impl History {
     }
 
     /// Returns the last `count` items that match `selector`, oldest first.
-    fn last(&self, count: u64, selector: &mut Selector, matches: Matches) -> VecDeque<Bytes> {
+    fn last(&self, count: u64, selector: &mut Selector, matches: &Matches) -> VecDeque<Bytes> {
         let mut last = VecDeque::new();
         for frame in &self.frames {
             if count > 0 && matches(selector, frame) {
