@@ -3,7 +3,7 @@
 use {
     super::{
         requirements::Variants,
-        types::Types,
+        types::{Shapes, Types},
         wire::{Ask, Head, Reply},
     },
     bytes::Bytes,
@@ -15,7 +15,7 @@ pub(crate) fn ask(bytes: &[u8]) -> bool {
 }
 
 pub(crate) fn reply(bytes: &[u8]) -> bool {
-    let own = Types::of::<(u8, String), Vec<u32>, ()>();
+    let own = Types::of::<(u8, String), Vec<u32>, ()>(Shapes::default());
     let is_inquiry_reply = Variants::decode(bytes).is_ok();
     Reply::decode(Bytes::copy_from_slice(bytes))
         .is_some_and(|reply| own.readings(&reply.described).is_ok())

@@ -3,7 +3,11 @@
 use {
     super::{
         config::Config,
-        handler::{BuilderError, CallQuota, Serving, Shutdown, server},
+        handler::{
+            BuilderError, CallQuota, Serving, Shutdown,
+            description::{self, DESCRIBE},
+            server,
+        },
         metrics::Meter,
         requirements::{INQUIRY, Variants},
     },
@@ -67,6 +71,9 @@ impl Functions {
                 match functions {
                     Some(functions) if incoming.resource == INQUIRY => {
                         server::answer_inquiry(functions, incoming).await;
+                    }
+                    Some(functions) if incoming.resource == DESCRIBE => {
+                        description::answer(functions, incoming).await;
                     }
                     Some(functions) => server::answer(functions, incoming).await,
                     None => {}

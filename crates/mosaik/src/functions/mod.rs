@@ -69,4 +69,5 @@ pub use {
     handle::Functions,
     handler::Handler,
     trace::{InvalidTrace, TraceContext},
+    types::Shapes,
 };

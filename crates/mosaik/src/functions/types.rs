@@ -7,6 +7,7 @@
 use {
     crate::primitives::Datum,
     bytes::Bytes,
+    core::error::Error,
     mosaik_primitives::{
         Digest,
         codec::Versioned,
@@ -19,12 +20,71 @@ use {
 /// Maximum size of the encoded type descriptions. Larger ones are left out of the handshake.
 const MAX_BYTES: usize = 40 << 10;
 
+/// The shapes of a function's types, for callers and handlers of [`Value`](crate::dynamic::Value).
+///
+/// A shape is `None` if it is unknown, such as that of a type with its own encoding.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Shapes {
+    /// The shape of requests.
+    pub request: Option<Arc<Shape>>,
+    /// The shape of responses.
+    pub response: Option<Arc<Shape>>,
+    /// The shape of application errors.
+    pub error: Option<Arc<Shape>>,
+    /// Whether the handler answers with a stream. Builders ignore this.
+    pub is_streaming: bool,
+}
+
+impl Shapes {
+    /// Combines the shapes of requests, responses and application errors.
+    pub fn new(
+        request: impl Into<Arc<Shape>>,
+        response: impl Into<Arc<Shape>>,
+        error: impl Into<Arc<Shape>>,
+    ) -> Self {
+        Self {
+            request: Some(request.into()),
+            response: Some(response.into()),
+            error: Some(error.into()),
+            is_streaming: false,
+        }
+    }
+
+    /// Decodes the output of [`Types::to_wire`].
+    pub(super) fn from_wire(bytes: &[u8]) -> Self {
+        let Ok(described) = Described::from_versioned(bytes, MAX_BYTES) else {
+            return Self::default();
+        };
+        let shape = |wire: &[u8]| Shape::from_wire(wire).ok().map(Arc::new);
+        Self {
+            request: shape(&described.request),
+            response: shape(&described.answer),
+            error: shape(&described.error),
+            is_streaming: false,
+        }
+    }
+}
+
+/// Encodes a message, for the shape that was chosen at run time if there is one.
+pub(super) fn encode<D: Datum>(
+    message: &D,
+    chosen: Option<&Arc<Shape>>,
+) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
+    Ok(match chosen {
+        Some(shape) => message.encode_as(shape)?,
+        None => message.encode()?,
+    })
+}
+
 /// The schemas of a function's request, response and error types, as defined on this node.
 #[derive(Debug)]
 pub(super) struct Types {
     request: Option<Arc<Shape>>,
     answer: Option<Arc<Shape>>,
     error: Option<Arc<Shape>>,
+    /// The shapes that were given at run time, and replace those of the Rust types.
+    pub(super) chosen: Shapes,
     wire: Bytes,
     fingerprint: u64,
 }
@@ -49,8 +109,12 @@ pub(super) struct Readings {
 }
 
 impl Types {
-    pub(super) fn of<Req: Datum, Res: Datum, E: Datum>() -> Self {
-        let shapes = [Shape::of::<Req>(), Shape::of::<Res>(), Shape::of::<E>()];
+    pub(super) fn of<Req: Datum, Res: Datum, E: Datum>(chosen: Shapes) -> Self {
+        let shapes = [
+            chosen.request.clone().or_else(Shape::of::<Req>),
+            chosen.response.clone().or_else(Shape::of::<Res>),
+            chosen.error.clone().or_else(Shape::of::<E>),
+        ];
         let [request, answer, error] = shapes.each_ref().map(|shape| {
             let wire = shape.as_ref().map(|shape| shape.to_wire());
             wire.unwrap_or_default()
@@ -73,6 +137,7 @@ impl Types {
             request,
             answer,
             error,
+            chosen,
             fingerprint: u64::from_le_bytes(*first),
             wire,
         }
@@ -86,27 +151,45 @@ impl Types {
         self.wire.clone()
     }
 
+    /// Returns how to decode the requests of a caller that has the same types.
+    pub(super) fn direct_request(&self) -> Reading {
+        Reading::default().into_shape(self.chosen.request.clone())
+    }
+
+    /// Returns how to decode the responses of a handler that has the same types.
+    pub(super) fn direct_readings(&self) -> Readings {
+        self.chosen_readings(Reading::default(), Reading::default())
+    }
+
+    fn chosen_readings(&self, answer: Reading, error: Reading) -> Readings {
+        Readings {
+            answer: answer.into_shape(self.chosen.response.clone()),
+            error: error.into_shape(self.chosen.error.clone()),
+        }
+    }
+
     /// Checks that each side can read the other's messages, and returns how to decode requests.
     pub(super) fn admit(&self, caller: &[u8]) -> Result<Reading, Mismatch> {
         let Ok(caller) = Described::from_versioned(caller, usize::MAX) else {
-            return Ok(Reading::default());
+            return Ok(self.direct_request());
         };
         if let (Ok(reader), Some(writer)) = (Shape::from_wire(&caller.answer), &self.answer) {
             reader.reads(writer)?;
         }
-        reading(self.request.as_ref(), &caller.request)
+        let request = reading(self.request.as_ref(), &caller.request)?;
+        Ok(request.into_shape(self.chosen.request.clone()))
     }
 
     /// Returns how to decode the handler's responses. Incompatible error types are tolerated until
     /// the handler returns an error.
     pub(super) fn readings(&self, handler: &[u8]) -> Result<Readings, Mismatch> {
         let Ok(handler) = Described::from_versioned(handler, usize::MAX) else {
-            return Ok(Readings::default());
+            return Ok(self.direct_readings());
         };
-        Ok(Readings {
-            answer: reading(self.answer.as_ref(), &handler.answer)?,
-            error: reading(self.error.as_ref(), &handler.error).unwrap_or_default(),
-        })
+        Ok(self.chosen_readings(
+            reading(self.answer.as_ref(), &handler.answer)?,
+            reading(self.error.as_ref(), &handler.error).unwrap_or_default(),
+        ))
     }
 }
 
@@ -135,8 +218,8 @@ mod tests {
 
     #[test]
     fn compatible_types_are_converted_and_others_are_refused() {
-        let old = Types::of::<Old, u32, ()>();
-        let new = Types::of::<New, u32, String>();
+        let old = Types::of::<Old, u32, ()>(Shapes::default());
+        let new = Types::of::<New, u32, String>(Shapes::default());
         assert_ne!(old.fingerprint(), new.fingerprint());
         let reading = new.admit(&old.to_wire()).unwrap();
         assert!(!reading.is_direct());
@@ -145,9 +228,9 @@ mod tests {
         assert!(read.from == "a" && !read.urgent);
         assert!(old.readings(&new.to_wire()).is_ok());
 
-        let other_answer = Types::of::<Old, String, ()>();
+        let other_answer = Types::of::<Old, String, ()>(Shapes::default());
         assert!(old.admit(&other_answer.to_wire()).is_err());
-        let other_request = Types::of::<u64, u32, ()>();
+        let other_request = Types::of::<u64, u32, ()>(Shapes::default());
         assert!(old.admit(&other_request.to_wire()).is_err());
         // A malformed type description cannot be compared, so the types are assumed to match.
         assert!(old.admit(b"?").is_ok());

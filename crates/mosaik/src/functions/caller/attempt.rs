@@ -33,7 +33,7 @@ use {
 };
 
 /// Time limit for connecting to a handler. It is short, so that another handler can be tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the error of a call whose handler lost its ticket while it had the request.
 pub(super) fn ticket_lost() -> LinkError {
@@ -63,6 +63,10 @@ impl Pool {
         encoded_call: &EncodedCall,
         is_sent: &AtomicBool,
     ) -> Ended {
+        if encoded_call.asks_shapes {
+            // Boxed, so that calls do not carry the size of this future.
+            return Box::pin(self.ask_shapes(to, encoded_call)).await;
+        }
         let pending = Pending::new(slot, encoded_call.deadline);
         let mut ended = loop {
             let asked = self.ask(to, slot, encoded_call, is_sent);
@@ -205,7 +209,7 @@ impl Pool {
         };
         slot.record.answered(reply.load as usize);
         let readings = if reply.described.is_empty() {
-            Readings::default()
+            self.settings.types.direct_readings()
         } else {
             match self.settings.types.readings(&reply.described) {
                 Ok(readings) => readings,

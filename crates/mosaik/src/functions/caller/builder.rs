@@ -15,7 +15,7 @@ use {
             handler::by_types,
             requirements::Requirements,
             status::{HandlerConditions, When},
-            types::Types,
+            types::{Shapes, Types},
         },
         peer::PeerInfo,
         primitives::Datum,
@@ -74,6 +74,7 @@ pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     functions: &'f Functions,
     config: Config,
     requirements: Vec<Require>,
+    pub(super) shapes: Shapes,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -103,6 +104,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
                 include_local: false,
             },
             requirements: Vec::new(),
+            shapes: Shapes::default(),
             types: PhantomData,
         }
     }
@@ -221,7 +223,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
             id,
             functions: functions.clone(),
             policy,
-            types: Types::of::<Req, Res, E>(),
+            types: Types::of::<Req, Res, E>(self.shapes),
             requirements: Requirements::of(&config.caller_auth, &config.handler_auth),
             config: self.config,
         }));

@@ -60,6 +60,8 @@ pub(super) struct EncodedCall {
     pub(super) preference: Preference,
     /// Whether the call is streaming.
     pub(super) many: bool,
+    /// Whether this only asks a handler for its shapes. `request` is then the function's id.
+    pub(super) asks_shapes: bool,
 }
 
 pub(super) enum Answered {

@@ -13,6 +13,7 @@ use {
             context::Inherited,
             status::{CandidatesMap, When},
             trace::TraceContext,
+            types,
         },
         primitives::{Datum, UniqueId},
         util::{FunctionId, PeerId},
@@ -25,11 +26,11 @@ use {
 };
 
 /// Caps timeouts so that deadlines cannot overflow.
-const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
+pub(super) const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 
 /// Calls one function. Cheap to clone.
 pub struct Caller<Req: Datum, Res: Datum, E: Datum = ()> {
-    pool: Arc<Pool>,
+    pub(super) pool: Arc<Pool>,
     when: When,
     coordinator: Arc<AbortOnDropHandle<()>>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
@@ -224,8 +225,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     }
 
     fn encode(self, many: bool) -> Result<EncodedCall, CallError<E>> {
-        let request = self.request.encode();
-        let request = request.map_err(|error| CallError::Encode(error.into()))?;
+        let shape = self.caller.pool.settings.types.chosen.request.as_ref();
+        let request = types::encode(&self.request, shape).map_err(CallError::Encode)?;
         let config = &self.caller.pool.settings.config;
         let latest = Instant::now() + self.timeout.min(MAX_TIMEOUT);
         let inherited = self.inherited;
@@ -236,6 +237,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
             trace: inherited.trace.map(TraceContext::next),
             preference: self.preference.unwrap_or_else(|| config.preference.clone()),
             many,
+            asks_shapes: false,
         })
     }
 }

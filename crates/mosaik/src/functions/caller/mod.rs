@@ -4,6 +4,7 @@ mod attempt;
 mod budget;
 mod builder;
 mod coordinator;
+mod dynamic;
 mod engine;
 mod error;
 mod handle;

@@ -8,11 +8,12 @@ use {
         serving::{Serve, Serving, Stats},
     },
     crate::{
+        dynamic::Value,
         functions::{
             CallContext, Function, Functions,
             admission::{self, Require, Validators},
             requirements::Requirements,
-            types::Types,
+            types::{Shapes, Types},
         },
         peer::PeerInfo,
         primitives::Datum,
@@ -68,6 +69,7 @@ pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     config: HandlerConfig,
     requirements: Vec<Require>,
     pub(crate) keys: Option<Box<dyn SharedKeys>>,
+    shapes: Shapes,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -94,6 +96,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
             },
             requirements: Vec::new(),
             keys: None,
+            shapes: Shapes::default(),
             types: PhantomData,
         }
     }
@@ -170,7 +173,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         Fut: Future<Output = Result<Res, E>> + Send + 'static,
     {
         let serve = One::<F, (Req, Res, E)> {
-            function: Arc::new(f),
+            function: Arc::new((f, self.shapes.clone())),
             types: PhantomData,
         };
         self.open(Box::new(serve), false)
@@ -200,7 +203,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         S: Stream<Item = Result<Res, E>> + Send + 'static,
     {
         let serve = Many::<F, (Req, Res, E)> {
-            function: Arc::new(f),
+            function: Arc::new((f, self.shapes.clone())),
             types: PhantomData,
         };
         self.open(Box::new(serve), true)
@@ -228,7 +231,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
             requirements: Requirements::of(&config.caller_auth, &config.handler_auth),
             config: self.config,
             policy,
-            types: Types::of::<Req, Res, E>(),
+            types: Types::of::<Req, Res, E>(self.shapes),
             logged: LogOnce::default(),
             serve,
             many,
@@ -239,6 +242,16 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         });
         self.functions.offer(&serving)?;
         Ok(Handler::new(self.functions.clone(), serving))
+    }
+}
+
+impl Builder<'_, Value, Value, Value> {
+    /// Serves the function with these shapes, exactly as a handler with the Rust types would.
+    /// Requests are converted to their shape. A response that does not fit fails the call with
+    /// `HandlerFailure`.
+    pub fn with_shapes(mut self, shapes: Shapes) -> Self {
+        self.shapes = shapes;
+        self
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod answers;
 mod builder;
+pub(super) mod description;
 mod handle;
 pub(crate) mod keys;
 mod quota;

@@ -3,14 +3,20 @@
 use {
     super::serving::Serve,
     crate::{
-        functions::context::CallContext,
+        functions::{
+            context::CallContext,
+            types::{self, Shapes},
+        },
         primitives::Datum,
         transport::close::{Reason, functions::HandlerFailure},
     },
     bytes::Bytes,
     core::{any::Any, future::Future, marker::PhantomData, panic::AssertUnwindSafe},
     futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream},
-    mosaik_primitives::{Unreadable, shape::Reading},
+    mosaik_primitives::{
+        Unreadable,
+        shape::{Reading, Shape},
+    },
     std::sync::Arc,
 };
 
@@ -30,16 +36,10 @@ impl Outcome {
         }
     }
 
-    fn of<Res: Datum, E: Datum>(result: &Result<Res, E>) -> Self {
+    fn of<Res: Datum, E: Datum>(result: &Result<Res, E>, shapes: &Shapes) -> Self {
         let encoded = match result {
-            Ok(answer) => answer
-                .encode()
-                .map(Self::Answer)
-                .map_err(|_| answer.why_refused()),
-            Err(error) => error
-                .encode()
-                .map(Self::Error)
-                .map_err(|_| error.why_refused()),
+            Ok(answer) => encode(answer, shapes.response.as_ref()).map(Self::Answer),
+            Err(error) => encode(error, shapes.error.as_ref()).map(Self::Error),
         };
         encoded.unwrap_or_else(|why| {
             tracing::warn!(why, "failed to encode a response");
@@ -55,6 +55,13 @@ impl Outcome {
     }
 }
 
+fn encode<D: Datum>(message: &D, chosen: Option<&Arc<Shape>>) -> Result<Bytes, String> {
+    types::encode(message, chosen).map_err(|error| match chosen {
+        Some(_) => error.to_string(),
+        None => message.why_refused(),
+    })
+}
+
 pub(super) enum Work {
     One(BoxFuture<'static, Outcome>),
     Many(BoxStream<'static, Outcome>),
@@ -62,7 +69,8 @@ pub(super) enum Work {
 
 /// A function that returns a single response.
 pub(super) struct One<F, Types> {
-    pub(super) function: Arc<F>,
+    /// The function, and the shapes that were chosen for it at run time.
+    pub(super) function: Arc<(F, Shapes)>,
     pub(super) types: PhantomData<fn() -> Types>,
 }
 
@@ -84,9 +92,10 @@ where
         let function = Arc::clone(&self.function);
         // The application is responsible for any state that its panic leaves inconsistent.
         let work = AssertUnwindSafe(async move {
+            let (function, shapes) = &*function;
             let scope = context.clone();
             let work = async move { function(request, context).await };
-            Outcome::of(&scope.scope(work).await)
+            Outcome::of(&scope.scope(work).await, shapes)
         });
         let caught = work
             .catch_unwind()
@@ -97,7 +106,8 @@ where
 
 /// A streaming function.
 pub(super) struct Many<F, Types> {
-    pub(super) function: Arc<F>,
+    /// The function, and the shapes that were chosen for it at run time.
+    pub(super) function: Arc<(F, Shapes)>,
     pub(super) types: PhantomData<fn() -> Types>,
 }
 
@@ -117,8 +127,11 @@ where
     ) -> Result<Work, Unreadable> {
         let request: Req = reading.decode(request)?;
         let function = Arc::clone(&self.function);
-        let answers =
-            async move { function(request, context).map(|one| Outcome::of(&one)) }.flatten_stream();
+        let answers = async move {
+            let answers = (function.0)(request, context);
+            answers.map(move |one| Outcome::of(&one, &function.1))
+        };
+        let answers = answers.flatten_stream();
         // `AssertUnwindSafe` holds because the stream is not polled again after a panic.
         let answers = AssertUnwindSafe(answers).catch_unwind();
         let answers = answers.map(|done| done.unwrap_or_else(|panic| Outcome::of_panic(&*panic)));

@@ -220,16 +220,8 @@ async fn admit(
     if ask.request_bytes as usize > limits.frame_bytes {
         return Err(RequestTooLarge::REASON);
     }
-    let discovery = &functions.0.discovery;
     let caller = caller.resolve(functions).await?;
-    if !discovery.is_eligible(&caller) {
-        return Err(NotAllowed::REASON);
-    }
-    let verdict = match serving.policy.known(&caller) {
-        Some(verdict) if verdict != Err(Denial::PENDING) => verdict,
-        _ => serving.policy.admit_when_decided(&caller, limits).await,
-    };
-    verdict.map_err(|_| NotAllowed::REASON)?;
+    allow(functions, &serving, &caller).await?;
     let reading = reading(&serving, peer, &ask)?;
     if serving.many && !ask.many {
         return Err(DifferentType::REASON);
@@ -253,10 +245,27 @@ async fn admit(
     Ok((call, open))
 }
 
+/// Checks that the caller meets the handler's requirements.
+pub(super) async fn allow(
+    functions: &Functions,
+    serving: &Serving,
+    caller: &PeerInfo,
+) -> Result<(), Reason> {
+    if !functions.0.discovery.is_eligible(caller) {
+        return Err(NotAllowed::REASON);
+    }
+    let limits = functions.0.links.limits();
+    let verdict = match serving.policy.known(caller) {
+        Some(verdict) if verdict != Err(Denial::PENDING) => verdict,
+        _ => serving.policy.admit_when_decided(caller, limits).await,
+    };
+    verdict.map(drop).map_err(|_| NotAllowed::REASON)
+}
+
 /// Checks the caller's types and returns how to decode its requests.
 fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason> {
     if ask.types == serving.types.fingerprint() {
-        return Ok(Reading::default());
+        return Ok(serving.types.direct_request());
     }
     let described = ask.described.as_ref().ok_or(UnknownType::REASON)?;
     serving.types.admit(described).map_err(|mismatch| {

@@ -1,0 +1,118 @@
+//! Callers whose types are known only at run time.
+
+use {
+    super::{
+        attempt::{CONNECT_TIMEOUT, Ended, Refusal},
+        builder::Builder,
+        engine::{Answered, EncodedCall},
+        error::CallError,
+        handle::{Caller, MAX_TIMEOUT},
+        pool::Pool,
+    },
+    crate::{
+        dynamic::Value,
+        functions::{
+            Shapes,
+            handler::description::{self, DESCRIBE, Description},
+            status::CandidateInfo,
+            types::Readings,
+        },
+        primitives::Datum,
+        transport::{
+            close::{
+                ProtocolViolation,
+                functions::{DifferentType, FunctionNotFound},
+            },
+            links::{Protocol, Request, Unanswered},
+        },
+    },
+    bytes::Bytes,
+    core::sync::atomic::AtomicBool,
+    mosaik_primitives::codec::Versioned,
+    tokio::time::Instant,
+};
+
+impl Builder<'_, Value, Value, Value> {
+    /// Calls the function with these shapes, exactly as a caller with the Rust types would. A
+    /// request that does not fit fails with [`CallError::Encode`], whose source names the field.
+    ///
+    /// Without shapes, requests are sent unchecked and with their field names, and responses of
+    /// every type are read as they are.
+    pub fn with_shapes(mut self, shapes: Shapes) -> Self {
+        self.shapes = shapes;
+        self
+    }
+}
+
+impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
+    /// Asks a handler for the shapes of its types, without running the function.
+    ///
+    /// The handler is chosen, and this caller is admitted, as for a call. Returns `None` if the
+    /// handler's version of mosaik does not answer this request.
+    pub async fn handler_shapes(&self) -> Result<Option<Shapes>, CallError<E>> {
+        let config = self.config();
+        let asked = EncodedCall {
+            request: Bytes::copy_from_slice(self.function_id().as_bytes()),
+            deadline: Instant::now() + config.call_timeout.min(MAX_TIMEOUT),
+            key: None,
+            trace: None,
+            preference: config.preference.clone(),
+            many: false,
+            asks_shapes: true,
+        };
+        let Answered::One(Ok(reply), _) = self.pool.call(&asked).await? else {
+            return Ok(None);
+        };
+        let description = Description::from_versioned(&reply, reply.len());
+        let description = description.map_err(|error| CallError::Decode(error.into()))?;
+        let mut shapes = Shapes::from_wire(&description.types);
+        shapes.is_streaming = description.is_streaming;
+        Ok(Some(shapes))
+    }
+}
+
+impl<E> CallError<E> {
+    /// Returns whether the handler refused the call because the caller's types differ from its own,
+    /// or because it could not decode the request. The function did not run.
+    pub fn is_type_mismatch(&self) -> bool {
+        matches!(self, Self::Rejected(close) if DifferentType == *close || ProtocolViolation == *close)
+    }
+}
+
+impl Pool {
+    /// Makes one attempt to get a handler's [`Description`]. A node that does not know the request
+    /// yields an empty application error.
+    pub(super) async fn ask_shapes(&self, to: &CandidateInfo, asked: &EncodedCall) -> Ended {
+        let functions = &self.settings.functions;
+        let links = &functions.0.links;
+        let reply = if *to.peer.id() == links.local_id() {
+            let reply = description::describe(functions, links.local_id(), &self.settings.id);
+            reply.await.map_err(Unanswered::Refused)
+        } else {
+            let request = Request {
+                protocol: Protocol::Function,
+                resource: DESCRIBE,
+                greeting: asked.request.clone(),
+                body: Bytes::new(),
+                // Nothing is executed, so it does not matter whether the request has arrived.
+                is_sent: &AtomicBool::new(false),
+            };
+            let answering = links
+                .ask(to.peer.address(), CONNECT_TIMEOUT, &request)
+                .await;
+            answering.map(|answering| answering.reply.clone())
+        };
+        let settled = |reply| Ended::Settled(Ok(Answered::One(reply, Readings::default())));
+        match reply {
+            Ok(reply) if reply.is_empty() => {
+                Ended::NotRun(Refusal::Rejected(FunctionNotFound::REASON))
+            }
+            Ok(reply) => settled(Ok(reply)),
+            Err(Unanswered::Refused(FunctionNotFound::REASON)) => settled(Err(Bytes::new())),
+            Err(Unanswered::Refused(reason)) => Ended::NotRun(Refusal::Rejected(reason)),
+            Err(Unanswered::NotSent(error) | Unanswered::Unknown(error)) => {
+                Ended::NotRun(Refusal::Unreachable(error))
+            }
+        }
+    }
+}
