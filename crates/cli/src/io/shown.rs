@@ -15,6 +15,8 @@ use {
 
 /// The nesting limit, which prevents a stack overflow.
 const MAX_DEPTH: u16 = 256;
+/// The limit on keys within keys. Each level doubles the backslashes in the output.
+const MAX_KEY_DEPTH: u8 = 4;
 
 /// An item rendered for output.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +63,7 @@ impl<'de> Deserialize<'de> for Shown {
         let kind = deserializer.deserialize_any(Writer {
             out: &mut text,
             depth: 0,
+            key_depth: 0,
         })?;
         Ok(Self { kind, text })
     }
@@ -77,6 +80,7 @@ impl Serialize for Shown {
 struct Writer<'o> {
     out: &'o mut Vec<u8>,
     depth: u16,
+    key_depth: u8,
 }
 
 impl Writer<'_> {
@@ -88,7 +92,18 @@ impl Writer<'_> {
         Ok(Writer {
             out: &mut *self.out,
             depth: self.depth + 1,
+            key_depth: self.key_depth,
         })
+    }
+
+    /// Returns the writer for a map's key.
+    fn key<E: Error>(&mut self) -> Result<Writer<'_>, E> {
+        if self.key_depth == MAX_KEY_DEPTH {
+            return Err(E::custom("maps are nested too deeply within keys"));
+        }
+        let mut writer = self.inner()?;
+        writer.key_depth += 1;
+        Ok(writer)
     }
 }
 
@@ -206,7 +221,7 @@ impl<'de> Visitor<'de> for Writer<'_> {
                 self.out.push(b',');
             }
             let key = self.out.len();
-            if members.next_key_seed(self.inner()?)?.is_none() {
+            if members.next_key_seed(self.key()?)?.is_none() {
                 self.out.truncate(end);
                 self.out.push(b'}');
                 return Ok(Kind::Json);
@@ -305,6 +320,15 @@ mod tests {
             shown(&json, false),
             "[\"\\u001b[2J \\u007f\\u009b2J \u{202e}é\"]\n"
         );
+    }
+
+    #[test]
+    fn keys_within_keys_cannot_exhaust_memory() {
+        use mosaik::{Datum, dynamic::Value};
+        let nest = |key, _| Value::Map(vec![(key, Value::Unit)]);
+        let read = |depth| Shown::decode(&(0..depth).fold(Value::Unit, nest).encode().unwrap());
+        assert!(read(MAX_KEY_DEPTH).is_ok());
+        assert!(read(100).is_err());
     }
 
     /// Sequences nested to the given depth.
