@@ -2,16 +2,18 @@
 
 use {
     crate::{
+        admission::StreamTickets,
         args::{NetworkArgs, TimeoutArgs, parse_time},
         failure::Failure,
         io::{
             input::{self, Framing},
-            item::{self, Frame, Line},
+            item::{self, Frame, Line, LineOrValue},
+            json::{self, TypeArgs},
             opaque::Announcer,
             units,
         },
         names,
-        session::{self, interrupted, report_peers, say},
+        session::{self, complain, interrupted, report_peers, say},
     },
     bytes::Bytes,
     clap::Args,
@@ -23,10 +25,16 @@ use {
     },
     futures::SinkExt,
     mosaik::{
-        Datum, Network, StreamId, futures,
-        streams::{Producer, producer::Error, status::ChannelInfo},
+        Datum, Network,
+        dynamic::{Node, Shape, Value},
+        futures,
+        streams::{
+            Producer,
+            producer::{Builder, Error},
+            status::ChannelInfo,
+        },
     },
-    std::io,
+    std::{io, sync::Arc},
     tokio::sync::mpsc,
 };
 
@@ -51,7 +59,13 @@ their way to the old process, and the publisher reports them as lost.
 
 An item is the text of a line without its line ending. Windows line endings, byte-order marks and
 UTF-16 with a byte-order mark are recognised. --frames sends any input byte for byte. Programs read
-the lines of a stream as `String`.";
+the lines of a stream as `String`.
+
+If the first subscriber is a program that reads another type, such as a struct, each line must be JSON
+that fits this type, and is sent as a value of it. --json and --type make lines JSON whoever subscribes
+first. Blank lines are then skipped. A line that does not fit is reported and left out, and the exit
+code is 1. A program that reads `serde_json::Value` or an untagged or internally tagged enum cannot be
+told from `mosaik sub`, and needs --json.";
 
 #[derive(Debug, Args)]
 pub(crate) struct PubArgs {
@@ -69,9 +83,14 @@ pub(crate) struct PubArgs {
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "65536",
-        value_parser = parse_frame
+        value_parser = parse_frame,
+        conflicts_with_all = ["json", "shape"]
     )]
     pub(crate) frames: Option<usize>,
+    #[command(flatten)]
+    pub(crate) tickets: StreamTickets,
+    #[command(flatten)]
+    pub(crate) typing: TypeArgs,
     /// Start once there are this many subscribers. With 0, items are lost while nobody subscribes.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) wait: usize,
@@ -97,12 +116,7 @@ fn parse_frame(text: &str) -> Result<usize, String> {
 pub(crate) async fn run(args: PubArgs) -> Result<(), Failure> {
     session::warn_odd_names([args.stream.as_str()]);
     let network = args.network.join().await?;
-    let publishing = async {
-        match args.frames {
-            Some(bytes) => publish(&network, &args, Framing::Frames(bytes), Frame).await,
-            None => publish(&network, &args, Framing::Lines, Line::new).await,
-        }
-    };
+    let publishing = publish_as_asked(&network, &args);
     let outcome = tokio::select! {
         outcome = publishing => outcome,
         () = report_peers(&network) => Ok(()),
@@ -111,18 +125,104 @@ pub(crate) async fn run(args: PubArgs) -> Result<(), Failure> {
     outcome
 }
 
+/// Chooses the item type.
+async fn publish_as_asked(network: &Network, args: &PubArgs) -> Result<(), Failure> {
+    let streams = network.streams();
+    let TypeArgs { json, shape } = &args.typing;
+    if args.frames.is_some() {
+        let frame = |_: &_, bytes| Ok(Some(Frame(bytes)));
+        return publish(network, args, streams.producer(), frame).await;
+    }
+    if *json || shape.as_ref().is_some_and(|shape| !json::is_text(shape)) {
+        let builder = match shape {
+            Some(shape) => streams.producer::<Value>().with_shape(Arc::clone(shape)),
+            None => streams.producer::<Value>().with_shape_of_consumers(),
+        };
+        let value = |producer: &_, line: Bytes| value_of(producer, &line, *json);
+        return publish(network, args, builder, value).await;
+    }
+    let mut builder = streams.producer::<LineOrValue>();
+    // With `--wait 0`, the first lines could not wait for a subscriber to decide.
+    if shape.is_none() && args.wait > 0 {
+        builder = builder.learn_shape();
+    }
+    let item = |producer: &Producer<LineOrValue>, line: Bytes| {
+        if producer.shape().is_none_or(|shape| json::is_text(shape)) {
+            return Ok(Some(LineOrValue::Line(Line::new(line))));
+        }
+        Ok(value_of(producer, &line, false)?.map(LineOrValue::Value))
+    };
+    publish(network, args, builder, item).await
+}
+
+/// Converts a line to a value of the producer's type. Returns `None` for a blank line.
+fn value_of<I: Datum>(
+    producer: &Producer<I>,
+    line: &[u8],
+    is_strict: bool,
+) -> Result<Option<Value>, String> {
+    let line = core::str::from_utf8(line).map_err(|_| "the line is not valid UTF-8")?;
+    if line.trim().is_empty() {
+        return Ok(None);
+    }
+    let is_definite = |shape: &&Arc<Shape>| shape.nodes()[0] != Node::Any;
+    if let Some(shape) = producer.shape().filter(is_definite) {
+        return json::parse(line, shape, is_strict)
+            .map(Some)
+            .map_err(|why| why.to_string());
+    }
+    let value = Value::from_json(line).map_err(|why| why.to_string())?;
+    // The stream has no type, but a program that subscribed later must still be able to read it.
+    let Some(shape) = producer.consumer_shape().borrow().clone() else {
+        return Ok(Some(value));
+    };
+    let bytes = shape.encode_value(&value).map_err(|why| why.to_string())?;
+    shape
+        .decode(&bytes)
+        .map(Some)
+        .map_err(|why| why.to_string())
+}
+
+/// Names the flags that help, once a subscriber cannot read the items. Never resolves.
+async fn explain_mismatch<I: Datum>(producer: Producer<I>) {
+    let mut wanted = producer.consumer_shape();
+    let is_unable = |wanted: &Option<Arc<Shape>>| {
+        let shapes = wanted.as_ref().zip(producer.shape());
+        shapes.is_some_and(|(wanted, offered)| wanted.reads(offered).is_err())
+    };
+    let unable = wanted
+        .wait_for(is_unable)
+        .await
+        .ok()
+        .and_then(|shape| shape.clone());
+    if let Some((shape, offered)) = unable.zip(producer.shape()) {
+        say!(
+            "a subscriber cannot read {offered}, which is being published; to publish its type, \
+             pass --json or --type '{}'",
+            shape.to_text().replace('\'', "\\u0027")
+        );
+    }
+    std::future::pending().await
+}
+
+/// Converts a line or frame to an item, or to `None` to skip it. An error refuses the line.
+trait Convert<I: Datum>: Fn(&Producer<I>, Bytes) -> Result<Option<I>, String> {}
+impl<I: Datum, F: Fn(&Producer<I>, Bytes) -> Result<Option<I>, String>> Convert<I> for F {}
+
 async fn publish<I: Datum>(
     network: &Network,
     args: &PubArgs,
-    framing: Framing,
-    item: fn(Bytes) -> I,
+    builder: Builder<'_, I>,
+    item: impl Convert<I>,
 ) -> Result<(), Failure> {
     // Unless `--wait` is 0, pause the input while there is no subscriber, so that no item is lost.
     let required = args.wait.min(1);
-    let mut producer = network
-        .streams()
-        .producer::<I>()
-        .with_stream_id(StreamId::from(args.stream.as_str()))
+    let builder = args
+        .tickets
+        .validators()
+        .fold(builder, Builder::require_ticket);
+    let mut producer = builder
+        .with_stream_id(args.stream.as_str())
         .disconnect_lagging(false)
         .with_resume_window(args.resume_window)
         .with_buffer_size(BUFFER)
@@ -134,6 +234,7 @@ async fn publish<I: Datum>(
     say!("publishing as {}", network.local().id());
     let sent = Sent::default();
     let mut announcer = Announcer::new(network, *producer.stream_id());
+    let watched = producer.clone();
     let work = async {
         if args.wait > 0 {
             match args.wait {
@@ -147,11 +248,16 @@ async fn publish<I: Datum>(
             };
             args.timeout.bound(subscribed, || 0, standstill).await?;
         }
+        let framing = args.frames.map_or(Framing::Lines, Framing::Frames);
+        if let Some(shape) = producer.shape().filter(|shape| !json::takes_text(shape)) {
+            say!("publishing JSON lines as {shape}");
+        }
         let batches = input::read(std::io::stdin(), framing)?;
         send(&mut producer, args, batches, item, &sent, &mut announcer).await
     };
     let outcome = tokio::select! {
         outcome = work => outcome,
+        () = explain_mismatch(watched) => Ok(()),
         () = interrupted() => Err(Failure::interrupted()),
     };
     if let Err(failure) = outcome {
@@ -178,13 +284,19 @@ async fn publish<I: Datum>(
     };
     say!("published {sent}");
     delivered.map_err(|undelivered| Failure::lost(undelivered.to_string()))?;
-    Ok(())
+    match sent.refused.get() {
+        0 => Ok(()),
+        1 => Err(Failure::new("1 line was refused")),
+        lines => Err(Failure::new(format!("{lines} lines were refused"))),
+    }
 }
 
 #[derive(Default)]
 struct Sent {
     items: Cell<u64>,
     bytes: Cell<u64>,
+    /// The number of lines that did not fit the stream's type.
+    refused: Cell<u64>,
 }
 
 impl Display for Sent {
@@ -201,16 +313,26 @@ async fn send<I: Datum>(
     producer: &mut Producer<I>,
     args: &PubArgs,
     mut batches: mpsc::Receiver<io::Result<Vec<Bytes>>>,
-    item: fn(Bytes) -> I,
+    item: impl Convert<I>,
     sent: &Sent,
     announcer: &mut Announcer<'_>,
 ) -> Result<(), Failure> {
+    let mut line = 0_u64;
     while let Some(batch) = batches.recv().await {
         let batch = batch?;
         let sending = async {
             for bytes in batch {
                 let size = bytes.len() as u64;
-                producer.feed(item(bytes)).await?;
+                line += 1;
+                match item(producer, bytes) {
+                    Ok(Some(item)) => producer.feed(item).await?,
+                    Ok(None) => continue,
+                    Err(why) => {
+                        complain(format_args!("line {line}: {why}"));
+                        sent.refused.set(sent.refused.get() + 1);
+                        continue;
+                    }
+                }
                 sent.items.set(sent.items.get() + 1);
                 sent.bytes.set(sent.bytes.get() + size);
             }

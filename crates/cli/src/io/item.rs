@@ -4,11 +4,16 @@
 //! anything else as bytes. Only the fields that the selection accesses are decoded.
 
 use {
-    bytes::Bytes,
+    bytes::{Bytes, BytesMut},
     core::{
         cell::Cell,
         fmt,
         sync::atomic::{AtomicU64, Ordering},
+    },
+    mosaik::{
+        Datum,
+        dynamic::{Shape, Unreadable, Value, ValueError},
+        primitives::encoding::EncodeError,
     },
     serde::{
         Deserialize, Deserializer, Serialize, Serializer,
@@ -16,7 +21,7 @@ use {
         ser::{Error as _, SerializeMap as _, SerializeSeq as _},
     },
     serde_json::value::RawValue,
-    std::borrow::Cow,
+    std::{borrow::Cow, sync::Arc},
 };
 
 #[derive(Clone, Debug)]
@@ -76,6 +81,58 @@ impl<'de> Deserialize<'de> for Line {
             // includes it in its own count of non-JSON lines.
             opaque: Cell::new(true),
         })
+    }
+}
+
+/// The item type of a publisher whose subscribers decide whether it sends text or typed values.
+///
+/// The producer passes a shape only if a subscriber has asked for one, and all items are then values.
+#[derive(Debug)]
+pub(crate) enum LineOrValue {
+    Line(Line),
+    Value(Value),
+}
+
+impl Datum for LineOrValue {
+    type DecodeError = <Line as Datum>::DecodeError;
+    type EncodeError = EncodeError;
+
+    fn encode(&self) -> Result<Bytes, EncodeError> {
+        let mut buffer = BytesMut::new();
+        self.encode_into(&mut buffer).map(|()| buffer.freeze())
+    }
+
+    fn encode_into(&self, buffer: &mut BytesMut) -> Result<(), EncodeError> {
+        match self {
+            Self::Line(line) => line.encode_into(buffer),
+            Self::Value(value) => value.encode_into(buffer),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Self::DecodeError> {
+        Line::decode(bytes).map(Self::Line)
+    }
+
+    fn shape() -> Option<Arc<Shape>> {
+        Line::shape()
+    }
+
+    fn encode_as(&self, shape: &Shape) -> Result<Bytes, ValueError> {
+        match self {
+            Self::Line(line) => Value::Bytes(line.content.to_vec()).encode_as(shape),
+            Self::Value(value) => value.encode_as(shape),
+        }
+    }
+
+    fn decode_as(reader: &Shape, writer: &Shape, bytes: &[u8]) -> Result<Self, Unreadable> {
+        Value::decode_as(reader, writer, bytes).map(Self::Value)
+    }
+
+    fn inspect<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Line(line) => line.serialize(serializer),
+            Self::Value(value) => value.serialize(serializer),
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod input;
 pub(crate) mod item;
+pub(crate) mod json;
 pub(crate) mod opaque;
 pub(crate) mod output;
 pub(crate) mod shown;

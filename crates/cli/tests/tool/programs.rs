@@ -23,7 +23,7 @@ struct Reading {
     note: Option<String>,
 }
 
-async fn program() -> (Network, [String; 5]) {
+pub(crate) async fn program() -> (Network, [String; 5]) {
     let builder = Network::builder(NETWORK).with_preset(Preset::Isolated);
     let network = builder.build().await.expect("a network");
     let addr = network.local().addr();

@@ -52,8 +52,8 @@ pub(crate) struct ServeArgs {
     command: Vec<OsString>,
 }
 
-/// Defines the function for `call` and `serve`. Requests, responses and errors are strings.
-pub(crate) fn definition(function: &str) -> FunctionDef<String, String, String> {
+/// Defines the function for `serve`. Requests, responses and errors are strings.
+fn definition(function: &str) -> FunctionDef<String, String, String> {
     FunctionDef::with_function_id(FunctionId::from(function))
 }
 
