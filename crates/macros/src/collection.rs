@@ -63,7 +63,7 @@ fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
     let opened = Ident::new("opened", Span::mixed_site());
     let from_def = quote!(<#what as #facade::collections::CollectionFromDef>);
     let opened_type = quote!(#from_def::#handle);
-    let id = id.as_ref().map(|id| id.tokens(facade));
+    let id = id.as_ref().map(|id| id.tokens(facade, name));
     let validators = collection.calls(side);
     let config = quote! {
         <#facade::collections::CollectionConfig as ::core::default::Default>::default() #validators

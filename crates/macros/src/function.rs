@@ -102,14 +102,15 @@ fn definition(function: &Declaration<Signature>) -> TokenStream {
         error,
     } = what;
     let id = if let Some(id) = &function.id {
-        id.tokens(facade)
+        id.tokens(facade, &function.name)
     } else {
+        let name = function.name.to_string();
         quote! {
             #facade::functions::FunctionId::from_parts(&[
                 ::core::any::type_name::<Self>(),
                 ::core::any::type_name::<#request>(),
                 ::core::any::type_name::<#answer>(),
-            ])
+            ]).named(#name)
         }
     };
     quote!(#facade::functions::FunctionDef::<#request, #answer, #error>::with_function_id(#id))

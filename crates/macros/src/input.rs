@@ -2,9 +2,9 @@
 
 use {
     proc_macro2::TokenTree,
-    quote::ToTokens,
+    quote::quote,
     syn::{
-        Expr, ExprLit, Lit, Token,
+        Expr, ExprLit, Ident, Lit, Token,
         parse::{Parse, ParseStream},
         token::{Comma, PathSep},
     },
@@ -17,7 +17,7 @@ pub(crate) fn facade(input: ParseStream<'_>) -> syn::Result<TokenTree> {
     Ok(facade)
 }
 
-/// The id in a declaration: a string literal, converted at compile time, or a `UniqueId`
+/// The id in a declaration: a string literal or a `UniqueId`
 /// expression.
 pub(crate) struct IdExpr(Expr);
 
@@ -28,8 +28,9 @@ impl Parse for IdExpr {
 }
 
 impl IdExpr {
-    /// Generates an expression of type `UniqueId`.
-    pub(crate) fn tokens(&self, facade: &TokenTree) -> proc_macro2::TokenStream {
+    /// Generates an expression of type `UniqueId`. Reports show the id as its literal, or else as
+    /// the `declared` type.
+    pub(crate) fn tokens(&self, facade: &TokenTree, declared: &Ident) -> proc_macro2::TokenStream {
         let mut expr = &self.0;
         // An expression captured by `macro_rules!` arrives wrapped in an invisible group.
         while let Expr::Group(group) = expr {
@@ -39,8 +40,11 @@ impl IdExpr {
             Expr::Lit(ExprLit {
                 lit: Lit::Str(text),
                 ..
-            }) => crate::id::from_text(facade, &text.value()),
-            other => other.to_token_stream(),
+            }) => quote!(#facade::UniqueId::from(#text)),
+            other => {
+                let name = declared.to_string();
+                quote!(#facade::UniqueId::named(#other, #name))
+            }
         }
     }
 }

@@ -96,7 +96,7 @@ fn opening(stream: &Declaration<Type>, side: Side) -> TokenStream {
     } = stream;
     let network = Ident::new("network", Span::mixed_site());
     let stream_def = if let Some(id) = &stream.id {
-        let id = id.tokens(facade);
+        let id = id.tokens(facade, &stream.name);
         quote!(#facade::streams::StreamDef::<#datum>::with_stream_id(#id))
     } else {
         quote!(#facade::streams::StreamDef::<#datum>::new())

@@ -235,7 +235,14 @@ impl From<&[u8]> for Digest {
 
 impl From<&str> for Digest {
     fn from(text: &str) -> Self {
-        Self::from(text.as_bytes())
+        Self::from_hex(text).unwrap_or_else(|| Self::hash(text.as_bytes()).named(text))
+    }
+}
+
+/// The default is [`Digest::zero`].
+impl Default for Digest {
+    fn default() -> Self {
+        Self::zero()
     }
 }
 

@@ -13,6 +13,7 @@ mod fmt;
 pub mod iter;
 pub mod lag;
 pub mod limits;
+mod names;
 pub mod prng;
 pub mod relay;
 pub mod shape;

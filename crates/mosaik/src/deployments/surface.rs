@@ -111,7 +111,10 @@ pub struct Surface {
 impl Surface {
     fn item(&self, index: usize) -> (&Item, UniqueId) {
         let item = &self.items[index];
-        (item, hash("item", &(self.deployment, item.name)))
+        (
+            item,
+            hash("item", &(self.deployment, item.name)).named(item.name),
+        )
     }
 
     pub fn caller<Req: Datum, Res: Datum, E: Datum>(
