@@ -4,7 +4,8 @@
 //! the other nodes, [`streams`] carry typed data between them, [`functions`] are calls that other nodes
 //! answer, [`collections`] are maps, vectors and the like that all nodes share, and [`groups`] replicate
 //! state machines of your own by agreeing on one order of commands. [`tickets`] control who may take part.
-//! [`deployments`] combine these parts into a service that other programs use by its name.
+//! [`deployments`] combine these parts into a service that other programs use by its name, and
+//! [`inspect`] reports what a running node is doing.
 //!
 //! ```no_run
 //! use futures::{SinkExt, StreamExt};
@@ -85,7 +86,7 @@ pub use {
     mosaik_macros::{
         __collection_impl, __deployment_impl, __function_impl, __stream_impl, __unique_id_impl,
     },
-    network::{Network, NetworkId, PeerId, shutdown_signal},
+    network::{Network, NetworkId, PeerId, inspect, shutdown_signal},
     primitives::{Datum, Digest, Tag, UniqueId},
     streams::{ConsumerOf, Criteria, ProducerOf, StreamConsumer, StreamId, StreamProducer},
 };

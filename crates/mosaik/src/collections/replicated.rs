@@ -40,6 +40,7 @@ pub(super) enum Role {
 pub(super) struct Opening {
     pub(super) config: CollectionConfig,
     pub(super) secret: Digest,
+    name: Option<Arc<str>>,
 }
 
 impl Opening {
@@ -49,7 +50,11 @@ impl Opening {
         let tickets = config.tickets.iter().chain(&config.writer_tickets);
         let signatures = tickets.map(TicketValidator::signature);
         let secret = signatures.fold(store, |secret, one| secret.derive(one));
-        Self { config, secret }
+        Self {
+            config,
+            secret,
+            name: store.name(),
+        }
     }
 }
 
@@ -104,7 +109,11 @@ impl<S: State> Replicated<S> {
         (of, schema): (String, Schema),
         empty: S,
     ) -> Self {
-        let Opening { config, secret } = opening;
+        let Opening {
+            config,
+            secret,
+            name,
+        } = opening;
         let difference = config.sync.difference();
         let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
         let description = format!("{} of {of}{difference}", S::KIND);
@@ -132,6 +141,8 @@ impl<S: State> Replicated<S> {
         let groups = network.groups();
         let builder = groups
             .with_key(GroupKey::new(secret))
+            .with_name(name.as_deref().unwrap_or_default())
+            .with_kind(&description)
             .with_state_machine(machine)
             .with_consensus_config(config.consensus)
             .with_view(Arc::clone(&store) as _);

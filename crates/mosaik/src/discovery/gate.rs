@@ -11,7 +11,8 @@ use {
     crate::{
         peer::{PeerInfo, SignedPeerEntry},
         tickets::{Denial, Policy, RECHECK_INTERVAL, TicketValidator},
-        util::{NetworkId, PeerId},
+        transport::links::Links,
+        util::{PeerId, inspection::report::Subject},
     },
     core::time::Duration,
     parking_lot::Mutex,
@@ -52,16 +53,17 @@ impl core::fmt::Debug for Gate {
 }
 
 impl Gate {
-    pub(super) fn new(
-        network: &NetworkId,
-        me: PeerId,
-        validators: &[Arc<dyn TicketValidator>],
-    ) -> (Self, Waiting) {
+    pub(super) fn new(links: &Links, validators: &[Arc<dyn TicketValidator>]) -> (Self, Waiting) {
         let (waiting, entries) = mpsc::channel(QUEUE_CAPACITY);
+        let network = links.network_id();
         let inner = (!validators.is_empty()).then(|| {
             Arc::new(Inner {
-                policy: Policy::new(network, "discovery", |_| true, validators),
-                me,
+                policy: Policy::new(network, "discovery", |_| true, validators).recording(
+                    links.probes(),
+                    "network",
+                    Subject::of(*network),
+                ),
+                me: links.local_id(),
                 waiting,
                 asked: Mutex::default(),
             })

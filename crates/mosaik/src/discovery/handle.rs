@@ -89,7 +89,7 @@ impl Discovery {
         let entry = PeerEntry::starting_now(*links.network_id(), endpoint.addr())
             .add_tags(config.tags.clone());
         let secret = endpoint.secret_key().clone();
-        let (gate, waiting) = Gate::new(links.network_id(), links.local_id(), validators);
+        let (gate, waiting) = Gate::new(links, validators);
         let state = State::new(
             &config,
             links.limits(),
@@ -200,7 +200,12 @@ impl Discovery {
     }
 
     fn own_denial(&self) -> Option<crate::tickets::Denial> {
-        self.0.own_ticket.get()?.denial()
+        self.own_admission()?.err()
+    }
+
+    /// Returns the verdict of this node's network-wide ticket requirement on the node itself.
+    pub(crate) fn own_admission(&self) -> Option<crate::tickets::Verdict> {
+        self.0.own_ticket.get()?.verdict()
     }
 
     /// Freezes the local entry and sends the leave message, waiting for at most

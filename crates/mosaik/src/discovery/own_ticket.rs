@@ -7,7 +7,7 @@ use {
     super::state::State,
     crate::{
         peer::PeerInfo,
-        tickets::{Denial, Policy, TicketValidator},
+        tickets::{Policy, TicketValidator, Verdict},
         transport::links::Links,
     },
     core::time::Duration,
@@ -19,8 +19,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(400);
 
 pub(super) struct OwnTicket {
     state: Arc<State>,
-    /// The latest local entry that was checked, if the validators denied it.
-    denied: Mutex<Option<(PeerInfo, Denial)>>,
+    /// The latest local entry that was checked, and the verdict on it.
+    checked: Mutex<Option<(PeerInfo, Verdict)>>,
 }
 
 impl OwnTicket {
@@ -31,7 +31,7 @@ impl OwnTicket {
     ) -> Arc<Self> {
         let own = Arc::new(Self {
             state: Arc::clone(state),
-            denied: Mutex::default(),
+            checked: Mutex::default(),
         });
         // Unlike other policies, this kind does not log or count a missing ticket.
         let policy = Policy::of_writers(links.network_id(), "its own network", validators);
@@ -39,19 +39,19 @@ impl OwnTicket {
         links.tasks().spawn(async move {
             loop {
                 let entry = PeerInfo::signed(watched.state.me(), None);
-                let denial = policy.admit(&entry).await.err();
-                *watched.denied.lock() = denial.map(|denial| (entry, denial));
+                let verdict = policy.admit(&entry).await;
+                *watched.checked.lock() = Some((entry, verdict));
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         });
         own
     }
 
-    /// Returns why the validators deny this node. A denial ends as soon as the node's tickets
+    /// Returns the verdict on this node. A verdict ends as soon as the node's tickets
     /// change, so that a program can write right after adding one.
-    pub(super) fn denial(&self) -> Option<Denial> {
-        let (entry, denial) = self.denied.lock().clone()?;
+    pub(super) fn verdict(&self) -> Option<Verdict> {
+        let (entry, verdict) = self.checked.lock().clone()?;
         let me = self.state.me();
-        entry.tickets().iter().eq(me.tickets()).then_some(denial)
+        entry.tickets().iter().eq(me.tickets()).then_some(verdict)
     }
 }

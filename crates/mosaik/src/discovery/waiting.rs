@@ -14,7 +14,10 @@ use {
         discovery::{Attempt, Catalog, Discovery},
         peer::{Difference, Membership, PeerEntry},
         primitives::Datum,
-        util::{FunctionId, StreamId},
+        util::{
+            FunctionId, StreamId,
+            inspection::report::{Report, Subject, WaitReport},
+        },
     },
     core::fmt::Write,
     mosaik_primitives::ShortFmtExt,
@@ -29,13 +32,47 @@ use {
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 /// Maximum number of streams, and of failed attempts, listed in one warning.
 const MAX_LISTED: usize = 8;
+/// Maximum number of waits in a report. Describing one takes a pass over the catalog.
+const MAX_REPORTED: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
-enum Need {
+pub(crate) enum Need {
     Consumers(StreamId),
     Producers(StreamId),
     Handlers(FunctionId),
     Members(Membership),
+}
+
+impl Need {
+    /// Describes the known peers, and why they do not meet this need.
+    pub(crate) fn findings(self, discovery: &Discovery) -> String {
+        findings(&discovery.catalog(), self) + &obstacles(&discovery.attempts())
+    }
+
+    /// Adds a wait that has lasted `for_ms` to a report.
+    pub(crate) fn report(
+        self,
+        discovery: &Discovery,
+        subject: &Subject,
+        for_ms: u64,
+        report: &mut Report,
+    ) {
+        if report.waits.len() >= MAX_REPORTED {
+            return;
+        }
+        let wanted = match self {
+            Self::Consumers(_) => "consumers",
+            Self::Producers(_) => "producers",
+            Self::Handlers(_) => "handlers",
+            Self::Members(_) => "members",
+        };
+        report.waits.push(WaitReport {
+            wanted: wanted.to_owned(),
+            subject: subject.clone(),
+            detail: self.findings(discovery),
+            for_ms,
+        });
+    }
 }
 
 /// Warns about missing consumers, but only once the application waits for them. Producing without
@@ -174,7 +211,7 @@ fn explain_if<T: Send + Sync + 'static>(
 
 /// Describes the missing peers and the known ones.
 fn explanation(catalog: &Catalog, need: Need) -> String {
-    let mut text = match need {
+    let missing = match need {
         Need::Consumers(stream) => format!("waiting for consumers of {}: ", name(catalog, &stream)),
         Need::Producers(stream) => format!("waiting for producers of {}: ", name(catalog, &stream)),
         Need::Handlers(function) => {
@@ -185,8 +222,12 @@ fn explanation(catalog: &Catalog, need: Need) -> String {
             group.min_voters
         ),
     };
-    let others = catalog.peers_count();
-    if others == 0 {
+    missing + &findings(catalog, need)
+}
+
+fn findings(catalog: &Catalog, need: Need) -> String {
+    let mut text = String::new();
+    if catalog.peers_count() == 0 {
         text += "no peers were found (do all nodes use the same network name, and can they reach \
          each other?)";
         return text;

@@ -71,7 +71,7 @@ impl CallContext {
         &self.0.caller
     }
 
-    pub(super) fn caller_info(&self) -> &PeerInfo {
+    pub(crate) fn caller_info(&self) -> &PeerInfo {
         &self.0.caller
     }
 

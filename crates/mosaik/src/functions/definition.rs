@@ -55,6 +55,7 @@ pub trait Function: Send + Sync + 'static {
             type_name::<Self::Req>(),
             type_name::<Self::Res>(),
         ])
+        .named(type_name::<Self>())
     }
 }
 

@@ -15,7 +15,13 @@ use {
         discovery::Discovery,
         peer::PeerInfo,
         transport::links::{Links, Protocol},
-        util::{FunctionId, PeerId},
+        util::{
+            FunctionId, PeerId,
+            inspection::{
+                Cause,
+                report::{Report, Subject},
+            },
+        },
     },
     core::{fmt, time::Duration},
     parking_lot::RwLock,
@@ -107,6 +113,20 @@ impl Functions {
         let handlers = self.0.handlers.read();
         let same = handlers.values().filter(|one| one.base_id == *base_id);
         Variants::new(same.map(|one| (*one.id(), one.requirements.clone())))
+    }
+
+    /// Adds the handlers to a report. Callers report through the node's probes.
+    pub(crate) fn report(&self, report: &mut Report) {
+        let handlers = self.0.handlers.read();
+        report
+            .handlers
+            .extend(handlers.values().map(|one| one.report()));
+    }
+
+    /// Records that a handler or caller of the function `subject` has refused `peer`.
+    pub(super) fn refused(&self, subject: &Subject, peer: &PeerId, cause: Cause, reason: &str) {
+        let probes = self.0.links.probes();
+        probes.refused(peer, ("function", subject), cause, reason);
     }
 
     /// Registers and advertises a handler.

@@ -6,7 +6,7 @@ use {
         peer::PeerInfo,
         tickets::{Denial, Expiration, Policy, RECHECK_INTERVAL},
         transport::close::groups::NotAllowed,
-        util::NetworkId,
+        util::{NetworkId, inspection::Probes},
     },
     core::time::Duration,
     iroh::endpoint::ApplicationClose,
@@ -33,6 +33,12 @@ impl Admission {
             members: Policy::new(network, "a group", |_| true, config.auth()),
             writers: Policy::of_writers(network, "a group's writers", config.writers()),
         }
+    }
+
+    /// Records for inspection which peers are denied membership.
+    pub(crate) fn recording(mut self, probes: &Probes, config: &GroupConfig) -> Self {
+        self.members = self.members.recording(probes, "group", config.subject());
+        self
     }
 
     pub(crate) fn needs_tickets(&self) -> bool {

@@ -33,6 +33,8 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     machine: M,
     factory: Option<MachineFactory<M>>,
     view: Option<View>,
+    name: Option<Arc<str>>,
+    kind: Option<Arc<str>>,
 }
 
 impl<S, M> fmt::Debug for GroupBuilder<'_, S, M> {
@@ -56,6 +58,8 @@ impl<'g> GroupBuilder<'g> {
             machine: (),
             factory: None,
             view: None,
+            name: None,
+            kind: None,
         }
     }
 
@@ -74,6 +78,8 @@ impl<'g> GroupBuilder<'g> {
             machine: state_machine,
             factory: None,
             view: None,
+            name: self.name,
+            kind: self.kind,
         }
     }
 
@@ -124,6 +130,8 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             machine: self.machine,
             factory: self.factory,
             view: self.view,
+            name: self.name,
+            kind: self.kind,
         }
     }
 }
@@ -155,6 +163,19 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
+    /// Sets the name under which [reports](crate::inspect) show the group. It is not part of the
+    /// group's id. Default: the type of the state machine.
+    pub fn with_name(mut self, name: &str) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Tells reports which collection the group holds.
+    pub(crate) fn with_kind(mut self, kind: &str) -> Self {
+        self.kind = Some(kind.into());
+        self
+    }
+
     /// Attaches a collection's shared state, which its handles retrieve with [`Group::view`].
     pub(crate) fn with_view(mut self, view: View) -> Self {
         self.view = Some(view);
@@ -176,7 +197,8 @@ where
     /// configuration is invalid, the group ends immediately, see [`Group::ended`].
     pub fn join(self) -> Group<M> {
         let config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
-            .with_writers(self.writers);
+            .with_writers(self.writers)
+            .with_labels(self.name, self.kind);
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)
     }

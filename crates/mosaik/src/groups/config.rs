@@ -6,6 +6,7 @@ use {
         peer::{Membership, SignedPeerEntry},
         tickets::{Expiration, InvalidTicket, TicketValidator},
         util::GroupId,
+        util::inspection::report::Subject,
     },
     core::{fmt, time::Duration},
     mosaik_primitives::{Digest, UniqueId},
@@ -110,6 +111,9 @@ pub struct GroupConfig {
     /// The validator signatures that are hashed into the group id, in order.
     signatures: Vec<UniqueId>,
     durability: Durability,
+    /// What reports call the group, and what kind of group it is. Not part of its id.
+    name: Arc<str>,
+    kind: Arc<str>,
 }
 
 impl GroupConfig {
@@ -135,9 +139,28 @@ impl GroupConfig {
             auth_signature: all(Digest::zero()),
             signatures,
             durability: Durability::Memory,
+            name: core::any::type_name::<M>().into(),
+            kind: "group".into(),
         };
         config.id = config.id_with(&config.consensus);
         config
+    }
+
+    pub(super) fn with_labels(mut self, name: Option<Arc<str>>, kind: Option<Arc<str>>) -> Self {
+        self.name = name.unwrap_or(self.name);
+        self.kind = kind.unwrap_or(self.kind);
+        self
+    }
+
+    pub(crate) fn subject(&self) -> Subject {
+        Subject {
+            id: self.id,
+            name: self.name.to_string(),
+        }
+    }
+
+    pub(crate) fn kind(&self) -> &str {
+        &self.kind
     }
 
     /// Returns the id that the group would have if its consensus settings were `consensus`.

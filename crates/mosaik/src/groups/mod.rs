@@ -57,6 +57,7 @@ pub(crate) use {
     blocked::Hint,
     carrier::{Carrier, Handover},
     registry::Overview,
+    status::is_forming,
     store::NodeStore,
     stored::{Stored, stored},
     token_floor::TokenFloor,

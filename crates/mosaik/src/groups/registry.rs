@@ -40,7 +40,10 @@ use {
             atomic::{AtomicU32, Ordering},
         },
     },
-    tokio::sync::{oneshot, watch},
+    tokio::{
+        sync::{oneshot, watch},
+        time::Instant,
+    },
 };
 
 /// Size of the consensus core's log entry cache for groups with a custom state sync. Their logs can
@@ -131,6 +134,7 @@ struct Joined {
     shared: Weak<Shared>,
     slot: Slot,
     config: Arc<GroupConfig>,
+    since: Instant,
 }
 
 /// The operator's view of a joined group.
@@ -144,6 +148,8 @@ pub(crate) struct Overview {
     inbox: Arc<Inbox>,
     /// Whether only the zone's owner may recover the group.
     pub(crate) is_guarded: bool,
+    /// When the application joined the group.
+    pub(crate) since: Instant,
 }
 
 impl Overview {
@@ -264,6 +270,7 @@ impl Groups {
                 slot: joined.slot,
                 inbox: Arc::clone(&self.0.inbox),
                 is_guarded: self.is_guarded(),
+                since: joined.since,
             })
         });
         existing.collect()
@@ -354,6 +361,7 @@ impl Groups {
                 shared: Arc::downgrade(&group.shared),
                 slot: group.slot,
                 config: Arc::clone(&group.config),
+                since: Instant::now(),
             };
             joined.insert(id, existing);
             self.0.joins.send_replace(true);
@@ -408,7 +416,7 @@ impl Groups {
         let join = Join {
             slot,
             config: Arc::clone(&config),
-            admission: Admission::new(&network, &config),
+            admission: Admission::new(&network, &config).recording(links.probes(), &config),
             core,
             durable,
             machine: Arc::clone(&applier) as _,

@@ -1,7 +1,9 @@
 //! [`NetworkBuilder`]: everything that can be set before a network starts.
 
 use {
-    super::{error::Error, handle::Network, identity, relay, store::DamagedData},
+    super::{
+        error::Error, handle::Network, identity, inspect::Inspector, relay, store::DamagedData,
+    },
     crate::{
         discovery::{self, Validators},
         functions,
@@ -54,6 +56,9 @@ pub struct NetworkConfig {
     pub limits: Limits,
     /// The validators that every peer must satisfy.
     pub(super) validators: Validators,
+    /// The validators of which a peer must satisfy one to inspect this node.
+    pub(super) inspectors: Validators,
+    pub(super) name: String,
     /// Whether `secret_key` was generated at this start, and is stored nowhere.
     pub(super) is_key_ephemeral: bool,
     /// Set for the network of a zone.
@@ -96,6 +101,8 @@ pub struct NetworkBuilder {
     damaged_data: DamagedData,
     limits: Limits,
     validators: Validators,
+    inspectors: Validators,
+    name: Option<String>,
     #[cfg(feature = "prometheus")]
     prometheus_addr: Option<SocketAddr>,
 }
@@ -170,6 +177,23 @@ impl NetworkBuilder {
     /// and strong reads with `NotAllowed`. The other members count it as a missing voter.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.0.push(Arc::new(validator));
+        self
+    }
+
+    /// Sets the name under which [reports](crate::inspect) show this node. It need not be unique,
+    /// and is not published in discovery. Default: the file name of the program.
+    pub fn with_name(mut self, name: &str) -> Self {
+        self.name = Some(name.to_owned());
+        self
+    }
+
+    /// Lets peers with a ticket that `validator` accepts read this node's [report](crate::inspect).
+    /// With several validators, one of them must accept a ticket. Default: no peer may.
+    ///
+    /// A report shows the names of the node's collections, and anyone in the network who knows a
+    /// collection's name can open it unless the collection requires tickets.
+    pub fn allow_inspection(mut self, validator: impl TicketValidator) -> Self {
+        self.inspectors.0.push(Arc::new(validator));
         self
     }
 
@@ -271,6 +295,8 @@ impl NetworkBuilder {
             damaged_data: self.damaged_data,
             limits: self.limits,
             validators: self.validators,
+            inspectors: self.inspectors,
+            name: self.name.unwrap_or_else(Inspector::default_name),
             #[cfg(feature = "prometheus")]
             prometheus_addr: self.prometheus_addr,
         })

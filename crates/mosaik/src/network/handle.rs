@@ -5,6 +5,7 @@ use {
         builder::{NetworkBuilder, NetworkConfig},
         derived::Inherited,
         error::Error,
+        inspect::{self, Inspector, Report, Subject},
         local::LocalNode,
         metrics,
         relay::{self, RelayTokenError},
@@ -39,6 +40,7 @@ use {
             Arc,
             mpsc::{self, RecvTimeoutError},
         },
+        time::Instant,
     },
     tokio::runtime::{Handle, RuntimeFlavor},
 };
@@ -84,6 +86,8 @@ struct Running {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    inspector: Arc<Inspector>,
+    _inspection: Option<inspect::remote::Served>,
     closer: Closer,
     _listing: Listing,
 }
@@ -104,6 +108,7 @@ impl Network {
         let streams_config = config.streams.clone().build()?;
         let functions_config = config.functions.clone().build()?;
         let groups_config = config.groups.clone().build()?;
+        let network = Subject::of(config.network_id);
         let departure_window = discovery_config.graceful_departure_window;
         // Install the recorder before any metric is registered.
         #[cfg(feature = "prometheus")]
@@ -197,7 +202,18 @@ impl Network {
             warden,
         );
         let set_aside = opened.as_ref().and_then(|opened| opened.set_aside.clone());
-        super::control::start(&links, &groups, opened);
+        let inspector = Arc::new(Inspector {
+            name: config.name.clone(),
+            network,
+            started: Instant::now(),
+            relays: relays.clone(),
+            discovery: discovery.clone(),
+            streams: streams.clone(),
+            functions: functions.clone(),
+            groups: groups.clone(),
+        });
+        tasks.spawn(inspect::gauges::export(Arc::clone(&inspector)));
+        super::control::start(&links, &inspector, opened);
         let running = Running {
             runtime: Handle::current(),
             links,
@@ -207,6 +223,8 @@ impl Network {
             streams: streams.clone(),
             functions: functions.clone(),
             groups: groups.clone(),
+            _inspection: inspect::remote::serve(&inspector, &config.inspectors.0),
+            inspector,
             closer,
             _listing: listing,
         };
@@ -258,6 +276,12 @@ impl Network {
             Some(running) => NetworkStatus::of(&running.links, &running.relays, &self.discovery),
             None => NetworkStatus::default(),
         }
+    }
+
+    /// Returns what this node is doing, and its problems. See [`inspect`].
+    pub fn inspect(&self) -> Report {
+        let running = self.running.as_ref();
+        running.map_or_else(Report::default, |running| running.inspector.report())
     }
 
     /// Replaces the [relay token](NetworkBuilder::with_relay_token). Connections are not

@@ -31,6 +31,7 @@ pub(super) fn describe() {
         streams::GAUGES,
         groups::GAUGES,
         functions::GAUGES,
+        super::inspect::gauges::GAUGES,
     ];
     for (name, text) in gauges.into_iter().flatten() {
         describe_gauge!(*name, *text);

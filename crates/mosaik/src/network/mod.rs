@@ -12,6 +12,7 @@ mod handle;
 #[cfg(feature = "tdx")]
 pub(crate) mod host;
 pub(crate) mod identity;
+pub mod inspect;
 mod local;
 mod metrics;
 #[cfg(feature = "prometheus")]

@@ -8,7 +8,13 @@ use {
     crate::{
         discovery::Discovery,
         transport::links::{Links, Protocol},
-        util::{PeerId, Quota, StreamId},
+        util::{
+            PeerId, Quota, StreamId,
+            inspection::{
+                Cause,
+                report::{Report, Subject},
+            },
+        },
     },
     core::{any::TypeId, fmt},
     mosaik_primitives::ShortFmtExt,
@@ -96,16 +102,24 @@ impl Streams {
             .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 
+    fn producers(&self) -> Vec<Registered> {
+        let producers = self.0.producers.lock();
+        let all = producers.values().flatten();
+        all.map(|(_, one)| one.clone()).collect()
+    }
+
+    /// Adds the producers to a report. Consumers report through the node's probes.
+    pub(crate) fn report(&self, report: &mut Report) {
+        for producer in self.producers() {
+            producer.report(&self.0.discovery, report);
+        }
+    }
+
     /// Resolves once all producers have stopped waiting for known consumers to subscribe. The node
     /// must stay discoverable until then.
     pub(crate) async fn opened(&self) {
-        let producers: Vec<_> = {
-            let producers = self.0.producers.lock();
-            let all = producers.values().flatten();
-            all.map(|(_, one)| Arc::clone(&one.shared)).collect()
-        };
-        for producer in producers {
-            producer.opened().await;
+        for producer in self.producers() {
+            producer.shared.opened().await;
         }
     }
 
@@ -115,20 +129,18 @@ impl Streams {
     pub(crate) async fn close(&self) {
         // Cancel first, so that any producer created from now on starts out closed.
         self.0.closing.cancel();
-        let producers: Vec<_> = {
-            let producers = self.0.producers.lock();
-            producers
-                .values()
-                .flatten()
-                .map(|(_, registered)| registered.clone())
-                .collect()
-        };
-        for producer in &producers {
+        for producer in &self.producers() {
             producer.close();
             producer.shared.begin_shutdown();
         }
         self.0.served.close();
         self.0.served.wait().await;
+    }
+
+    /// Records that a producer or consumer of the stream `subject` has refused `peer`.
+    pub(super) fn refused(&self, subject: &Subject, peer: &PeerId, cause: Cause, reason: &str) {
+        let probes = self.0.links.probes();
+        probes.refused(peer, ("stream", subject), cause, reason);
     }
 
     pub(super) fn local_id(&self) -> PeerId {

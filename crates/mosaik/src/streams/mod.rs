@@ -28,6 +28,7 @@ mod frame;
 pub(crate) mod fuzzing;
 mod greeting;
 mod handle;
+mod inspection;
 pub mod producer;
 mod report;
 pub mod status;

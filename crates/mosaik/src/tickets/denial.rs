@@ -2,6 +2,7 @@
 
 use {
     super::{InvalidTicket, Refusal},
+    crate::util::inspection::Cause,
     std::borrow::Cow,
 };
 
@@ -50,6 +51,14 @@ impl Denial {
     /// Returns the label under which metrics count this denial.
     pub const fn label(&self) -> &'static str {
         self.label
+    }
+
+    pub(crate) fn cause(&self) -> Cause {
+        if self.label == Self::EXPIRED.label {
+            Cause::Expired
+        } else {
+            Cause::Other
+        }
     }
 }
 

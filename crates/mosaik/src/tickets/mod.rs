@@ -58,5 +58,5 @@ pub use {
 };
 pub(crate) use {
     guard::{ask, is_met},
-    policy::{COUNTERS, Policy, RECHECK_INTERVAL},
+    policy::{COUNTERS, Policy, RECHECK_INTERVAL, Verdict},
 };

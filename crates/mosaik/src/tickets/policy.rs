@@ -12,7 +12,10 @@ use {
     super::{Changes, Denial, Expiration, TicketValidator, ask, is_met, pool, validator},
     crate::{
         peer::{PeerEntryVersion, PeerInfo},
-        util::{ByReason, NetworkId, PeerId, SLOW_WARNING_INTERVAL},
+        util::{
+            ByReason, NetworkId, PeerId, SLOW_WARNING_INTERVAL,
+            inspection::{Probes, report::Subject},
+        },
     },
     metrics::Unit,
     mosaik_jwt::Listener,
@@ -20,7 +23,7 @@ use {
     parking_lot::{Condvar, Mutex},
     std::{
         collections::{HashMap, VecDeque},
-        sync::Arc,
+        sync::{Arc, OnceLock},
         time::{Duration, Instant},
     },
     tokio::{
@@ -79,6 +82,8 @@ struct Inner {
     updates: watch::Sender<()>,
     _listener: Arc<Listener>,
     refused: ByReason,
+    /// Where denials are recorded for inspection, and what the peers are denied.
+    record: OnceLock<(Probes, &'static str, Subject)>,
     /// The runtime to enter during validation, because validators may use Tokio.
     runtime: Option<Handle>,
 }
@@ -162,8 +167,19 @@ impl Policy {
             updates,
             _listener: listener,
             refused: ByReason::new("mosaik.tickets.refused", network.short().to_string()),
+            record: OnceLock::new(),
             runtime: Handle::try_current().ok(),
         }))
+    }
+
+    /// Records the validators' denials as refusals of `subject`, which is a `class` such as `stream`.
+    pub(crate) fn recording(self, probes: &Probes, class: &'static str, subject: Subject) -> Self {
+        if self.needs_tickets() {
+            self.0
+                .record
+                .get_or_init(|| (probes.clone(), class, subject));
+        }
+        self
     }
 
     /// Returns whether tickets are required. If not, watchers are never notified.
@@ -428,6 +444,9 @@ impl Inner {
             && !(self.is_optional && *why == Denial::MISSING)
         {
             self.refused.count(why.label());
+            if let Some((probes, class, subject)) = self.record.get() {
+                probes.refused(&id, (class, subject), why.cause(), &why.to_string());
+            }
             let (peer, owner) = (id.fmt_short(), self.owner);
             if self.is_worth_a_warning(why) {
                 tracing::warn!(%peer, %why, "not admitted by {owner}");

@@ -58,7 +58,7 @@ impl ByReason {
 /// current recorder, because the default no-op recorder is zero-sized. If the application's
 /// recorder is zero-sized too, this wrongly returns `false`. That is harmless, because the
 /// metric handles also forward every update to the recorder that they were created with.
-fn has_recorder() -> bool {
+pub(crate) fn has_recorder() -> bool {
     metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
 }
 

@@ -1,8 +1,9 @@
-//! Parts that every layer may use: ids, retry delays, quotas, and helpers for metrics and logs.
+//! Parts that every layer may use: ids, retry delays, quotas, and helpers for metrics, logs and inspection.
 
 pub mod backoff;
 mod file;
 mod ids;
+pub(crate) mod inspection;
 pub(crate) mod late;
 mod log_once;
 mod quota;

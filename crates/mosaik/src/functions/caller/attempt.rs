@@ -25,6 +25,7 @@ use {
             },
             links::{Answering, LinkError, Protocol, Request, RequestStream, Unanswered},
         },
+        util::inspection::Cause,
     },
     core::{sync::atomic::AtomicBool, time::Duration},
     futures::{FutureExt, future::BoxFuture},
@@ -192,7 +193,18 @@ impl Pool {
         match answering {
             Ok(answering) => self.answered(to, slot, encoded_call, answering).await,
             Err(Unanswered::NotSent(error)) => Ended::NotRun(Refusal::Unreachable(error)),
-            Err(Unanswered::Refused(reason)) => Ended::NotRun(Refusal::Rejected(reason)),
+            Err(Unanswered::Refused(reason)) => {
+                if reason == close::functions::DifferentType::REASON {
+                    let why = "the handler has other types";
+                    settings.functions.refused(
+                        &settings.subject,
+                        to.peer.id(),
+                        Cause::OurType,
+                        why,
+                    );
+                }
+                Ended::NotRun(Refusal::Rejected(reason))
+            }
             Err(Unanswered::Unknown(error)) => Ended::Unknown(error),
         }
     }

@@ -20,7 +20,7 @@ use {
         peer::PeerInfo,
         primitives::Datum,
         tickets::TicketValidator,
-        util::FunctionId,
+        util::{FunctionId, inspection::report::Subject},
     },
     core::{fmt, marker::PhantomData, time::Duration},
     std::sync::Arc,
@@ -219,14 +219,17 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
             &config.caller_auth,
             &config.handler_auth,
         );
+        let (probes, subject) = (functions.0.links.probes(), Subject::of(config.function_id));
         let pool = Arc::new(Pool::new(Settings {
             id,
             functions: functions.clone(),
-            policy,
+            policy: policy.recording(probes, "function", subject.clone()),
+            subject,
             types: Types::of::<Req, Res, E>(self.shapes),
             requirements: Requirements::of(&config.caller_auth, &config.handler_auth),
             config: self.config,
         }));
+        probes.add(&pool);
         let when = When::new(pool.online.subscribe(), pool.candidates.subscribe());
         let tasks = functions.0.links.tasks();
         let coordinator = tasks.spawn_owned(coordinator::run(Arc::clone(&pool)));

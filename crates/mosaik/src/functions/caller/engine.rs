@@ -17,8 +17,8 @@ use {
             close::{
                 ProtocolViolation, Reason,
                 functions::{
-                    DifferentType, FunctionNotFound, KeyReused, NoCapacity, NotAllowed,
-                    RequestTooLarge,
+                    DifferentType, FunctionNotFound, HandlerFailure, KeyReused, NoCapacity,
+                    NotAllowed, RequestTooLarge,
                 },
             },
             links::{LinkError, LinkUse},
@@ -92,6 +92,17 @@ pub(super) enum Failure {
     Unknown(LinkError),
 }
 
+impl Failure {
+    /// Returns whether no handler accepted the call, so that none has counted it.
+    fn is_unserved(&self) -> bool {
+        match self {
+            Self::Unavailable | Self::DifferentTickets(_) | Self::Transport(_) => true,
+            Self::Rejected(reason) => *reason != HandlerFailure::REASON,
+            _ => false,
+        }
+    }
+}
+
 struct Progress {
     begun: Instant,
     tried: Tried,
@@ -161,14 +172,18 @@ impl Pool {
         // Set while a handler may have received the request without having answered it.
         let is_sent = AtomicBool::new(false);
         let settled = self.settle(encoded_call, &mut progress, &is_sent);
-        match tokio::time::timeout_at(encoded_call.deadline, settled).await {
+        let result = match tokio::time::timeout_at(encoded_call.deadline, settled).await {
             Ok(settled) => settled,
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
             Err(_) => Err(match (progress.failure(), self.mismatch.lock().clone()) {
                 (Failure::Unavailable, Some(difference)) => Failure::DifferentTickets(difference),
                 (failure, _) => failure,
             }),
+        };
+        if result.as_ref().is_err_and(Failure::is_unserved) {
+            self.unserved.fetch_add(1, Ordering::Relaxed);
         }
+        result
     }
 
     async fn settle(

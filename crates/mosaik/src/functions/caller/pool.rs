@@ -10,6 +10,7 @@ use {
         record::{FullUntil, Slot},
     },
     crate::{
+        discovery::waiting::Need,
         functions::{
             Functions,
             requirements::Requirements,
@@ -17,7 +18,13 @@ use {
             types::Types,
         },
         tickets::Policy,
-        util::{FunctionId, PeerId},
+        util::{
+            FunctionId, PeerId,
+            inspection::{
+                Lasting, Probe,
+                report::{CallerReport, Report, Subject},
+            },
+        },
     },
     core::sync::atomic::{AtomicU64, Ordering},
     parking_lot::Mutex,
@@ -31,6 +38,7 @@ use {
 pub(super) struct Settings {
     /// The id used to discover handlers.
     pub(super) id: FunctionId,
+    pub(super) subject: Subject,
     pub(super) functions: Functions,
     pub(super) policy: Policy,
     pub(super) types: Types,
@@ -53,6 +61,28 @@ pub(super) struct Pool {
     /// Notified when a handler's pool of idle sub-streams goes from empty to non-empty.
     pub(super) kept: Notify,
     turns: AtomicU64,
+    offline: Lasting,
+    /// The calls that failed because no handler accepted them.
+    pub(super) unserved: AtomicU64,
+}
+
+impl Probe for Pool {
+    fn report(&self, report: &mut Report) {
+        let Settings {
+            id,
+            subject,
+            functions,
+            ..
+        } = &self.settings;
+        report.callers.push(CallerReport {
+            function: subject.clone(),
+            handlers: self.candidates.borrow().len() as u64,
+            unserved: self.unserved.load(Ordering::Relaxed),
+        });
+        if let Some(waited) = self.offline.millis() {
+            Need::Handlers(*id).report(&functions.0.discovery, subject, waited, report);
+        }
+    }
 }
 
 /// The handlers that a call has tried, each with the time at which it may be tried again. `None`
@@ -97,6 +127,8 @@ impl Pool {
         let conditions = (settings.config.online_when)(conditions);
         Self {
             online: watch::Sender::new(conditions.is_condition_met()),
+            offline: Lasting::new(!conditions.is_condition_met()),
+            unserved: AtomicU64::new(0),
             settings,
             candidates,
             conditions,
@@ -111,6 +143,7 @@ impl Pool {
 
     pub(super) fn update_online(&self) {
         let met = self.conditions.is_condition_met();
+        self.offline.set(!met);
         self.online
             .send_if_modified(|online| std::mem::replace(online, met) != met);
     }

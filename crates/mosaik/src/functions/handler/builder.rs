@@ -6,6 +6,7 @@ use {
         keys::SharedKeys,
         run::{Many, One},
         serving::{Serve, Serving, Stats},
+        timing::Timing,
     },
     crate::{
         dynamic::Value,
@@ -18,7 +19,7 @@ use {
         peer::PeerInfo,
         primitives::Datum,
         tickets::TicketValidator,
-        util::{FunctionId, LogOnce},
+        util::{FunctionId, LogOnce, inspection::report::Subject},
     },
     core::{any::type_name, fmt, future::Future, marker::PhantomData},
     futures::Stream,
@@ -228,6 +229,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         let serving = Arc::new(Serving {
             id,
             base_id: base,
+            subject: Subject::of(base),
+            timing: Timing::default(),
             requirements: Requirements::of(&config.caller_auth, &config.handler_auth),
             config: self.config,
             policy,
@@ -257,5 +260,6 @@ impl Builder<'_, Value, Value, Value> {
 
 /// Derives the default id from the request and response types.
 pub(in crate::functions) fn by_types<Req, Res>() -> FunctionId {
-    FunctionId::from_parts(&[type_name::<Req>(), type_name::<Res>()])
+    let types = [type_name::<Req>(), type_name::<Res>()];
+    FunctionId::from_parts(&types).named(&types.join(" -> "))
 }

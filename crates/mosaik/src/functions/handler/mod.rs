@@ -10,6 +10,7 @@ mod run;
 pub(super) mod server;
 mod serving;
 mod shutdown;
+mod timing;
 
 pub(crate) use run::Outcome;
 pub use {

@@ -32,7 +32,7 @@ use {
             },
             links::{Begun, Incoming, accepted},
         },
-        util::{FunctionId, PeerId},
+        util::{FunctionId, PeerId, inspection::Cause},
     },
     bytes::{Bytes, BytesMut},
     core::{
@@ -222,8 +222,13 @@ async fn admit(
     }
     let caller = caller.resolve(functions).await?;
     allow(functions, &serving, &caller).await?;
-    let reading = reading(&serving, peer, &ask)?;
+    let reading = reading(functions, &serving, peer, &ask)?;
+    let record = |cause, why: &str| functions.refused(&serving.subject, &peer, cause, why);
     if serving.many && !ask.many {
+        record(
+            Cause::TheirType,
+            "the function returns a stream, but the call expects one value",
+        );
         return Err(DifferentType::REASON);
     }
     let open = serving.shutdown.open_call(&functions.0.shutdown);
@@ -233,6 +238,9 @@ async fn admit(
         .quota
         .try_acquire(peer, ask.request_bytes as usize);
     let quota_permit = quota_permit.filter(|_| serving.has_capacity());
+    if quota_permit.is_none() {
+        record(Cause::Other, "too many calls are running");
+    }
     let call = Call {
         serving,
         caller,
@@ -251,7 +259,9 @@ pub(super) async fn allow(
     serving: &Serving,
     caller: &PeerInfo,
 ) -> Result<(), Reason> {
+    let record = |cause, why: &str| functions.refused(&serving.subject, caller.id(), cause, why);
     if !functions.0.discovery.is_eligible(caller) {
+        record(Cause::Other, "the peer is too far away");
         return Err(NotAllowed::REASON);
     }
     let limits = functions.0.links.limits();
@@ -259,16 +269,25 @@ pub(super) async fn allow(
         Some(verdict) if verdict != Err(Denial::PENDING) => verdict,
         _ => serving.policy.admit_when_decided(caller, limits).await,
     };
-    verdict.map(drop).map_err(|_| NotAllowed::REASON)
+    verdict.map(drop).map_err(|why| {
+        record(why.cause(), &why.to_string());
+        NotAllowed::REASON
+    })
 }
 
 /// Checks the caller's types and returns how to decode its requests.
-fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason> {
+fn reading(
+    functions: &Functions,
+    serving: &Serving,
+    peer: PeerId,
+    ask: &Ask,
+) -> Result<Reading, Reason> {
     if ask.types == serving.types.fingerprint() {
         return Ok(serving.types.direct_request());
     }
     let described = ask.described.as_ref().ok_or(UnknownType::REASON)?;
     serving.types.admit(described).map_err(|mismatch| {
+        functions.refused(&serving.subject, &peer, Cause::TheirType, &mismatch.to_string());
         if serving.logged.should_log(peer) {
             let (caller, function) = (peer.fmt_short(), serving.id.short());
             tracing::warn!(%caller, %function, "the caller's types do not match this handler's: {mismatch}");
@@ -415,13 +434,20 @@ struct RunningCall<'f> {
     permit: CallPermit,
     context: CallContext,
     is_answered: bool,
+    /// The call's key in the handler's timing. A stream of responses may rightly run forever.
+    timed: Option<usize>,
+    /// Whether the function has returned, with a response or an error.
+    has_returned: bool,
 }
 
 impl<'f> RunningCall<'f> {
     fn new(functions: &'f Functions, permit: CallPermit, context: CallContext) -> Self {
         functions.0.meter.accepted.increment(1);
         functions.0.meter.inflight.increment(1.0);
+        let serving = &permit.0;
         Self {
+            timed: (!serving.many).then(|| serving.timing.begin(context.deadline())),
+            has_returned: false,
             functions,
             permit,
             context,
@@ -472,6 +498,7 @@ impl<'f> RunningCall<'f> {
         drop(work);
         self.is_answered = matches!(outcome, Outcome::Answer(_));
         let was_cancelled = matches!(outcome, Outcome::Failure(Cancelled::REASON));
+        self.has_returned = !was_cancelled;
         if let Some(shared) = claims.shared {
             shared.settle(&outcome).await;
         }
@@ -534,6 +561,9 @@ impl Drop for RunningCall<'_> {
         };
         count.increment(1);
         self.permit.0.stats.ended(self.is_answered);
+        if let Some(key) = self.timed {
+            self.permit.0.timing.end(key, self.has_returned);
+        }
     }
 }
 

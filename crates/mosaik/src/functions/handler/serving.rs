@@ -3,12 +3,15 @@
 use {
     super::{
         answers::OutcomeCache, builder::HandlerConfig, keys::SharedKeys, run::Work,
-        shutdown::Shutdown,
+        shutdown::Shutdown, timing::Timing,
     },
     crate::{
         functions::{context::CallContext, requirements::Requirements, types::Types},
         tickets::Policy,
-        util::{FunctionId, LogOnce},
+        util::{
+            FunctionId, LogOnce,
+            inspection::report::{HandlerReport, Subject},
+        },
     },
     core::sync::atomic::{AtomicUsize, Ordering},
     mosaik_primitives::{Unreadable, shape::Reading},
@@ -71,6 +74,8 @@ pub(in crate::functions) struct Serving {
     /// Whether the function returns a stream.
     pub(super) many: bool,
     pub(super) stats: Stats,
+    pub(super) subject: Subject,
+    pub(super) timing: Timing,
     pub(super) answers: Arc<OutcomeCache>,
     /// Idempotency keys shared with other handlers.
     pub(super) keys: Option<Box<dyn SharedKeys>>,
@@ -82,6 +87,17 @@ pub(super) struct CallPermit(pub(super) Arc<Serving>);
 impl Serving {
     pub(in crate::functions) const fn id(&self) -> &FunctionId {
         &self.id
+    }
+
+    pub(in crate::functions) fn report(&self) -> HandlerReport {
+        let errors = self.stats.failed() as u64;
+        HandlerReport {
+            function: self.subject.clone(),
+            calls: self.stats.served() as u64 + errors,
+            errors,
+            running: self.stats.inflight() as u64,
+            ..self.timing.report()
+        }
     }
 
     pub(super) fn has_capacity(&self) -> bool {

@@ -13,6 +13,7 @@ use {
             lanes::{ConfigDigests, Frame, Probe},
             link::Link,
         },
+        util::inspection::{Cause, Probes},
         util::{Backoff, PeerId},
     },
     core::time::Duration,
@@ -76,7 +77,13 @@ impl Member {
     }
 
     /// Reports the settings in which `peer`, which has the same group key, differs from this node.
-    fn on_mismatch(&mut self, peer: PeerId, theirs: &ConfigDigests, machine: Option<&str>) {
+    fn on_mismatch(
+        &mut self,
+        peer: PeerId,
+        theirs: &ConfigDigests,
+        machine: Option<&str>,
+        probes: &Probes,
+    ) {
         let ours = self.facets();
         let differs: Vec<_> = [
             (ours.consensus != theirs.consensus, Mismatch::Consensus),
@@ -96,6 +103,20 @@ impl Member {
         {
             *self.shared.other_machine.lock() = Some(machine.to_owned());
         }
+        let (cause, reason) = match machine {
+            Some(theirs) if differs.contains(&Mismatch::StateMachine) => {
+                let ours = self.config.kind();
+                (
+                    Cause::OurType,
+                    format!("it has a {theirs}, but this node has a {ours}"),
+                )
+            }
+            _ => (
+                Cause::Settings,
+                format!("it has the key, but differs in {differs:?}"),
+            ),
+        };
+        probes.refused(&peer, ("group", &self.config.subject()), cause, &reason);
         if !self.probing.logged.contains(&differs) {
             self.probing.logged.push(differs.clone());
             tracing::warn!(
@@ -166,7 +187,12 @@ impl Driver {
             .collect();
         for slot in holders {
             if let Some(member) = self.members.get_mut(&slot) {
-                member.on_mismatch(peer, &probe.facets, machine);
+                member.on_mismatch(
+                    peer,
+                    &probe.facets,
+                    machine,
+                    self.io.discovery.links().probes(),
+                );
             }
             if !probe.answer {
                 self.io.peers.answer_probe(peer, slot);

@@ -4,13 +4,14 @@ use {
     super::{
         Refused,
         backup::{self, BackUp},
+        listed::Listed,
         message::{self, Arrived, Kind, Request},
         overview::{GroupOverview, NodeOverview},
         stopped,
     },
     crate::{
         primitives::{Datum, Digest},
-        util::GroupId,
+        util::{GroupId, inspection::report::Report},
     },
     core::time::Duration,
     futures::{StreamExt, stream},
@@ -84,6 +85,26 @@ pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
         .filter_map(core::future::ready)
         .collect()
         .await
+}
+
+/// Lists the control sockets in the runtime directory.
+pub(in crate::network) fn listed() -> Vec<Listed> {
+    #[cfg(unix)]
+    return super::local::listed().collect();
+    #[cfg(not(unix))]
+    Vec::new()
+}
+
+/// Asks for a node's report. Returns `None` if no node listens on the socket.
+pub(in crate::network) async fn inspect(socket: &Path) -> Result<Option<Report>, Refused> {
+    let asked = request(message::INSPECT, None, None);
+    ask(&Target::Socket(socket.to_owned()), asked, SILENCE, &|| true).await
+}
+
+/// Like [`inspect`], for the status of the node's groups.
+pub(in crate::network) async fn status_at(socket: &Path) -> Result<Option<NodeOverview>, Refused> {
+    let asked = request(message::STATUS, None, None);
+    ask(&Target::Socket(socket.to_owned()), asked, SILENCE, &|| true).await
 }
 
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.
@@ -165,7 +186,7 @@ async fn ask<D: Datum>(
     target: &Target,
     request: Request,
     silence: Duration,
-    wanted: &(dyn Fn() -> bool + Send),
+    wanted: &(impl Fn() -> bool + Send),
 ) -> Result<Option<D>, Refused> {
     use super::socket::{NAME, Socket};
     let (place, socket) = match target {
@@ -232,7 +253,7 @@ async fn ask<D: Datum>(
     _: &Target,
     _: Request,
     _: Duration,
-    _: &(dyn Fn() -> bool + Send),
+    _: &(impl Fn() -> bool + Send),
 ) -> Result<Option<D>, Refused> {
     Ok(None)
 }

@@ -1,70 +1,89 @@
 //! Control sockets in the user's runtime directories, through which the tool finds running nodes
 //! without knowing a data directory.
 //!
-//! Each socket is at `<runtime directory>/mosaik/control/<process id>-<random>`. The directory is
-//! used only if it is private to its owner.
+//! The sockets are in `<runtime directory>/mosaik/control`, which is used only if it is private to
+//! its owner. Every node has one for inspection; see [`Listed`]. A node that has joined a group has
+//! another, `<process id>-<random>`, which earlier versions of the tool know too.
 
 use {
-    super::socket::Socket,
+    super::{listed::Listed, socket::Socket},
     crate::discovery::control_directories,
     mosaik_primitives::{Digest, ShortFmtExt},
     rustix::{
         io::Errno,
         process::{Pid, test_kill_process},
     },
-    std::{
-        collections::BTreeMap,
-        fs, io,
-        os::unix::net::UnixListener,
-        path::{Path, PathBuf},
-    },
+    std::{collections::BTreeMap, fs, io, os::unix::net::UnixListener, path::PathBuf},
 };
 
 const MAX_SOCKETS: usize = 4_096;
+/// The inspection sockets of killed processes show which nodes have died, so a few are kept.
+const MAX_DEAD: usize = 64;
 
-/// Binds a control socket in every usable runtime directory. All get the same file name.
-pub(super) fn listen() -> Vec<io::Result<(Socket, UnixListener)>> {
-    let name = format!("{}-{}", std::process::id(), Digest::random().short());
+/// Returns a new name for the socket of a node with groups.
+pub(super) fn file_name() -> String {
+    format!("{}-{}", std::process::id(), Digest::random().short())
+}
+
+/// Binds a control socket in every usable runtime directory.
+pub(super) fn listen(name: &str) -> Vec<io::Result<(Socket, UnixListener)>> {
     let directories = control_directories().into_iter();
     directories
-        .map(|directory| Socket::listen_in_private(&directory?, &name))
+        .map(|directory| Socket::listen_in_private(&directory?, name))
         .collect()
 }
 
-fn all() -> impl Iterator<Item = PathBuf> {
+fn all() -> impl Iterator<Item = Listed> {
     // Skip unusable directories, because no node listens in them.
     let directories = control_directories().into_iter().flatten();
     let entries = directories.flat_map(fs::read_dir);
     let entries = entries.flat_map(|entries| entries.flatten().take(MAX_SOCKETS));
-    entries
-        .map(|entry| entry.path())
-        .filter(|path| process(path).is_some())
+    entries.filter_map(|entry| Listed::parse(entry.path()))
 }
 
-/// Returns one socket path per node. Some may be left over from killed processes.
+/// Returns each socket once, even if it is in several directories. Some may be left over from
+/// killed processes.
+pub(super) fn listed() -> impl Iterator<Item = Listed> {
+    let named = all().map(|one| (one.socket.file_name().map(ToOwned::to_owned), one));
+    named.collect::<BTreeMap<_, _>>().into_values()
+}
+
+/// Returns one socket path per node that has joined a group.
 pub(super) fn sockets() -> Vec<PathBuf> {
-    let named = all().map(|path| (path.file_name().map(ToOwned::to_owned), path));
-    named.collect::<BTreeMap<_, _>>().into_values().collect()
+    let of_groups = listed().filter(|one| !one.is_for_inspection());
+    of_groups.map(|one| one.socket).collect()
 }
 
-fn process(socket: &Path) -> Option<Pid> {
-    let (id, _) = socket.file_name()?.to_str()?.split_once('-')?;
-    Pid::from_raw(id.parse().ok()?)
+fn orphans(is_for_inspection: bool) -> Vec<Listed> {
+    let has_exited = |one: &Listed| {
+        let id = i32::try_from(one.process).ok().and_then(Pid::from_raw);
+        id.is_some_and(|id| test_kill_process(id) == Err(Errno::SRCH))
+    };
+    let of_kind = all().filter(|one| one.is_for_inspection() == is_for_inspection);
+    of_kind.filter(has_exited).collect()
 }
 
-/// Removes the sockets of killed processes.
+/// Removes the sockets through which `mosaik group` reached killed processes.
 pub(super) async fn sweep() {
-    let has_exited = |id| test_kill_process(id) == Err(Errno::SRCH);
-    let orphans: Vec<_> = all()
-        .filter(|path| process(path).is_some_and(has_exited))
-        .collect();
-    for path in orphans {
+    remove(orphans(false)).await;
+}
+
+/// Removes the inspection sockets of killed processes, if there are many.
+pub(super) async fn sweep_inspected() {
+    let orphans = orphans(true);
+    if orphans.len() > MAX_DEAD {
+        remove(orphans).await;
+    }
+}
+
+async fn remove(orphans: Vec<Listed>) {
+    for Listed { socket, .. } in orphans {
         // A process that seems to have exited may be alive in another PID namespace, so remove its
         // socket only if connecting to it is refused.
-        let connected = Socket::connect(&path).await;
+        let connected = Socket::connect(&socket).await;
         if connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
             // Another node may have removed the socket already.
-            let _ = fs::remove_file(path);
+            let _ = fs::remove_file(socket);
         }
     }
 }

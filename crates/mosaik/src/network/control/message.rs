@@ -31,6 +31,7 @@ pub(super) struct Request {
 }
 
 pub(super) const STATUS: &str = "status";
+pub(super) const INSPECT: &str = "inspect";
 pub(super) const BACK_UP: &str = "backup";
 pub(super) const RECOVER: &str = "recover";
 pub(super) const REMOVE_MEMBER: &str = "remove-member";

@@ -1,14 +1,14 @@
-//! Node administration from another process, as used by `mosaik group`.
+//! Node administration from another process, as used by `mosaik group` and `mosaik inspect`.
 //!
 //! A running node serves a Unix socket in its data directory. Only the owner and root can connect,
-//! so no ports or keys are needed. A stopped node's store is opened directly. A node that has
-//! joined a group also listens in the user's runtime directory, to be found without a data
-//! directory.
+//! so no ports or keys are needed. A stopped node's store is opened directly. Every node also
+//! listens in the user's runtime directory, to be found without a data directory.
 //!
 //! The functions of this module are for the command-line tool, and no part of the public API.
 
 mod backup;
 mod client;
+mod listed;
 #[cfg(unix)]
 mod local;
 mod message;
@@ -21,11 +21,9 @@ mod socket;
 mod stopped;
 
 use {
-    super::store::Opened,
-    crate::{
-        groups::Groups,
-        transport::{links::Links, tasks::Tasks},
-    },
+    super::{inspect::Inspector, store::Opened},
+    crate::transport::{links::Links, tasks::Tasks},
+    std::sync::Arc,
 };
 
 pub use {
@@ -33,6 +31,10 @@ pub use {
     client::{Target, back_up, recover, restore, running, status},
     overview::{GroupOverview, MemberOverview, NodeOverview, StallOverview},
     settings::OtherSettings,
+};
+pub(super) use {
+    client::{inspect, listed, status_at},
+    listed::Listed,
 };
 
 /// An error message for the operator.
@@ -47,8 +49,8 @@ impl Refused {
 }
 
 /// Starts the control server, which runs until the network closes.
-pub(super) fn start(links: &Links, groups: &Groups, disk: Option<Opened>) {
-    let tasks = links.tasks();
+pub(super) fn start(links: &Links, inspector: &Arc<Inspector>, disk: Option<Opened>) {
+    let (tasks, groups) = (links.tasks(), &inspector.groups);
     if let Some(disk) = &disk {
         tasks.spawn(settings::warn_of_other_settings(
             groups.clone(),
@@ -62,6 +64,7 @@ pub(super) fn start(links: &Links, groups: &Groups, disk: Option<Opened>) {
             network: *links.network_id(),
             local: links.local_id(),
             groups: groups.clone(),
+            inspector: Arc::clone(inspector),
             disk,
         },
         tasks,

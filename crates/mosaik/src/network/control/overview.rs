@@ -195,7 +195,7 @@ impl GroupOverview {
         }
     }
 
-    pub(super) fn joined(group: &Overview, local: &PeerId) -> Self {
+    pub(in crate::network) fn joined(group: &Overview, local: &PeerId) -> Self {
         let status = group.shared.status.lock().clone();
         let id = *group.config.group_id();
         let member = |member: &GroupMember| {

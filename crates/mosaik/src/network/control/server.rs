@@ -4,7 +4,9 @@ use {
     super::{
         Refused,
         backup::{self, BackUp},
-        blocking, local,
+        blocking,
+        listed::Listed,
+        local,
         message::{self, Arrived, Kind, Request},
         overview::{GroupOverview, NodeOverview, disk_bytes},
         settings,
@@ -12,7 +14,7 @@ use {
     },
     crate::{
         groups::{Groups, Overview},
-        network::store::Opened,
+        network::{inspect::Inspector, store::Opened},
         primitives::Datum,
         transport::tasks::Tasks,
         util::{GroupId, NetworkId, PeerId},
@@ -44,6 +46,7 @@ pub(super) struct Control {
     pub(super) network: NetworkId,
     pub(super) local: PeerId,
     pub(super) groups: Groups,
+    pub(super) inspector: Arc<Inspector>,
     pub(super) disk: Option<Opened>,
 }
 
@@ -62,15 +65,23 @@ pub(super) fn serve(control: Control, tasks: &Tasks) {
     tasks.spawn(serve_locally(control, tasks.clone()));
 }
 
-/// Listens in the runtime directories once the node has joined a group.
+/// Listens in the runtime directories: at once for inspection, and for `mosaik group` once the node
+/// has joined a group.
 async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
+    let listen = |name: String| {
+        let listening = local::listen(&name).into_iter();
+        let spawned = listening.map(|listening| spawn(listening, &control, &tasks));
+        spawned.reduce(Result::or).and_then(Result::err)
+    };
+    let name = &control.inspector.name;
+    if let Some(error) = listen(Listed::file_name(&control.network, &control.local, name)) {
+        tracing::info!(%error, "cannot create a control socket, so `mosaik inspect` misses this node");
+    }
+    local::sweep_inspected().await;
     if control.groups.joins().wait_for(|any| *any).await.is_err() {
         return;
     }
-    let spawned = local::listen()
-        .into_iter()
-        .map(|listening| spawn(listening, &control, &tasks));
-    if let Some(Err(error)) = spawned.reduce(Result::or) {
+    if let Some(error) = listen(local::file_name()) {
         tracing::warn!(
             %error,
             "cannot create a control socket in the runtime directory: `mosaik group` finds this node \
@@ -123,6 +134,7 @@ impl Control {
         let request: Request = timeout(IO_TIMEOUT, arrived).await??.value()?;
         match &*request.ask {
             message::STATUS => reply(&mut stream, self.overview(tasks)).await,
+            message::INSPECT => reply(&mut stream, async { Ok(self.inspector.report()) }).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
             message::REMOVE_MEMBER => reply(&mut stream, self.remove_member(&request)).await,
             message::BACK_UP => reply(&mut stream, self.back_up(&request.path, tasks)).await,

@@ -25,8 +25,9 @@ enum ShortPath {
 }
 
 impl ShortPath {
-    fn new(directory: &Path) -> io::Result<Self> {
-        if SocketAddr::from_pathname(directory.join(STAGING).join(NAME)).is_ok() {
+    /// Makes a path that is short enough for the socket `name` in `directory`.
+    fn new(directory: &Path, name: impl AsRef<Path>) -> io::Result<Self> {
+        if SocketAddr::from_pathname(directory.join(name)).is_ok() {
             Ok(Self::Direct(directory.to_owned()))
         } else if cfg!(target_os = "linux") && Path::new("/proc/self/fd").exists() {
             File::open(directory).map(Self::Descriptor)
@@ -76,7 +77,7 @@ impl Socket {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
-        let short = ShortPath::new(&directory)?;
+        let short = ShortPath::new(&directory, Path::new(STAGING).join(NAME))?;
         let made = short.join(STAGING).join(NAME);
         let listener = UnixListener::bind(&made).and_then(|listener| {
             fs::set_permissions(&made, Permissions::from_mode(0o600))?;
@@ -93,10 +94,11 @@ impl Socket {
         directory: &Path,
         name: &str,
     ) -> io::Result<(Self, UnixListener)> {
-        let short = ShortPath::new(directory)?;
         // Bind under a hidden name and then rename. Otherwise another process could find the socket
         // before it is listening, and mistake it for one left behind by a dead process.
-        let staging = short.join(format!(".{name}"));
+        let hidden = format!(".{name}");
+        let short = ShortPath::new(directory, &hidden)?;
+        let staging = short.join(hidden);
         let listener = UnixListener::bind(&staging)?;
         let path = directory.join(name);
         fs::rename(staging, &path)?;
@@ -106,7 +108,7 @@ impl Socket {
     pub(super) async fn connect(path: &Path) -> io::Result<tokio::net::UnixStream> {
         let parts = path.parent().zip(path.file_name());
         let (directory, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;
-        let short = ShortPath::new(directory)?;
+        let short = ShortPath::new(directory, name)?;
         tokio::net::UnixStream::connect(short.join(name)).await
     }
 }

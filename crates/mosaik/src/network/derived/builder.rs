@@ -13,7 +13,7 @@ use {
         },
         tickets::TicketValidator,
         transport::Preset,
-        util::{NetworkId, PeerId},
+        util::{NetworkId, PeerId, inspection::report::Subject},
     },
     core::fmt,
     futures::FutureExt,
@@ -50,6 +50,8 @@ pub(in crate::network) struct Inherited {
     relay_roots: Vec<CertificateDer<'static>>,
     addresses: BTreeSet<SocketAddr>,
     limits: Limits,
+    name: String,
+    network: Subject,
     #[cfg_attr(not(feature = "zones"), expect(dead_code))]
     is_key_ephemeral: bool,
 }
@@ -73,6 +75,8 @@ impl Inherited {
                 .map(with_free_port)
                 .collect(),
             limits: config.limits.clone(),
+            name: config.name.clone(),
+            network: Subject::of(config.network_id),
             is_key_ephemeral: config.is_key_ephemeral,
         }
     }
@@ -111,12 +115,15 @@ impl Network {
     /// # }
     /// ```
     pub fn derive(&self, label: impl Into<UniqueId>) -> DerivedBuilder {
-        let id = self
-            .network_id()
-            .derive("mosaik.derived")
-            .derive(label.into());
-        let inherited = self.inherited();
-        let mut network = Self::builder(id)
+        let (label, inherited) = (label.into(), self.inherited());
+        let name = format!(
+            "{}/{}",
+            inherited.network.label(),
+            Subject::of(label).label()
+        );
+        let id = self.network_id().derive("mosaik.derived").derive(label);
+        let mut network = Self::builder(id.named(&name))
+            .with_name(&inherited.name)
             .with_preset(inherited.preset)
             .with_relay_token(inherited.relay_token.lock().clone())
             .with_addresses(inherited.addresses.clone())
@@ -175,6 +182,12 @@ impl DerivedBuilder {
     /// stays, and only a [secret](Self::with_secret) keeps out a node that knows an address.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.0.push(Arc::new(validator));
+        self
+    }
+
+    /// See [`NetworkBuilder::allow_inspection`]. The parent's setting is not inherited.
+    pub fn allow_inspection(mut self, validator: impl TicketValidator) -> Self {
+        self.network = self.network.allow_inspection(validator);
         self
     }
 

@@ -11,12 +11,16 @@ use {
         primitives::{BackoffFactory, Datum},
         streams::{
             Criteria, Streams, backoff, config,
+            inspection::default_id,
             producer::{OnlineWhen, Require},
             status::{ChannelConditions, ChannelInfo, ChannelsSender, Online, Stats, When},
             types::Wanted,
         },
         tickets::{Policy, TicketValidator},
-        util::{self, StreamId},
+        util::{
+            self, StreamId,
+            inspection::{Lasting, report::Subject},
+        },
     },
     core::fmt,
     parking_lot::Mutex,
@@ -79,7 +83,7 @@ impl<D: Datum> fmt::Debug for Builder<'_, D> {
 impl<'s, D: Datum> Builder<'s, D> {
     pub(in crate::streams) fn new(streams: &'s Streams, stream_id: Option<StreamId>) -> Self {
         let config = ConsumerConfig {
-            stream_id: stream_id.unwrap_or_else(D::derived_stream_id),
+            stream_id: stream_id.unwrap_or_else(default_id::<D>),
             criteria: Criteria::default(),
             require: Box::new(|_| true),
             backoff: Arc::clone(&streams.0.config.backoff),
@@ -195,7 +199,12 @@ impl<'s, D: Datum> Builder<'s, D> {
         self.config.require = Box::new(require.clone());
         let streams = self.streams;
         let (network, validators) = (streams.0.links.network_id(), &self.config.ticket_validators);
-        let policy = Policy::new(network, "a consumer", require, validators);
+        let (probes, subject) = (streams.0.links.probes(), Subject::of(self.config.stream_id));
+        let policy = Policy::new(network, "a consumer", require, validators).recording(
+            probes,
+            "stream",
+            subject.clone(),
+        );
         let limits = streams.0.links.limits();
         let labels = streams.labels(&self.config.stream_id);
         let channels = ChannelsSender::new();
@@ -212,6 +221,8 @@ impl<'s, D: Datum> Builder<'s, D> {
             sources: Sources::new(),
             since: Instant::now(),
             taken: Taken::default(),
+            subject,
+            unconnected: Lasting::new(true),
             config: self.config,
             preferred: self.preferred,
             wanted: self.wanted,
@@ -221,6 +232,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             conditions,
             online,
         });
+        probes.add(&shared);
         let wanted = Advertisement::new(streams, shared.config.stream_id);
         let coordinator = coordinator::run(Arc::clone(&shared), wanted);
         let coordinator = streams.0.links.tasks().spawn_owned(coordinator);
@@ -290,6 +302,8 @@ pub(super) struct Shared<D> {
     /// When the consumer was built.
     pub(super) since: Instant,
     pub(super) taken: Taken,
+    pub(super) subject: Subject,
+    pub(super) unconnected: Lasting,
     conditions: ChannelConditions,
     online: Online,
 }
@@ -303,6 +317,7 @@ impl<D> Shared<D> {
             let channels = self.channels.snapshot();
             let connected = channels.values().any(ChannelInfo::is_connected);
             self.stats.set_connected(connected);
+            self.unconnected.set(!connected);
             let met = self.conditions.is_condition_met() && !self.sources.all_refuse();
             std::mem::replace(online, met) != met
         });

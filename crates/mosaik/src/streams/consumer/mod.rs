@@ -5,6 +5,7 @@ mod coordinator;
 mod dynamic;
 mod event;
 mod handle;
+mod inspection;
 mod offsets;
 mod preferred;
 mod queue;

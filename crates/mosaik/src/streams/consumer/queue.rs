@@ -7,10 +7,13 @@
 //! as its lane has room for (at least one), so a blocked worker holds little memory.
 
 use {
-    crate::util::PeerId,
+    crate::util::{
+        PeerId,
+        inspection::{millis, report::ConsumerReport},
+    },
     core::task::{Context, Poll, Waker},
     parking_lot::Mutex,
-    std::{collections::VecDeque, sync::Arc},
+    std::{collections::VecDeque, sync::Arc, time::Instant},
 };
 
 /// Minimum quota of a lane, in items.
@@ -33,6 +36,21 @@ struct State<D> {
     /// Whether a lane holds an item that exceeded the byte limit.
     has_oversized: bool,
     max: Amount,
+    backlog: Backlog,
+}
+
+/// How far the application is behind, for inspection. It costs one reading of the clock for each
+/// time that the receiver empties the queue, not one for each item.
+#[derive(Default)]
+struct Backlog {
+    /// The number of items that the receiver has moved into its buffer.
+    moved: u64,
+    /// When the oldest item in the queue arrived.
+    queued_at: Option<Instant>,
+    /// When the first item in the receiver's buffer arrived.
+    moved_at: Option<Instant>,
+    /// When the first item arrived after the receiver last found the queue empty.
+    behind_since: Option<Instant>,
 }
 
 /// An item count and the items' total encoded size.
@@ -148,6 +166,7 @@ impl<D> Queue<D> {
             closed: false,
             held: Amount::default(),
             has_oversized: false,
+            backlog: Backlog::default(),
             // The queue gets only half of each limit, because the receiver moves the whole queue
             // into its own buffer, which counts towards the same limits.
             max: Amount {
@@ -183,7 +202,12 @@ impl<D> Queue<D> {
         {
             let mut state = self.0.lock();
             state.take(taken, &mut workers);
+            let backlog = &mut state.backlog;
+            backlog.moved += taken.len() as u64;
+            backlog.moved_at = backlog.queued_at.take();
+            backlog.behind_since = backlog.behind_since.or(backlog.moved_at);
             if taken.is_empty() {
+                backlog.behind_since = None;
                 if state.closed {
                     return Poll::Ready(None);
                 }
@@ -198,6 +222,24 @@ impl<D> Queue<D> {
         }
         workers.into_iter().for_each(Waker::wake);
         Poll::Ready(Some(()))
+    }
+
+    /// Describes the unread items, given how many the application has `taken` in total.
+    pub(super) fn report(&self, taken: u64) -> ConsumerReport {
+        let state = self.0.lock();
+        let backlog = &state.backlog;
+        let buffered = backlog.moved.saturating_sub(taken);
+        let oldest = backlog.moved_at.filter(|_| buffered > 0);
+        let oldest = oldest.or(backlog.queued_at);
+        let behind = oldest.map(|oldest| backlog.behind_since.unwrap_or(oldest));
+        let age = |since: Option<Instant>| since.map_or(0, |since| millis(since.elapsed()));
+        ConsumerReport {
+            unread: buffered + state.held.items as u64,
+            delay_ms: age(oldest),
+            behind_ms: age(behind),
+            is_full: state.lanes.iter().any(|lane| !lane.waiting.is_empty()),
+            ..ConsumerReport::default()
+        }
     }
 
     /// Closes the queue. Queued items can still be taken.
@@ -320,6 +362,9 @@ impl<D> LaneGuard<D> {
                 return Poll::Ready(());
             };
             let moved = state.fill(at, batch);
+            if moved {
+                state.backlog.queued_at.get_or_insert_with(Instant::now);
+            }
             let done = batch.is_empty();
             if !done {
                 state.lanes[at].wait(cx.waker());

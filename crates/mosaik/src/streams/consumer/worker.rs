@@ -28,7 +28,7 @@ use {
             },
             links::{LinkError, Protocol},
         },
-        util::PeerId,
+        util::{PeerId, inspection::Cause},
     },
     bytes::Bytes,
     core::future::poll_fn,
@@ -378,6 +378,15 @@ impl<'s, D: Datum> Attempt<'s, D> {
     /// Handles a type mismatch. The producer detects it too and ends the subscription.
     fn handle_mismatch(&mut self, mismatch: &Mismatch) -> Ended {
         self.shared.meter.rejected.increment(1);
+        let Shared {
+            streams, subject, ..
+        } = &**self.shared;
+        streams.refused(
+            subject,
+            &self.producer,
+            Cause::OurType,
+            &mismatch.to_string(),
+        );
         if !self.differs {
             let producer = self.producer.fmt_short();
             let stream = self.shared.config.stream_id.short();

@@ -15,6 +15,7 @@ use {
         streams::{
             Streams,
             frame::{self, Frame, Parsed},
+            inspection::default_id,
             status::{ChannelConditions, ChannelsSender},
             types::{Offered, Typing},
         },
@@ -92,7 +93,7 @@ impl<D: Datum> fmt::Debug for Builder<'_, D> {
 impl<'s, D: Datum> Builder<'s, D> {
     pub(in crate::streams) fn new(streams: &'s Streams, stream_id: Option<StreamId>) -> Self {
         let config = ProducerConfig {
-            stream_id: stream_id.unwrap_or_else(D::derived_stream_id),
+            stream_id: stream_id.unwrap_or_else(default_id::<D>),
             buffer_size: 1024,
             disconnect_lagging: true,
             require: Box::new(|_| true),

@@ -7,6 +7,7 @@ mod dynamic;
 mod error;
 mod fanout;
 mod handle;
+mod inspection;
 mod keeper;
 mod opening;
 mod place;

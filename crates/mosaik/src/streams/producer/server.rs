@@ -20,10 +20,11 @@ use {
         transport::{
             close::{
                 DifferentType, NoCapacity, NotAllowed, ProtocolViolation, Reason, StreamNotFound,
-                TooManyConnections, UnknownPeer,
+                TooManyConnections, TooSlow, UnknownPeer,
             },
             links::{Incoming, LinkUse, RecvStream, SendStream},
         },
+        util::inspection::Cause,
     },
     core::{convert::Infallible, future::pending},
     mosaik_primitives::{Digest, ShortFmtExt, codec::Versioned, shape::Mismatch},
@@ -95,10 +96,19 @@ async fn admit(
         .await
         .ok_or_else(|| refuse(UnknownPeer::REASON))?;
     if !streams.0.discovery.is_eligible(&peer) {
+        streams.refused(
+            &shared.subject,
+            peer.id(),
+            Cause::Other,
+            "the peer is too far away",
+        );
         return Err(refuse(NotAllowed::REASON));
     }
     let admitted = shared.policy.admit_when_decided(&peer, limits).await;
-    let expiration = admitted.map_err(|_| refuse(NotAllowed::REASON))?;
+    let expiration = admitted.map_err(|why| {
+        streams.refused(&shared.subject, peer.id(), why.cause(), &why.to_string());
+        refuse(NotAllowed::REASON)
+    })?;
     let expected = || {
         let peers = streams.0.discovery.infos();
         let counts = peers
@@ -133,6 +143,12 @@ async fn reject_mismatch(
     let shared = &admitted.shared;
     shared.meter.rejected.increment(1);
     shared.arrivals.add(incoming.peer);
+    streams.refused(
+        &shared.subject,
+        &incoming.peer,
+        Cause::TheirType,
+        &mismatch.to_string(),
+    );
     if admitted.offered.should_log(incoming.peer) {
         let consumer = incoming.peer.fmt_short();
         let stream = shared.config.stream_id.short();
@@ -169,6 +185,8 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
         drop(served);
         shared.meter.rejected.increment(1);
         shared.arrivals.add(incoming.peer);
+        let why = "the producer accepts no more consumers";
+        streams.refused(&shared.subject, &incoming.peer, Cause::Other, why);
         return incoming.refuse(NoCapacity).await;
     };
     // Default to `Lost` in case shutdown cancels this task.
@@ -176,6 +194,10 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     let ended = run_subscription(streams, incoming, admitted, &mut subscription).await;
     tracing::debug!(peer = %subscription.peer.fmt_short(), ?ended, "subscription ended");
     subscription.ended = ended;
+    if ended == Ended::Disconnect(TooSlow::REASON) {
+        let why = "disconnected because it did not keep up";
+        streams.refused(&shared.subject, &subscription.peer, Cause::TooSlow, why);
+    }
     if ended == Ended::Lost && shared.detach(subscription.id) {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,

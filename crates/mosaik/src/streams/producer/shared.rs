@@ -20,7 +20,10 @@ use {
         },
         tickets::Policy,
         transport::close::Reason,
-        util::{self, PeerId},
+        util::{
+            self, PeerId,
+            inspection::{Lasting, report::Subject},
+        },
     },
     bytes::{Bytes, BytesMut},
     core::{
@@ -64,6 +67,8 @@ impl Registered {
 
 pub(in crate::streams) struct Shared {
     pub(in crate::streams) config: ProducerConfig,
+    pub(super) subject: Subject,
+    pub(super) offline: Lasting,
     pub(super) policy: Policy,
     pub(super) session: u64,
     pub(super) state: Mutex<State>,
@@ -134,6 +139,8 @@ pub(super) struct State {
     pub(super) fanout: Fanout,
     online: bool,
     senders: Vec<Waker>,
+    /// When a sender found the queue full, unless one has found room since.
+    pub(super) blocked_since: Option<Instant>,
     filtered: Vec<FilteredSubscription>,
     history: History,
     absences: Absences,
@@ -234,10 +241,13 @@ impl Shared {
         };
         Self {
             session,
+            subject: Subject::of(config.stream_id),
+            offline: Lasting::new(!online),
             state: Mutex::new(State {
                 fanout: Fanout::new(capacity, !config.disconnect_lagging),
                 online,
                 senders: Vec::new(),
+                blocked_since: None,
                 filtered: Vec::new(),
                 history: History {
                     frames: VecDeque::new(),
@@ -277,6 +287,7 @@ impl Shared {
             let mut state = self.state.lock();
             let met = self.conditions.is_condition_met() && !state.fanout.is_closed();
             state.online = met;
+            self.offline.set(!met);
             self.has_capacity.store(false, Ordering::Relaxed);
             if met && !*self.was_online.borrow() {
                 self.was_online.send_replace(true);
@@ -299,8 +310,10 @@ impl Shared {
         }
         if state.online {
             if state.fanout.check_capacity() {
+                state.blocked_since = None;
                 return Poll::Ready(Ok(()));
             }
+            state.blocked_since.get_or_insert_with(Instant::now);
             self.refused.notify_one();
         }
         state.park(cx.waker());

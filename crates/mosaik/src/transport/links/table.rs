@@ -18,7 +18,7 @@ use {
     },
     crate::{
         transport::{ALPN, LINK_ALPNS, PeerPath, close, tasks::Tasks},
-        util::{NetworkId, PeerId, Quota},
+        util::{NetworkId, PeerId, Quota, inspection::Probes},
     },
     bytes::{BufMut, Bytes, BytesMut},
     core::{
@@ -115,6 +115,7 @@ pub(super) struct Inner {
     pub(super) others: Others,
     pub(super) watchers: Watchers,
     pub(super) meter: Meter,
+    probes: Probes,
 }
 
 /// The links of one network. Cheap to clone.
@@ -163,6 +164,7 @@ impl Links {
             others,
             watchers: Watchers::default(),
             meter: Meter::new(&network_id),
+            probes: Probes::default(),
         }));
         tasks.spawn(links.clone().accept_loop());
         tasks.spawn(liveness::watch(links.clone()));
@@ -219,6 +221,11 @@ impl Links {
 
     pub(crate) fn limits(&self) -> &Limits {
         &self.0.limits
+    }
+
+    /// Returns the node's probes. The links hold them because every layer has the links.
+    pub(crate) fn probes(&self) -> &Probes {
+        &self.0.probes
     }
 
     pub(crate) fn tasks(&self) -> &Tasks {

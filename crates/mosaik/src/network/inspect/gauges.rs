@@ -1,0 +1,118 @@
+//! Exports the parts of a report that alerts need as metrics.
+//!
+//! Anybody may be able to read metrics, and a collection's name is its key, so streams and groups
+//! are labelled with their ids, as in all other metrics.
+
+use {
+    super::{Inspector, Report},
+    crate::util::late,
+    chrono::Utc,
+    core::time::Duration,
+    metrics::Label,
+    mosaik_primitives::ShortFmtExt,
+    std::{collections::BTreeMap, sync::Arc},
+};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) const GAUGES: &[(&str, &str)] = &[
+    (PROBLEMS, "Problems of this node, by kind and severity"),
+    (
+        STREAM_LAG,
+        "Items that the slowest consumer has not confirmed, or that a local consumer has not read",
+    ),
+    (
+        GROUP_LAG,
+        "Committed commands that this node has not applied",
+    ),
+    (
+        CAN_LOSE,
+        "Voters that may still fail, or -1 without a leader",
+    ),
+    (
+        EXPIRY,
+        "When a ticket of this node expires, in Unix seconds",
+    ),
+];
+const PROBLEMS: &str = "mosaik.problems";
+const STREAM_LAG: &str = "mosaik.streams.lag";
+const GROUP_LAG: &str = "mosaik.groups.lag";
+const CAN_LOSE: &str = "mosaik.groups.can_lose";
+const EXPIRY: &str = "mosaik.tickets.expiry";
+
+type Values = BTreeMap<(&'static str, Vec<Label>), f64>;
+
+/// The values that were last exported. Dropping them withdraws them.
+struct Exported(Values);
+
+impl Exported {
+    fn replace(&mut self, values: Values) {
+        // A recorder cannot forget a gauge, so give it a value on which no alert fires.
+        for (name, labels) in self.0.keys().filter(|key| !values.contains_key(key)) {
+            let is_count = ![CAN_LOSE, EXPIRY].contains(name);
+            metrics::gauge!(*name, labels.clone()).set(if is_count { 0.0 } else { f64::NAN });
+        }
+        for ((name, labels), value) in &values {
+            metrics::gauge!(*name, labels.clone()).set(*value);
+        }
+        self.0 = values;
+    }
+}
+
+impl Drop for Exported {
+    fn drop(&mut self) {
+        self.replace(Values::new());
+    }
+}
+
+/// Refreshes the gauges whenever the program has a metrics recorder.
+pub(in crate::network) async fn export(inspector: Arc<Inspector>) {
+    let mut exported = Exported(Values::new());
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if late::has_recorder() {
+            exported.replace(values(&inspector.report()));
+        }
+    }
+}
+
+fn values(report: &Report) -> Values {
+    let network = Label::new("network", report.network.id.short().to_string());
+    let key = |name, label: &'static str, value: String| {
+        (name, vec![network.clone(), Label::new(label, value)])
+    };
+    let mut values = Values::new();
+    let mut raise = |key, value: f64| {
+        let known = values.entry(key).or_insert(value);
+        *known = known.max(value);
+    };
+    let producers = report.producers.iter().map(|producer| {
+        let lags = producer.consumers.iter().map(|flow| flow.lag);
+        (&producer.stream, lags.max().unwrap_or(0))
+    });
+    let consumers = report.consumers.iter().map(|it| (&it.stream, it.unread));
+    for (stream, lag) in producers.chain(consumers) {
+        let id = stream.id.short().to_string();
+        raise(key(STREAM_LAG, "stream", id), lag as f64);
+    }
+    for group in &report.groups {
+        let id = group.group.id.short().to_string();
+        let lag = group.committed.saturating_sub(group.applied);
+        let can_lose = group.leader.and(group.can_lose).map_or(-1.0, f64::from);
+        raise(key(GROUP_LAG, "group", id.clone()), lag as f64);
+        raise(key(CAN_LOSE, "group", id), can_lose);
+    }
+    let now = Utc::now().timestamp_millis();
+    for ticket in &report.tickets {
+        let expiry = ticket.expires_in_ms.map(|left| (now + left) as f64 / 1e3);
+        let expiry = expiry.map_or(f64::INFINITY, f64::round);
+        raise(key(EXPIRY, "ticket", ticket.name.clone()), expiry);
+    }
+    for problem in &report.problems {
+        let mut key = key(PROBLEMS, "kind", problem.kind.replace(' ', "_"));
+        let severity = if problem.is_error { "error" } else { "warning" };
+        key.1.push(Label::new("severity", severity));
+        *values.entry(key).or_default() += 1.0;
+    }
+    values
+}

@@ -1,0 +1,127 @@
+//! Reports on groups and collections, and diagnoses their problems.
+
+use {
+    super::{
+        GroupReport, MemberReport, Problem, Report, Subject,
+        problems::{error, list, warning},
+    },
+    crate::{
+        discovery::{Discovery, waiting::Need},
+        groups::{GroupStatus, Groups, Overview, is_forming},
+        network::control::{GroupOverview, MemberOverview},
+        util::inspection::{millis, node},
+    },
+    core::time::Duration,
+    mosaik_primitives::ShortFmtExt,
+};
+
+/// Added to the time that a group normally takes to form, before it counts as having no leader.
+const FORMING_GRACE: Duration = Duration::from_secs(10);
+/// A voter that has been disconnected for less time may only be reconnecting.
+const MISSING_AFTER_MS: u64 = 2_000;
+
+pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report) {
+    let local = discovery.links().local_id();
+    let mut joined = groups.overview();
+    joined.sort_by_key(|group| *group.config.group_id());
+    for group in joined {
+        let overview = GroupOverview::joined(&group, &local);
+        let status = group.shared.status.lock().clone();
+        let (kind, subject) = (group.config.kind(), group.config.subject());
+        report.groups.push(describe(&overview, kind, &subject));
+        report
+            .problems
+            .extend(diagnose(&overview, &subject, &status));
+        if is_forming(&status) {
+            forming(&group, discovery, &subject, report);
+        }
+    }
+}
+
+fn forming(group: &Overview, discovery: &Discovery, subject: &Subject, report: &mut Report) {
+    let (consensus, waited) = (group.config.consensus(), group.since.elapsed());
+    let need = Need::Members(group.config.membership());
+    need.report(discovery, subject, millis(waited), report);
+    let usual = consensus
+        .bootstrap_delay
+        .saturating_add(consensus.election_timeout);
+    if waited > usual.saturating_add(FORMING_GRACE) {
+        let detail = format!("it has not formed: {}", need.findings(discovery));
+        let remedy = "Start enough voting writers, with the same name, types and settings.";
+        let problem = error("no leader", subject, detail, remedy);
+        report.problems.push(problem);
+    }
+}
+
+pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> GroupReport {
+    let members = group.members.iter().map(|member| MemberReport {
+        node: member.node,
+        standing: member.standing.clone(),
+        // Members that do not vote need no connection to each other.
+        is_missing: is_missing(member) && (member.standing == "voter" || group.role == "leader"),
+    });
+    GroupReport {
+        group: subject.clone(),
+        kind: kind.to_owned(),
+        role: group.role.clone(),
+        leader: group.leader,
+        can_lose: group.can_lose.filter(|_| group.stall.is_none()),
+        committed: group.committed.unwrap_or_default(),
+        applied: group.applied.unwrap_or_default(),
+        members: members.collect(),
+    }
+}
+
+fn is_missing(member: &MemberOverview) -> bool {
+    member.is_lost || member.silent_ms.is_some_and(|ms| ms >= MISSING_AFTER_MS)
+}
+
+/// Returns a group's worst problem. `status` tells causes apart, and is empty for a node of an
+/// earlier version.
+pub(super) fn diagnose(
+    group: &GroupOverview,
+    subject: &Subject,
+    status: &GroupStatus,
+) -> Option<Problem> {
+    let voters = group.voters().count();
+    if let Some(why) = &group.halted {
+        let remedy = "Remove the cause, and restart the node.";
+        return Some(error("halted group", subject, why.clone(), remedy));
+    }
+    if let Some(peer) = &status.refused_by {
+        let detail = format!("{} accepts none of this node's tickets", node(peer).short());
+        let remedy = "Give this node a valid ticket.";
+        return Some(error("not admitted", subject, detail, remedy));
+    }
+    if let Some(stall) = &group.stall {
+        let known = status.stall.as_ref();
+        let (kind, detail) = if known.is_some_and(|stall| stall.needed_bytes.is_some()) {
+            ("full disk", "this node refuses writes".to_owned())
+        } else if stall.missing.is_empty() {
+            ("stalled group", "it cannot commit".to_owned())
+        } else {
+            let (missing, names) = (stall.missing.len(), list(&stall.missing));
+            let detail = format!("{missing} of {} voters are missing: {names}", stall.voters);
+            ("lost majority", detail)
+        };
+        let problem = error(kind, subject, detail, &stall.message);
+        return Some(problem.involving(stall.missing.clone()));
+    }
+    // Only the leader is connected to every voter for certain.
+    if group.role != "leader" {
+        return None;
+    }
+    let missing = group.voters().filter(|voter| is_missing(voter));
+    let missing: Vec<_> = missing.map(|voter| voter.node).collect();
+    if !missing.is_empty() {
+        let (count, names) = (missing.len(), list(&missing));
+        let detail = format!("{count} of {voters} voters missing: {names}");
+        let remedy = "Restart the voter, or remove it with `mosaik group remove-member`.";
+        return Some(warning("missing voter", subject, detail, remedy).involving(missing));
+    }
+    (!group.outdated.is_empty()).then(|| {
+        let detail = format!("no writes reach {}", list(&group.outdated));
+        let remedy = "Upgrade mosaik on these members.";
+        warning("outdated member", subject, detail, remedy).involving(group.outdated.clone())
+    })
+}

@@ -1,0 +1,115 @@
+//! [`Inspector`]: assembles a node's [`Report`] from its subsystems.
+
+use {
+    super::{PeerReport, Report, Subject, TicketReport, groups, problems},
+    crate::{
+        discovery::Discovery,
+        functions::Functions,
+        groups::Groups,
+        network::NetworkStatus,
+        streams::Streams,
+        tickets::{Expiration, Jwt, Unproven},
+        transport::{PeerPath, relay::Relays},
+        util::inspection::{millis, node},
+    },
+    chrono::Utc,
+    std::time::Instant,
+};
+
+#[derive(Debug)]
+pub(in crate::network) struct Inspector {
+    pub(in crate::network) name: String,
+    pub(in crate::network) network: Subject,
+    pub(in crate::network) started: Instant,
+    pub(in crate::network) relays: Relays,
+    pub(in crate::network) discovery: Discovery,
+    pub(in crate::network) streams: Streams,
+    pub(in crate::network) functions: Functions,
+    pub(in crate::network) groups: Groups,
+}
+
+impl Inspector {
+    /// Returns the name of a node that was given none: that of its program.
+    pub(in crate::network) fn default_name() -> String {
+        let program = std::env::current_exe().ok();
+        let name = program.and_then(|path| Some(path.file_stem()?.to_string_lossy().into_owned()));
+        name.unwrap_or_default()
+    }
+
+    pub(in crate::network) fn report(&self) -> Report {
+        let (links, me) = (self.discovery.links(), self.discovery.my_info());
+        let status = NetworkStatus::of(links, &self.relays, &self.discovery);
+        let peers = status.peers.iter().map(|peer| PeerReport {
+            id: node(&peer.id),
+            is_relayed: matches!(peer.path, PeerPath::Relay(_)),
+            path: match &peer.not_direct {
+                Some(why) => format!("{}, because {why}", peer.path),
+                None => peer.path.to_string(),
+            },
+            rtt_us: peer.rtt.as_micros() as u64,
+        });
+        let tags = me.tags().iter().map(|tag| Subject::of(*tag).label());
+        let mut report = Report {
+            node: Subject {
+                id: node(me.id()),
+                name: self.name.clone(),
+            },
+            network: self.network.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            process: std::process::id(),
+            uptime_ms: millis(self.started.elapsed()),
+            tags: tags.collect(),
+            addresses: status.addresses.iter().map(ToString::to_string).collect(),
+            peers: peers.collect(),
+            tickets: self.tickets(),
+            ..Report::default()
+        };
+        links.probes().report(&mut report);
+        self.streams.report(&mut report);
+        self.functions.report(&mut report);
+        report
+            .handlers
+            .retain(|handler| handler.function.id != super::remote::function());
+        report
+            .callers
+            .retain(|caller| caller.function.id != super::remote::function());
+        groups::report(&self.groups, &self.discovery, &mut report);
+        problems::of_node(&self.discovery, &status, &mut report);
+        problems::of_refusals(&self.discovery, &mut report);
+        problems::of_activity(&mut report);
+        report.problems.sort_by_key(|problem| !problem.is_error);
+        report
+    }
+
+    fn tickets(&self) -> Vec<TicketReport> {
+        let (me, now) = (self.discovery.my_info(), Utc::now());
+        let tokens = me.tickets_of(Jwt::CLASS).map(|ticket| {
+            let Ok(Unproven { claims, .. }) = Unproven::read(ticket.data()) else {
+                return TicketReport {
+                    name: "malformed JWT".to_owned(),
+                    ..TicketReport::default()
+                };
+            };
+            let lifetime = claims.expires.zip(claims.issued);
+            TicketReport {
+                name: claims
+                    .issuer
+                    .map_or_else(|| "JWT".to_owned(), |issuer| format!("JWT from {issuer}")),
+                expires_in_ms: claims.expires.map(|at| (at - now).num_milliseconds()),
+                lifetime_ms: lifetime.and_then(|(to, from)| (to - from).to_std().ok().map(millis)),
+            }
+        });
+        let mut tickets: Vec<_> = tokens.collect();
+        // Only a validator can read the expiry of a ticket of another class.
+        if tickets.is_empty()
+            && let Some(Ok(Expiration::At(at))) = self.discovery.own_admission()
+        {
+            tickets.push(TicketReport {
+                name: format!("admission to {}", self.network.label()),
+                expires_in_ms: Some((at - now).num_milliseconds()),
+                lifetime_ms: None,
+            });
+        }
+        tickets
+    }
+}

@@ -1,0 +1,54 @@
+//! Inspection: what a running node is doing, and what is wrong with it.
+//!
+//! A [`Report`] is read-only, and contains names and counts but no payloads or keys. There are three
+//! ways to get one:
+//!
+//! | from | with | allowed |
+//! |---|---|---|
+//! | the node's own program | [`Network::inspect`](crate::Network::inspect) | always |
+//! | another process on the machine | [`local_nodes`] | for the node's user |
+//! | a peer | [`Remote`] | by [`NetworkBuilder::allow_inspection`](super::NetworkBuilder::allow_inspection) |
+//!
+//! ```no_run
+//! # fn example(network: &mosaik::Network) {
+//! for problem in network.inspect().problems {
+//!     println!("{} ({}): {}", problem.kind, problem.subject.label(), problem.detail);
+//! }
+//! # }
+//! ```
+
+pub(super) mod gauges;
+mod groups;
+mod inspector;
+mod local;
+mod problems;
+pub(super) mod remote;
+
+pub(super) use inspector::Inspector;
+pub use {
+    crate::util::inspection::report::{
+        CallerReport, ConsumerReport, FlowReport, GroupReport, HandlerReport, MemberReport,
+        PeerReport, Problem, ProducerReport, RefusalReport, Report, Subject, TicketReport,
+        WaitReport,
+    },
+    local::{LocalNode, local_nodes},
+    remote::Remote,
+};
+
+/// Why a node gave no report.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InspectError {
+    /// The node has closed its network, or no longer allows inspection.
+    #[error("the node has stopped")]
+    Stopped,
+    /// The node's process has ended without closing its network.
+    #[error("the node's process has ended without closing its network")]
+    Dead,
+    /// The node does not accept this node's tickets for inspection.
+    #[error("the node accepts none of this node's tickets for inspection")]
+    NotAllowed,
+    /// The node did not answer, or its answer was malformed.
+    #[error("{0}")]
+    Failed(String),
+}

@@ -1,0 +1,35 @@
+//! Reports on a consumer.
+
+use {
+    super::builder::Shared,
+    crate::{
+        discovery::waiting::Need,
+        primitives::Datum,
+        streams::inspection::{flow, item_type},
+        util::inspection::{
+            Probe,
+            report::{ConsumerReport, Report},
+        },
+    },
+    mosaik_primitives::shape::Shape,
+};
+
+impl<D: Datum> Probe for Shared<D> {
+    fn report(&self, report: &mut Report) {
+        let channels = self.channels.snapshot();
+        let connected = channels.values().filter(|channel| channel.is_connected());
+        let flows = connected.map(|channel| flow(&channel.producer_id, channel, 0));
+        report.consumers.push(ConsumerReport {
+            stream: self.subject.clone(),
+            item_type: item_type(Shape::of::<D>().as_deref()),
+            items: self.stats.datums() as u64,
+            lost: self.stats.missed() as u64,
+            producers: flows.collect(),
+            ..self.queue.report(self.taken.get())
+        });
+        if let Some(waited) = self.unconnected.millis() {
+            let discovery = &self.streams.0.discovery;
+            Need::Producers(self.subject.id).report(discovery, &self.subject, waited, report);
+        }
+    }
+}

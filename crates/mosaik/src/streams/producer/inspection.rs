@@ -1,0 +1,42 @@
+//! Reports on a producer.
+
+use {
+    super::{server::subscription_of, shared::Registered},
+    crate::{
+        discovery::{Discovery, waiting::Need},
+        streams::inspection::{flow, item_type},
+        util::inspection::{
+            millis,
+            report::{ProducerReport, Report},
+        },
+    },
+    mosaik_primitives::shape::Shape,
+};
+
+impl Registered {
+    pub(in crate::streams) fn report(&self, discovery: &Discovery, report: &mut Report) {
+        let shared = &self.shared;
+        let shape = Shape::from_wire(&self.offered.to_wire()).ok();
+        let mut producer = ProducerReport {
+            stream: shared.subject.clone(),
+            item_type: item_type(shape.as_ref()),
+            ..ProducerReport::default()
+        };
+        let channels = shared.channels.snapshot();
+        let state = shared.state.lock();
+        let flows = channels.iter().map(|(key, channel)| {
+            let lag = state.fanout.outstanding(subscription_of(key));
+            flow(&channel.consumer_id, channel, lag)
+        });
+        producer.consumers = flows.collect();
+        producer.items = state.fanout.head();
+        let blocked = state.blocked_since.filter(|_| !state.fanout.has_capacity());
+        producer.blocked_ms = blocked.map_or(0, |since| millis(since.elapsed()));
+        let is_closed = state.fanout.is_closed();
+        drop(state);
+        report.producers.push(producer);
+        if let (Some(waited), false) = (shared.offline.millis(), is_closed) {
+            Need::Consumers(shared.subject.id).report(discovery, &shared.subject, waited, report);
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The parts of inspection that every layer uses: the [`report`] types, and the [`Probes`] through
+//! which the subsystems fill them in. `network::inspect` assembles and serves the report.
+
+mod probes;
+pub(crate) mod report;
+
+pub(crate) use probes::{Cause, Lasting, Probe, Probes, millis, node};

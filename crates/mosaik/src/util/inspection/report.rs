@@ -1,0 +1,276 @@
+//! [`Report`]: what a node says about itself.
+//!
+//! A report may be read by another version, which decodes it by field name. Every field therefore
+//! has a default, and no field is an enum. Counters start when their owner is created, so a rate is
+//! the difference between two reports.
+
+use {
+    mosaik_primitives::{Digest, ShortFmtExt},
+    serde::{Deserialize, Serialize},
+};
+
+macro_rules! reports {
+    ($($(#[$doc:meta])* pub struct $name:ident $fields:tt)*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default)]
+        #[non_exhaustive]
+        pub struct $name $fields
+    )*};
+}
+
+reports! {
+    /// The state of one node. It contains names and counts, but no items, requests, values, keys or
+    /// tickets.
+    pub struct Report {
+        /// The node's peer id and [name](crate::network::NetworkBuilder::with_name).
+        pub node: Subject,
+        /// The node's network.
+        pub network: Subject,
+        /// The node's version of mosaik. Empty if that version is too old to be inspected, in which
+        /// case the report has only groups and their problems.
+        pub version: String,
+        /// The id of the node's process.
+        pub process: u32,
+        /// The time since the node started.
+        pub uptime_ms: u64,
+        /// The names of the node's tags.
+        pub tags: Vec<String>,
+        /// The addresses at which the node can be reached.
+        pub addresses: Vec<String>,
+        /// What is wrong, errors first.
+        pub problems: Vec<Problem>,
+        /// The connected peers.
+        pub peers: Vec<PeerReport>,
+        /// The node's producers.
+        pub producers: Vec<ProducerReport>,
+        /// The node's consumers.
+        pub consumers: Vec<ConsumerReport>,
+        /// The node's handlers.
+        pub handlers: Vec<HandlerReport>,
+        /// The node's callers.
+        pub callers: Vec<CallerReport>,
+        /// The node's groups and collections.
+        pub groups: Vec<GroupReport>,
+        /// The tickets that the node presents.
+        pub tickets: Vec<TicketReport>,
+        /// The last 64 kinds of refusal within ten minutes, the most recent first.
+        pub refusals: Vec<RefusalReport>,
+        /// The peers that the node is waiting for.
+        pub waits: Vec<WaitReport>,
+    }
+
+    /// Something that has an id and a name, such as a stream.
+    pub struct Subject {
+        /// The id.
+        pub id: Digest,
+        /// The text from which the program made the id, or the name of the type that stands for it.
+        /// Empty if the program gave only the id.
+        pub name: String,
+    }
+
+    /// Something that needs an operator's attention.
+    pub struct Problem {
+        /// Whether something does not work. Otherwise, the problem is a warning.
+        pub is_error: bool,
+        /// A few fixed words, such as `slow consumer`. Later versions may add kinds.
+        pub kind: String,
+        /// The stream, function, group, ticket or node that has the problem.
+        pub subject: Subject,
+        /// The peers that are involved.
+        pub peers: Vec<Digest>,
+        /// The facts. Nodes are named by the first ten digits of their ids.
+        pub detail: String,
+        /// What the operator can do.
+        pub remedy: String,
+    }
+
+    /// A connection to a peer.
+    pub struct PeerReport {
+        /// The peer's id.
+        pub id: Digest,
+        /// Whether the path leads through a relay.
+        pub is_relayed: bool,
+        /// The path, in words.
+        pub path: String,
+        /// The round-trip time.
+        pub rtt_us: u64,
+    }
+
+    /// A producer of a stream.
+    pub struct ProducerReport {
+        /// The stream.
+        pub stream: Subject,
+        /// A description of the item type.
+        pub item_type: String,
+        /// The items that the program has sent.
+        pub items: u64,
+        /// How long the program has been waiting for room in the buffer.
+        pub blocked_ms: u64,
+        /// One entry for each subscription.
+        pub consumers: Vec<FlowReport>,
+    }
+
+    /// A consumer of a stream.
+    pub struct ConsumerReport {
+        /// The stream.
+        pub stream: Subject,
+        /// A description of the item type.
+        pub item_type: String,
+        /// The items that have arrived.
+        pub items: u64,
+        /// The items that the consumer is known to have missed.
+        pub lost: u64,
+        /// The items that have arrived, but that the program has not taken.
+        pub unread: u64,
+        /// An upper bound on the age of the oldest unread item.
+        pub delay_ms: u64,
+        /// The time since the program last found no item to take. Zero if no item is unread.
+        pub behind_ms: u64,
+        /// Whether the buffer is full, so that producers have to wait.
+        pub is_full: bool,
+        /// One entry for each subscription.
+        pub producers: Vec<FlowReport>,
+    }
+
+    /// One subscription, as its producer or its consumer sees it.
+    pub struct FlowReport {
+        /// The node at the other end.
+        pub peer: Digest,
+        /// The items transferred since the subscription began or was resumed.
+        pub items: u64,
+        /// The encoded size of those items.
+        pub bytes: u64,
+        /// The items that the consumer has not confirmed. Only the producer knows them.
+        pub lag: u64,
+        /// The items that the consumer is known to have missed.
+        pub lost: u64,
+    }
+
+    /// A handler of a function.
+    pub struct HandlerReport {
+        /// The function. Its id does not depend on the required tickets.
+        pub function: Subject,
+        /// The calls that have ended.
+        pub calls: u64,
+        /// The calls that returned an error, panicked or were cancelled.
+        pub errors: u64,
+        /// The calls that are running.
+        pub running: u64,
+        /// The age of the oldest running call. Streaming calls are not timed.
+        pub oldest_ms: Option<u64>,
+        /// The timeout of that call.
+        pub oldest_timeout_ms: Option<u64>,
+        /// The longest time that the function has taken to return.
+        pub longest_ms: u64,
+        /// How many callers in a row have given up waiting, the last within a minute.
+        pub abandoned: u64,
+        /// The time that calls spent in the handler: pairs of an upper bound in microseconds and a
+        /// number of calls, in ascending order. Bounds are at most a quarter apart.
+        pub latency: Vec<(u64, u64)>,
+    }
+
+    /// A caller of a function.
+    pub struct CallerReport {
+        /// The function. Its id does not depend on the required tickets.
+        pub function: Subject,
+        /// The number of handlers that the caller knows.
+        pub handlers: u64,
+        /// The calls that failed because no handler accepted them.
+        pub unserved: u64,
+    }
+
+    /// A group or collection, as one member sees it.
+    pub struct GroupReport {
+        /// The group.
+        pub group: Subject,
+        /// `group`, or the kind and types of a collection.
+        pub kind: String,
+        /// This member's role, as one word.
+        pub role: String,
+        /// The leader, if this member knows one.
+        pub leader: Option<Digest>,
+        /// How many more voters may fail.
+        pub can_lose: Option<u32>,
+        /// The number of commands known to be committed.
+        pub committed: u64,
+        /// The number of commands that this member has applied.
+        pub applied: u64,
+        /// The members, voters first.
+        pub members: Vec<MemberReport>,
+    }
+
+    /// A member of a group.
+    pub struct MemberReport {
+        /// The member's peer id.
+        pub node: Digest,
+        /// `voter`, `learner` or `observer`.
+        pub standing: String,
+        /// Whether the member is disconnected from the reporting node, or has lost its data.
+        pub is_missing: bool,
+    }
+
+    /// A JSON Web Token that the node presents, or its admission to a network that requires another
+    /// class of ticket.
+    pub struct TicketReport {
+        /// The class and the issuer.
+        pub name: String,
+        /// Negative once the ticket has expired. `None` if it never expires.
+        pub expires_in_ms: Option<i64>,
+        /// The time from issue to expiry, if the ticket states both.
+        pub lifetime_ms: Option<u64>,
+    }
+
+    /// Refusals of one peer for one reason.
+    pub struct RefusalReport {
+        /// The peer that this node refused.
+        pub peer: Digest,
+        /// `stream`, `function`, `group` or `network`.
+        pub class: String,
+        /// What the peer was refused.
+        pub subject: Subject,
+        /// Why.
+        pub reason: String,
+        /// How often.
+        pub count: u64,
+        /// The time since the last refusal.
+        pub ago_ms: u64,
+    }
+
+    /// A wait for peers.
+    pub struct WaitReport {
+        /// `producers`, `consumers`, `handlers` or `members`.
+        pub wanted: String,
+        /// The stream, function or group that lacks them.
+        pub subject: Subject,
+        /// What the node has found instead.
+        pub detail: String,
+        /// How long the node has waited.
+        pub for_ms: u64,
+    }
+}
+
+impl Subject {
+    /// Names `id` by the text from which the program made it. Call this while the program is
+    /// setting the subject up, because that text is remembered only for a while.
+    pub(crate) fn of(id: Digest) -> Self {
+        let name = id.name().as_deref().unwrap_or_default().to_owned();
+        Self { id, name }
+    }
+
+    /// Returns the name, or the first ten digits of the id if there is none.
+    pub fn label(&self) -> String {
+        if self.name.is_empty() {
+            self.id.short().to_string()
+        } else {
+            self.name.clone()
+        }
+    }
+}
+
+impl Report {
+    /// Returns `true` if no problem is an error.
+    pub fn is_healthy(&self) -> bool {
+        !self.problems.iter().any(|problem| problem.is_error)
+    }
+}
