@@ -1,11 +1,15 @@
 //! Collects the nodes' reports and combines them into the [`Overview`] that `mosaik inspect`,
 //! `mosaik top` and `mosaik dashboard` show.
+//!
+//! `source` and `watcher` choose and ask the nodes. `combine`, `roster` and `activity` merge their
+//! reports, without I/O.
 
+mod activity;
+mod combine;
 pub(crate) mod overview;
+mod roster;
+mod source;
 pub(crate) mod text;
 mod watcher;
 
-pub(crate) use {
-    overview::Overview,
-    watcher::{SourceArgs, Watcher},
-};
+pub(crate) use {overview::Overview, source::SourceArgs, watcher::Watcher};

@@ -1,1 +1,113 @@
-//! Tests.
+//! Tests of the overview that all views share, through `mosaik inspect --json`.
+
+use {
+    crate::{
+        planted::{HOSTILE, NETWORK, PAYLOAD, PROBLEMS, Planted},
+        tool::Place,
+    },
+    serde_json::Value,
+    testkit::{Process, seconds},
+};
+
+/// Starts `mosaik inspect --json --watch`.
+pub(crate) fn watch(place: &Place, args: &[&str]) -> Process {
+    place.run(&[&["inspect", "--json", "--watch"], args].concat())
+}
+
+/// Waits for an overview that satisfies `is_wanted`.
+pub(crate) fn wait_for(watch: &Process, is_wanted: impl Fn(&Value) -> bool) -> Value {
+    let latest = |lines: &[String]| serde_json::from_str(lines.last()?).ok();
+    let found = watch.written_within(seconds(60), |lines| latest(lines).filter(&is_wanted));
+    found.unwrap_or_else(|| panic!("{:?} {:?}", watch.lines().last(), watch.said()))
+}
+
+/// Finds the row of a section whose `field` is `value`. Returns `null` if there is none.
+pub(crate) fn row<'v>(overview: &'v Value, section: &str, field: &str, value: &str) -> &'v Value {
+    let rows = overview[section].as_array().expect("a section");
+    let found = rows.iter().find(|row| row[field] == value);
+    found.unwrap_or(&Value::Null)
+}
+
+fn check(place: &Place, network: &str) -> (Option<i32>, String) {
+    let mut check = place.run(&["inspect", "--check", "-n", network]);
+    (check.wait(seconds(30)).code(), check.lines().join("\n"))
+}
+
+#[test]
+fn planted_problems_are_reported_by_name_and_without_payloads() {
+    Planted::run_if_asked();
+    let place = Place::new();
+    let _planted = Planted::start(&place);
+    let watch = watch(&place, &["-n", NETWORK]);
+    let overview = wait_for(&watch, |overview| {
+        PROBLEMS.iter().all(|(kind, subject)| {
+            let problem = row(overview, "problems", "kind", kind);
+            problem["subject"] == *subject && problem["severity"] == "error"
+        })
+    });
+    let problem = |kind| row(&overview, "problems", "kind", kind);
+    for (kind, node) in [
+        ("slow consumer", "warehouse"),
+        ("lost majority", "shop"),
+        ("expired ticket", "billing"),
+        ("type mismatch", "warehouse"),
+        ("hung handler", "billing"),
+    ] {
+        assert_eq!(problem(kind)["nodes"][0], node, "{overview}");
+    }
+    let detail = problem("type mismatch")["detail"].to_string();
+    assert!(detail.contains("celsius"), "{detail}");
+    let orders = row(&overview, "streams", "name", "orders");
+    assert!(orders["lag"].as_u64() > Some(10), "{orders}");
+    assert!(orders["items_per_s"].as_f64() > Some(1.0), "{orders}");
+    assert_eq!(orders["flows"][0]["to"], "warehouse");
+    let checkout = row(&overview, "functions", "name", "checkout");
+    assert!(checkout["errors"].as_u64() >= Some(2), "{checkout}");
+    assert!(checkout["p50_ms"].as_f64() > Some(1_000.0), "{checkout}");
+    let prices = row(&overview, "groups", "name", "prices");
+    assert!(
+        prices["leader"].is_null() && prices["voters"] == 3,
+        "{prices}"
+    );
+    let refusal = row(&overview, "refusals", "peer", "warehouse");
+    assert_eq!(refusal["subject"], "stream readings");
+    let wait = row(&overview, "waits", "node", "warehouse");
+    assert_eq!(wait["subject"], "producers of readings");
+    let hostile = row(
+        &overview,
+        "nodes",
+        "name",
+        &HOSTILE.escape_debug().to_string(),
+    );
+    assert_eq!(hostile["tags"][0], hostile["name"], "{overview}");
+    let text = watch.lines().concat();
+    // A JWT starts with `eyJ`.
+    assert!(!text.contains(PAYLOAD) && !text.contains("eyJ"), "{text}");
+    assert_eq!(check(&place, NETWORK).0, Some(1));
+}
+
+#[test]
+fn suspended_and_killed_nodes_are_marked_and_affect_only_their_network() {
+    let place = Place::new();
+    let start = |network| place.run(&["sub", "-n", network, "--preset", "isolated", "news"]);
+    let (_healthy, mut faulty) = (start("healthy"), start("faulty"));
+    let watch = watch(&place, &[]);
+    let states = |overview: &Value| {
+        let state = |network| row(overview, "nodes", "network", network)["state"].clone();
+        [state("healthy"), state("faulty")]
+    };
+    wait_for(&watch, |overview| states(overview) == ["up", "up"]);
+    faulty.signal("STOP");
+    wait_for(&watch, |overview| states(overview) == ["up", "silent"]);
+    assert_eq!(check(&place, "healthy").0, Some(0));
+    let (code, text) = check(&place, "faulty");
+    assert!(
+        code == Some(1) && text.contains("unresponsive node"),
+        "{text}"
+    );
+    faulty.signal("CONT");
+    wait_for(&watch, |overview| states(overview) == ["up", "up"]);
+    faulty.kill();
+    wait_for(&watch, |overview| states(overview) == ["up", "dead"]);
+    assert_eq!(check(&place, "faulty").0, Some(1), "no node answers");
+}

@@ -1,0 +1,242 @@
+//! [`Combiner`]: turns the nodes' reports into one [`Overview`].
+//!
+//! A remote node's report is untrusted, so arithmetic on its figures saturates.
+
+use {
+    super::{
+        activity::{self, Latencies},
+        overview::{Link, Node, NodeState, Overview, Problem, Refusal, Severity, Ticket, Wait},
+        roster::{Roster, clean_name, short},
+    },
+    mosaik::{
+        Digest, PeerId,
+        inspect::{self, LocalNode, Report},
+    },
+    std::{
+        cmp::Reverse,
+        collections::{BTreeMap, BTreeSet},
+        time::SystemTime,
+    },
+};
+
+/// What the watcher knows about a node.
+pub(super) struct Seen<'w> {
+    /// Empty for a node of an earlier version.
+    pub(super) short_id: String,
+    pub(super) local: Option<&'w LocalNode>,
+    pub(super) state: NodeState,
+    pub(super) note: Option<String>,
+    /// Whether the node has stopped, or died some time ago. It is shown only while others mention it.
+    pub(super) is_history: bool,
+    pub(super) latest: Option<&'w Report>,
+    pub(super) previous: Option<&'w Report>,
+}
+
+impl Seen<'_> {
+    pub(super) const fn unknown(short_id: String) -> Self {
+        Self {
+            short_id,
+            local: None,
+            state: NodeState::Uninspected,
+            note: None,
+            is_history: false,
+            latest: None,
+            previous: None,
+        }
+    }
+
+    /// Identifies the node, by its short id if that is known.
+    pub(super) fn key(&self) -> String {
+        match (self.latest, self.local) {
+            _ if !self.short_id.is_empty() => self.short_id.clone(),
+            (Some(report), _) => short(&report.node.id),
+            (None, local) => format!("process {}", local.map_or(0, LocalNode::process)),
+        }
+    }
+}
+
+/// Remembers what must outlast one overview.
+#[derive(Default)]
+pub(super) struct Combiner {
+    latencies: Latencies,
+}
+
+impl Combiner {
+    /// `own` is the tool's own node, which is left out.
+    pub(super) fn combine(&mut self, seen: &[Seen<'_>], own: Option<PeerId>) -> Overview {
+        let up = seen.iter().filter(|seen| seen.state == NodeState::Up);
+        let pairs: Vec<_> = up
+            .filter_map(|it| Some((it.latest?, it.previous)))
+            .collect();
+        let reports: Vec<&Report> = pairs.iter().map(|(report, _)| *report).collect();
+        let own = own.map(|id| id.fmt_short().to_string());
+        let roster = Roster::new(seen, &reports, own.as_deref());
+        let networks = reports.iter().map(|report| roster.subject(&report.network));
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+        let mut overview = Overview {
+            time_ms: now.unwrap_or_default().as_millis() as u64,
+            networks: networks.collect::<BTreeSet<_>>().into_iter().collect(),
+            problems: problems(&reports, &roster),
+            links: links(&reports, &roster),
+            streams: activity::streams(&pairs, &roster),
+            functions: activity::functions(&pairs, &roster, &mut self.latencies),
+            groups: activity::groups(&pairs, &roster),
+            ..Overview::default()
+        };
+        for report in reports {
+            add_lists(&mut overview, report, &roster);
+        }
+        overview
+            .tickets
+            .sort_by(|a, b| (&a.node, &a.name).cmp(&(&b.node, &b.name)));
+        overview
+            .waits
+            .sort_by(|a, b| (&a.node, &a.subject).cmp(&(&b.node, &b.subject)));
+        overview.refusals.sort_by_key(|refusal| refusal.ago_s);
+        overview.nodes = roster.into_nodes();
+        let absent = overview.nodes.iter().filter_map(problem_of_node);
+        overview.problems.extend(absent);
+        let order = |it: &Problem| (it.severity, it.kind.clone(), it.subject.clone());
+        overview.problems.sort_by_cached_key(order);
+        overview
+    }
+}
+
+fn problem_of_node(node: &Node) -> Option<Problem> {
+    let (severity, kind, remedy) = match node.state {
+        // The problem of a group covers a node that only the group misses.
+        NodeState::Silent if node.is_local || node.note.as_ref()?.contains("answer") => (
+            Severity::Error,
+            "unresponsive node",
+            "Its process may be suspended, overloaded, cut off, or blocking its runtime's threads.",
+        ),
+        NodeState::Dead => (
+            Severity::Warning,
+            "dead node",
+            "Look at its log, and restart it.",
+        ),
+        _ => return None,
+    };
+    let process = node.process.map(|id| format!(" (process {id})"));
+    Some(Problem {
+        severity,
+        kind: kind.to_owned(),
+        subject: node.name.clone(),
+        nodes: vec![node.name.clone()],
+        detail: format!("{}{}", node.note.as_ref()?, process.unwrap_or_default()),
+        remedy: remedy.to_owned(),
+    })
+}
+
+/// Merges the problems that several nodes report about the same thing.
+fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
+    let is_expiry = |problem: &inspect::Problem| problem.kind == "expired ticket";
+    let expired = reports.iter().filter(|report| {
+        let mut own = report.problems.iter().filter(|it| it.peers.is_empty());
+        own.any(is_expiry)
+    });
+    let expired: BTreeSet<Digest> = expired.map(|report| report.node.id).collect();
+    let mut alike: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for report in reports {
+        for problem in &report.problems {
+            // The node with the ticket says it best.
+            if !is_expiry(problem) || !problem.peers.iter().any(|peer| expired.contains(peer)) {
+                let key = (report.network.id, &problem.kind, problem.subject.id);
+                alike
+                    .entry(key)
+                    .or_default()
+                    .push((&report.node.id, problem));
+            }
+        }
+    }
+    let merged = alike.into_values().map(|mut all| {
+        all.sort_by_key(|(_, it)| (!it.is_error, Reverse(it.detail.len())));
+        let (mut nodes, mut known) = (Vec::new(), BTreeSet::new());
+        for (node, problem) in &all {
+            let ids = [*node].into_iter().chain(&problem.peers);
+            nodes.extend(
+                ids.filter(|id| known.insert(**id))
+                    .map(|id| roster.node(id)),
+            );
+        }
+        let worst = all[0].1;
+        // Only a function's handler can tell which fields differ.
+        let longest = all
+            .iter()
+            .map(|(_, it)| *it)
+            .max_by_key(|it| it.detail.len());
+        let telling = longest.filter(|_| worst.kind == "type mismatch");
+        let telling = telling.filter(|it| it.detail.len() > worst.detail.len());
+        Problem {
+            severity: if worst.is_error {
+                Severity::Error
+            } else {
+                Severity::Warning
+            },
+            kind: clean_name(&worst.kind),
+            subject: roster.subject(&worst.subject),
+            nodes,
+            detail: roster.text(&telling.unwrap_or(worst).detail),
+            remedy: roster.text(&worst.remedy),
+        }
+    });
+    merged.collect()
+}
+
+fn links(reports: &[&Report], roster: &Roster) -> Vec<Link> {
+    let mut links = BTreeMap::new();
+    for report in reports {
+        let Some(from) = roster.listed(&report.node.id) else {
+            continue;
+        };
+        for peer in &report.peers {
+            if let Some(to) = roster.listed(&peer.id) {
+                links
+                    .entry((from.min(to), from.max(to)))
+                    .or_insert_with(|| Link {
+                        from: from.to_owned(),
+                        to: to.to_owned(),
+                        is_relayed: peer.is_relayed,
+                        path: roster.text(&peer.path),
+                        rtt_ms: peer.rtt_us as f64 / 1e3,
+                    });
+            }
+        }
+    }
+    links.into_values().collect()
+}
+
+fn add_lists(overview: &mut Overview, report: &Report, roster: &Roster) {
+    let node = roster.node(&report.node.id);
+    overview
+        .tickets
+        .extend(report.tickets.iter().map(|ticket| Ticket {
+            node: node.clone(),
+            name: clean_name(&ticket.name),
+            expires_in_s: ticket.expires_in_ms.map(|ms| ms.div_euclid(1_000)),
+        }));
+    overview
+        .refusals
+        .extend(report.refusals.iter().map(|refusal| Refusal {
+            node: node.clone(),
+            peer: roster.node(&refusal.peer),
+            subject: format!(
+                "{} {}",
+                clean_name(&refusal.class),
+                roster.subject(&refusal.subject)
+            ),
+            reason: roster.text(&refusal.reason),
+            count: refusal.count,
+            ago_s: refusal.ago_ms / 1_000,
+        }));
+    overview.waits.extend(report.waits.iter().map(|wait| Wait {
+        node: node.clone(),
+        subject: format!(
+            "{} of {}",
+            clean_name(&wait.wanted),
+            roster.subject(&wait.subject)
+        ),
+        detail: roster.text(&wait.detail),
+        for_s: wait.for_ms / 1_000,
+    }));
+}

@@ -1,0 +1,225 @@
+//! [`Roster`]: the nodes of an overview, and the names that replace ids in it.
+
+use {
+    super::{
+        combine::Seen,
+        overview::{Node, NodeState},
+    },
+    mosaik::{
+        Digest,
+        inspect::{Report, Subject},
+    },
+    std::collections::{BTreeMap, HashMap},
+};
+
+const MAX_NAME_CHARS: usize = 80;
+const MAX_TEXT_CHARS: usize = 1_000;
+/// The number of digits by which texts refer to a node.
+const SHORT: usize = 10;
+
+pub(super) fn short(id: &Digest) -> String {
+    id.to_hex()[..SHORT].to_owned()
+}
+
+/// Truncates text from a node, and escapes the characters that control a terminal or the direction
+/// of text.
+fn clean(text: &str, max_chars: usize) -> String {
+    let mut clean = String::with_capacity(text.len().min(max_chars));
+    for (at, letter) in text.chars().enumerate() {
+        match letter {
+            _ if at == max_chars => return clean + "…",
+            '\u{61c}'
+            | '\u{200e}'
+            | '\u{200f}'
+            | '\u{2028}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => {
+                clean.extend(letter.escape_unicode());
+            }
+            _ if letter.is_control() => clean.extend(letter.escape_debug()),
+            _ => clean.push(letter),
+        }
+    }
+    clean
+}
+
+pub(super) fn clean_name(name: &str) -> String {
+    clean(name, MAX_NAME_CHARS)
+}
+
+pub(super) struct Roster {
+    /// By short id.
+    nodes: BTreeMap<String, Node>,
+    /// The names of networks, streams, functions and groups. A node that knows only an id profits
+    /// from another that knows the name.
+    subjects: HashMap<Digest, String>,
+}
+
+fn subjects(report: &Report) -> impl Iterator<Item = &Subject> {
+    let producers = report.producers.iter().map(|it| &it.stream);
+    let consumers = report.consumers.iter().map(|it| &it.stream);
+    let handlers = report.handlers.iter().map(|it| &it.function);
+    let callers = report.callers.iter().map(|it| &it.function);
+    let groups = report.groups.iter().map(|it| &it.group);
+    let streams = producers.chain(consumers).chain([&report.network]);
+    streams.chain(handlers).chain(callers).chain(groups)
+}
+
+/// Returns the nodes that a report mentions, and whether a group misses each.
+fn mentioned(report: &Report) -> impl Iterator<Item = (&Digest, bool)> {
+    let peers = report.peers.iter().map(|peer| &peer.id);
+    let producers = report.producers.iter().flat_map(|it| &it.consumers);
+    let consumers = report.consumers.iter().flat_map(|it| &it.producers);
+    let flows = producers.chain(consumers).map(|flow| &flow.peer);
+    let members = report.groups.iter().flat_map(|group| &group.members);
+    let members = members.map(|member| (&member.node, member.is_missing));
+    peers.chain(flows).map(|id| (id, false)).chain(members)
+}
+
+impl Roster {
+    /// `reports` are those of the nodes that are up. `own` is the short id of the tool's own node.
+    pub(super) fn new(seen: &[Seen<'_>], reports: &[&Report], own: Option<&str>) -> Self {
+        let mut roster = Self {
+            nodes: BTreeMap::new(),
+            subjects: HashMap::new(),
+        };
+        let all = seen
+            .iter()
+            .filter_map(|seen| seen.latest)
+            .flat_map(subjects);
+        for subject in all.filter(|subject| !subject.name.is_empty()) {
+            let name = roster.subjects.entry(subject.id);
+            name.or_insert_with(|| clean_name(&subject.name));
+        }
+        let mut others: BTreeMap<&Digest, (&Subject, bool)> = BTreeMap::new();
+        for report in reports {
+            for (id, is_missing) in mentioned(report) {
+                others.entry(id).or_insert((&report.network, false)).1 |= is_missing;
+            }
+        }
+        let others = others.into_iter().map(|(id, it)| (short(id), (id, it)));
+        let others: BTreeMap<_, _> = others.collect();
+        // A node may be seen twice, such as a restarted one. The liveliest sighting counts.
+        let mut ranked: Vec<_> = seen.iter().collect();
+        ranked.sort_by_key(|seen| (seen.state != NodeState::Up, seen.is_history));
+        for seen in ranked {
+            let key = seen.key();
+            let is_missing = others.get(&key).map(|(_, (_, is_missing))| *is_missing);
+            if !seen.is_history || is_missing.is_some() {
+                let mut node = roster.describe(seen);
+                if seen.is_history && is_missing == Some(true) {
+                    node.state = NodeState::Dead;
+                }
+                roster.nodes.entry(key).or_insert(node);
+            }
+        }
+        for (key, (id, (network, is_missing))) in others {
+            let (state, note) = if is_missing {
+                (NodeState::Silent, "a group has lost contact with it")
+            } else {
+                let why = "it runs elsewhere, as another user, or an earlier version";
+                (NodeState::Uninspected, why)
+            };
+            let unknown = Node {
+                state,
+                note: Some(note.to_owned()),
+                ..roster.describe(&Seen::unknown(key.clone()))
+            };
+            let network = roster.subject(network);
+            let node = roster.nodes.entry(key).or_insert(unknown);
+            (node.id, node.network) = (id.to_string(), network);
+        }
+        roster.nodes.retain(|key, _| Some(&**key) != own);
+        roster.make_names_unique();
+        roster
+    }
+
+    fn describe(&self, seen: &Seen<'_>) -> Node {
+        let name = seen.latest.map(|report| &*report.node.name);
+        let name = name.or(seen.local.map(|local| local.short_name()));
+        let name = name.filter(|name| !name.trim().is_empty());
+        let report = seen.latest.filter(|_| seen.state == NodeState::Up);
+        let is_earlier = report.is_some_and(|report| report.version.is_empty());
+        let earlier =
+            is_earlier.then(|| "an earlier version, which reports only groups".to_owned());
+        let current = report.filter(|_| !is_earlier);
+        let all = |texts: fn(&Report) -> &Vec<String>| {
+            let texts = report.into_iter().flat_map(texts);
+            texts.map(|text| clean_name(text)).collect()
+        };
+        Node {
+            name: name.map_or_else(|| seen.key(), clean_name),
+            id: seen
+                .latest
+                .map(|it| it.node.id.to_string())
+                .unwrap_or_default(),
+            network: seen
+                .latest
+                .map(|it| self.subject(&it.network))
+                .unwrap_or_default(),
+            state: seen.state,
+            note: seen
+                .note
+                .as_ref()
+                .map(|note| clean(note, MAX_TEXT_CHARS))
+                .or(earlier),
+            is_local: seen.local.is_some(),
+            process: seen
+                .local
+                .map(|local| local.process())
+                .or(report.map(|it| it.process)),
+            version: current.map(|report| clean_name(&report.version)),
+            uptime_s: current.map(|report| report.uptime_ms / 1_000),
+            tags: all(|report| &report.tags),
+            addresses: all(|report| &report.addresses),
+            peers: report.map_or(0, |report| report.peers.len()),
+        }
+    }
+
+    /// Appends digits of the id to names that several nodes have, until no two are equal.
+    fn make_names_unique(&mut self) {
+        for digits in [4, SHORT] {
+            let mut counts: HashMap<String, usize> = HashMap::new();
+            for node in self.nodes.values() {
+                *counts.entry(node.name.clone()).or_default() += 1;
+            }
+            for (key, node) in &mut self.nodes {
+                if counts[&node.name] > 1 {
+                    node.name = format!("{}#{}", node.name, key.get(..digits).unwrap_or(key));
+                }
+            }
+        }
+    }
+
+    /// Returns a node's name, unless the overview does not list the node.
+    pub(super) fn listed(&self, id: &Digest) -> Option<&str> {
+        self.nodes.get(&short(id)).map(|node| &*node.name)
+    }
+
+    pub(super) fn node(&self, id: &Digest) -> String {
+        self.listed(id).map_or_else(|| short(id), str::to_owned)
+    }
+
+    pub(super) fn subject(&self, subject: &Subject) -> String {
+        let known = self.subjects.get(&subject.id).cloned();
+        known.unwrap_or_else(|| clean_name(&subject.label()))
+    }
+
+    /// Cleans a node's text, and replaces the short ids of nodes in it with their names.
+    pub(super) fn text(&self, text: &str) -> String {
+        let text = clean(text, MAX_TEXT_CHARS);
+        let is_separator = |letter: char| !letter.is_alphanumeric();
+        let mut named = String::with_capacity(text.len());
+        for piece in text.split_inclusive(is_separator) {
+            let word = piece.trim_end_matches(is_separator);
+            named += self.nodes.get(word).map_or(word, |node| &node.name);
+            named += &piece[word.len()..];
+        }
+        named
+    }
+
+    pub(super) fn into_nodes(self) -> Vec<Node> {
+        let mut nodes: Vec<_> = self.nodes.into_values().collect();
+        nodes.sort_by(|a, b| (&a.network, &a.name).cmp(&(&b.network, &b.name)));
+        nodes
+    }
+}
