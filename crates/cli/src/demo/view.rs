@@ -2,11 +2,15 @@
 //! numbers are never truncated.
 
 use {
-    super::{
-        board::{Board, Part, Row},
-        canvas::{Line, Style, curve, framed, wrapped},
+    super::board::{Board, Part, Row},
+    crate::{io::units, terminal::text::labelled},
+    ratatui::{
+        buffer::Buffer,
+        layout::Rect,
+        style::{Style, Stylize},
+        text::{Line, Span, Text},
+        widgets::{Block, BorderType, Sparkline, Widget},
     },
-    crate::io::units,
 };
 
 /// Column widths in the discovery matrix: the name column, and each peer column.
@@ -73,7 +77,7 @@ impl Column {
         columns
     }
 
-    fn cell(self, index: usize, row: &Row, others: usize) -> (Style, String) {
+    fn cell(self, index: usize, row: &Row, others: usize) -> Span<'static> {
         let sample = &row.sample;
         let text = match self {
             Self::Node => format!("{:.6}", row.name),
@@ -84,194 +88,198 @@ impl Column {
             Self::Rtt => sample.rtt.map_or_else(|| "-".into(), units::duration),
             Self::Knows => format!("{}/{others}", row.known(index)),
         };
-        (Style::Plain, text)
+        text.into()
     }
 
     /// Pads a cell to the column's width. Text is left-aligned and numbers are right-aligned.
-    fn place(self, (style, text): (Style, String)) -> Line {
-        let width = self.head().1;
+    fn place(self, cell: &Span<'_>) -> Span<'static> {
+        let (text, width) = (&cell.content, self.head().1);
         let text = if matches!(self, Self::Node | Self::Role) {
             format!("{text:<width$}")
         } else {
             format!("{text:>width$}")
         };
-        (style, text).into()
+        Span::styled(text, cell.style)
     }
 }
 
-fn role(index: usize, row: &Row) -> (Style, String) {
-    let (style, text) = match (row.sample.part, row.sample.clean) {
-        _ if index == 0 => (Style::Cyan, "producer"),
-        (_, false) => (Style::Red, "FAULTY"),
-        (Part::Killed, _) => (Style::Red, "killed"),
-        (Part::Leader, _) => (Style::Magenta, "leads"),
-        (Part::Member, _) => (Style::Green, "counts"),
-        (Part::None, _) => (Style::Green, "in order"),
-    };
-    (style, text.to_owned())
+fn role(index: usize, row: &Row) -> Span<'static> {
+    match (row.sample.part, row.sample.clean) {
+        _ if index == 0 => "producer".cyan(),
+        (_, false) => "FAULTY".red(),
+        (Part::Killed, _) => "killed".red(),
+        (Part::Leader, _) => "leads".magenta(),
+        (Part::Member, _) => "counts".green(),
+        (Part::None, _) => "in order".green(),
+    }
 }
 
-/// Draws the whole screen as at most `height` lines of `width` characters.
-pub(super) fn draw(board: &Board, width: usize, height: usize) -> Vec<Line> {
+/// Draws the whole screen.
+pub(super) fn draw(board: &Board, buffer: &mut Buffer) {
+    let mut free = buffer.area;
+    let (width, height) = (usize::from(free.width), usize::from(free.height));
     let is_framed = width >= FRAMED.0 && height >= FRAMED.1;
-    let mut group = group(board, width);
-    group.truncate(height / 4);
-    let mut map = labelled(" map    ", &board.map_line(), width);
-    map.truncate(height / 8);
-    group.append(&mut map);
+    let mut notes = board
+        .group_line()
+        .map_or_else(Vec::new, |text| note(" group  ", &text, width));
+    notes.truncate(height / 4);
+    notes.extend(
+        note(" map    ", &board.map_line(), width)
+            .into_iter()
+            .take(height / 8),
+    );
     // The height that remains for the panels.
-    let room = height.saturating_sub(2 + group.len());
-    let mut screen = vec![heading(board, width)];
+    let room = height.saturating_sub(2 + notes.len());
+    heading(board, width).render(take(&mut free, 1), buffer);
     let frame = if is_framed { 2 } else { 0 };
     let rows = board.rows.len().min(room.saturating_sub(frame + 1));
     if rows > 0 {
         let matrix_width = MATRIX_NAME + board.rows.len() * MATRIX_CELL + 2;
         let columns: usize = Column::ALL.iter().map(|column| column.head().1).sum();
-        let is_beside = is_framed && matrix_width + columns + 2 <= width;
-        let nodes_width = if is_beside {
-            width - matrix_width
-        } else {
-            width
-        };
-        let nodes = nodes(board, nodes_width - frame, rows);
-        let mut panel = if is_framed {
-            framed(" nodes ", nodes_width, nodes)
-        } else {
-            nodes
-        };
-        if is_beside {
-            let matrix = framed(" who knows whom ", matrix_width, matrix(board, rows));
-            let beside = matrix.into_iter().zip(panel);
-            panel = beside.map(|(left, right)| left.then(right)).collect();
-        }
-        screen.append(&mut panel);
-        // Put the matrix below the node table only if the chart still fits.
-        let below = rows + 3 + CURVE_MIN + 2;
+        let mut panel = take(&mut free, rows + 1 + frame);
         let is_whole = rows == board.rows.len() && matrix_width <= width;
-        if is_framed && !is_beside && is_whole && room >= rows + 3 + below {
-            screen.append(&mut framed(" who knows whom ", width, matrix(board, rows)));
+        let matrix_panel = if is_framed && matrix_width + columns + 2 <= width {
+            let beside = Rect {
+                width: matrix_width as u16,
+                ..panel
+            };
+            panel.x += beside.width;
+            panel.width -= beside.width;
+            Some(beside)
+        } else if is_framed && is_whole && room >= 2 * (rows + 3) + CURVE_MIN + 2 {
+            // The matrix goes below the node table only if the chart still fits.
+            Some(take(&mut free, rows + 3))
+        } else {
+            None
+        };
+        if let Some(panel) = matrix_panel {
+            matrix(board, rows).render(framed(" who knows whom ", panel, buffer), buffer);
         }
+        if is_framed {
+            panel = framed(" nodes ", panel, buffer);
+        }
+        nodes(board, panel.width.into(), rows).render(panel, buffer);
     }
-    screen.extend(group);
-    let left = height.saturating_sub(screen.len() + 1);
+    let area = take(&mut free, notes.len());
+    Text::from(notes).render(area, buffer);
+    let left = usize::from(free.height).saturating_sub(1);
+    let area = take(&mut free, left);
     if is_framed && left >= CURVE_MIN + 2 {
-        let (items, bytes) = board.arriving();
-        let title = format!(
-            " delivered: {} items/s, {}/s ",
-            units::scaled(items),
-            units::bytes(bytes)
-        );
-        let values: Vec<u64> = board.curve.iter().copied().collect();
-        let curve = curve(&values, width - 2, left - 2);
-        screen.append(&mut framed(&title, width, curve));
+        chart(board, area, buffer);
     }
-    screen.resize(height.saturating_sub(1), Line::default());
-    screen.push((Style::Dim, " q  stop and check".to_owned()).into());
-    screen.truncate(height);
-    screen.into_iter().map(|line| line.fit(width)).collect()
+    " q  stop and check".dim().render(free, buffer);
 }
 
-fn heading(board: &Board, width: usize) -> Line {
+/// Splits up to `rows` rows off the top of `free`.
+fn take(free: &mut Rect, rows: usize) -> Rect {
+    let height = rows.min(free.height.into()) as u16;
+    let taken = Rect { height, ..*free };
+    free.y += height;
+    free.height -= height;
+    taken
+}
+
+/// Draws a frame along the edges of `area`, and returns the area inside it.
+fn framed(title: &str, area: Rect, buffer: &mut Buffer) -> Rect {
+    let block = Block::bordered()
+        .border_type(BorderType::Rounded)
+        .border_style(Style::new().dim())
+        .title(title.bold().not_dim());
+    let inner = block.inner(area);
+    block.render(area, buffer);
+    inner
+}
+
+fn chart(board: &Board, area: Rect, buffer: &mut Buffer) {
+    let (items, bytes) = board.arriving();
+    let (items, bytes) = (units::scaled(items), units::bytes(bytes));
+    let area = framed(
+        &format!(" delivered: {items} items/s, {bytes}/s "),
+        area,
+        buffer,
+    );
+    let older = board.curve.len().saturating_sub(area.width.into());
+    let newest = board.curve.iter().skip(older).copied();
+    Sparkline::default()
+        .data(newest)
+        .cyan()
+        .render(area, buffer);
+}
+
+fn heading(board: &Board, width: usize) -> Line<'static> {
     let (known, pairs) = board.acquaintance();
     let state = if known == pairs {
-        (Style::Green, "all know each other".to_owned())
+        " all know each other".green()
     } else {
-        (Style::Yellow, format!("{known} of {pairs} acquaintances"))
+        format!(" {known} of {pairs} acquaintances").yellow()
     };
     let time = format!(
         "{:.1} s of {} s ",
         board.elapsed.min(board.length).as_secs_f64(),
         board.length.as_secs()
     );
-    let name = Line::default().with(Style::Reversed, " mosaik ");
     let nodes = format!(" {} nodes on loopback ", board.rows.len());
-    let nodes = name.clone().with(Style::Plain, nodes);
-    let whole = nodes.clone().with(Style::Plain, " ").then(state.into());
+    let mut line = Line::from(vec![" mosaik ".bold().reversed(), nodes.into(), state]);
     // Use the longest heading that leaves room for the time.
-    let room = width.saturating_sub(time.len() + 1);
-    let fitting = [whole, nodes, name]
-        .into_iter()
-        .find(|line| line.width() <= room);
-    match fitting {
-        Some(line) => line.fit(room + 1).with(Style::Plain, time),
-        None => Line::default().with(Style::Plain, time),
-    }
+    let room = width.saturating_sub(time.len());
+    while line.width() >= room && line.spans.pop().is_some() {}
+    line.push_span(" ".repeat(room - line.width()));
+    line.push_span(time);
+    line
 }
 
-fn group(board: &Board, width: usize) -> Vec<Line> {
-    let text = board.group_line();
-    text.map_or_else(Vec::new, |text| labelled(" group  ", &text, width))
-}
-
-/// Wraps `text` to fit `width`, with `label` before the first line.
-fn labelled(label: &str, text: &str, width: usize) -> Vec<Line> {
-    let lines = wrapped(text, width.saturating_sub(label.len() + 1));
-    let labelled = lines.into_iter().enumerate().map(|(at, text)| {
-        let label = if at == 0 { label } else { "        " };
-        Line::default()
-            .with(Style::Bold, label)
-            .with(Style::Plain, text)
-    });
-    labelled.collect()
+fn note(label: &'static str, text: &str, width: usize) -> Vec<Line<'static>> {
+    labelled(&label.bold(), &text.into(), width.saturating_sub(1))
 }
 
 /// Draws the node table: a header and the first `rows` nodes.
-fn nodes(board: &Board, width: usize, rows: usize) -> Vec<Line> {
+fn nodes(board: &Board, width: usize, rows: usize) -> Text<'static> {
     let columns = Column::fitting(width);
-    let head = columns.iter().fold(Line::default(), |line, column| {
-        line.then(column.place((Style::Dim, column.head().0.to_owned())))
-    });
+    let head = columns
+        .iter()
+        .map(|column| column.place(&column.head().0.dim()));
     let others = board.rows.len() - 1;
     let row = |(index, row)| {
-        columns.iter().fold(Line::default(), |line, column| {
-            line.then(column.place(column.cell(index, row, others)))
-        })
+        let cell = |column: &Column| column.place(&column.cell(index, row, others));
+        columns.iter().map(cell).collect::<Line<'_>>()
     };
-    let mut lines = vec![head];
+    let mut lines = vec![head.collect::<Line<'_>>()];
     lines.extend(board.rows.iter().enumerate().take(rows).map(row));
     if rows < board.rows.len() {
-        let more = format!("and {} more", board.rows.len() - rows + 1);
-        lines[rows] = (Style::Dim, more).into();
+        lines[rows] = format!("and {} more", board.rows.len() - rows + 1)
+            .dim()
+            .into();
     }
-    lines
+    lines.into()
 }
 
 /// Draws the discovery matrix for the first `rows` nodes.
-fn matrix(board: &Board, rows: usize) -> Vec<Line> {
+fn matrix(board: &Board, rows: usize) -> Text<'static> {
     let heads = board.rows.iter().map(|row| format!("{:.2} ", row.name));
-    let blank = " ".repeat(MATRIX_NAME);
-    let head = Line::default().with(Style::Dim, blank + &heads.collect::<String>());
-    let row = |(index, row): (usize, &Row)| {
-        let name = format!("{:<MATRIX_NAME$.7}", row.name);
-        let others = row.sample.knows.iter().enumerate();
-        others.fold(
-            Line::default().with(Style::Plain, name),
-            |line, (other, knows)| match (index == other, knows) {
-                (true, _) => line.with(Style::Dim, " · "),
-                (false, true) => line.with(Style::Green, " ● "),
-                (false, false) => line.with(Style::Yellow, " ○ "),
-            },
-        )
-    };
-    let mut lines = vec![head];
-    lines.extend(board.rows.iter().enumerate().take(rows).map(row));
-    lines
+    let head = " ".repeat(MATRIX_NAME) + &heads.collect::<String>();
+    let mut text = Text::from(head.dim());
+    for (index, row) in board.rows.iter().enumerate().take(rows) {
+        text.push_line(format!("{:<MATRIX_NAME$.7}", row.name));
+        for (other, knows) in row.sample.knows.iter().enumerate() {
+            text.push_span(match (index == other, knows) {
+                (true, _) => " · ".dim(),
+                (false, true) => " ● ".green(),
+                (false, false) => " ○ ".yellow(),
+            });
+        }
+    }
+    text
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::board::tests::board, *};
+    use {
+        super::{super::board::tests::board, *},
+        crate::terminal::text::rendered,
+    };
 
-    fn screen(nodes: usize, width: usize, height: usize) -> String {
-        let lines = draw(&board(nodes, 20), width, height);
-        assert_eq!(lines.len(), height);
-        let mut screen = String::new();
-        for line in lines {
-            assert_eq!(line.width(), width, "{nodes} nodes on {width} by {height}");
-            line.render(&mut screen, false);
-            screen.push('\n');
-        }
-        screen
+    fn screen(nodes: usize, width: u16, height: u16) -> String {
+        rendered(width, height, |buffer| draw(&board(nodes, 20), buffer))
     }
 
     #[track_caller]
