@@ -3,24 +3,16 @@
 //! killed during the run. The producer also records its progress in a map that all nodes share.
 //!
 //! `nodes`, `group` and `map` run the workload, `runtime` makes nodes killable, and `reading`
-//! verifies delivery. `board` holds the statistics, `view` draws them with `canvas`, and `screen`
-//! controls the terminal. With `--dashboard`, the nodes are inspected like those of any program.
+//! verifies delivery. `board` holds the statistics, `view` draws them, and `screen` shows them in
+//! the terminal. With `--dashboard`, the nodes are inspected like those of any program.
 
-#[cfg_attr(
-    not(unix),
-    allow(dead_code, reason = "only `view` reads some statistics")
-)]
 mod board;
-#[cfg(unix)]
-mod canvas;
 mod group;
 mod map;
 mod nodes;
 mod reading;
 mod runtime;
-#[cfg_attr(not(unix), path = "no_screen.rs")]
 mod screen;
-#[cfg(unix)]
 mod view;
 
 pub(crate) use screen::restore_terminal;
