@@ -8,6 +8,7 @@ mod collections;
 mod end;
 mod functions;
 mod groups;
+mod inspection;
 mod measure;
 mod nodes;
 mod raw;

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        collections, functions, groups,
+        collections, functions, groups, inspection,
         measure::Rate,
         nodes,
         raw::{raw_rate, raw_round_trip},
@@ -107,6 +107,7 @@ pub(crate) fn select(names: &[String]) -> Vec<Figure> {
         .chain(functions::FIGURES)
         .chain(tickets::FIGURES)
         .chain(together::FIGURES)
+        .chain(inspection::FIGURES)
         .chain(zones::FIGURES);
     all.filter(wanted).copied().collect()
 }
@@ -151,6 +152,7 @@ fn measure_on(runtime: &Runtime, figure: &Figure, window: Duration) -> Outcome {
             .or_else(|| collections::measure(runtime, other, window))
             .or_else(|| functions::measure(runtime, other, window))
             .or_else(|| together::measure(runtime, other, window))
+            .or_else(|| inspection::measure(runtime, other, window))
             .or_else(|| zones::measure(runtime, other, window))
             .unwrap_or_else(|| groups::measure(runtime, other, window)),
     }
