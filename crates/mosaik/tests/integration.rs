@@ -17,6 +17,7 @@ mod deploys;
 mod dht;
 mod functions;
 mod groups;
+mod inspection;
 mod networks;
 mod node;
 #[cfg(target_os = "linux")]

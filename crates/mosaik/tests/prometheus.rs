@@ -492,3 +492,43 @@ async fn deployments_count_each_mismatch_once() {
         .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gauges_for_alerts_follow_the_report_and_are_withdrawn() {
+    use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder};
+    if !is_alone("gauges_for_alerts_follow_the_report_and_are_withdrawn") {
+        return;
+    }
+    let (id, address) = (network_id(), free_address());
+    let node = start_node(isolated(id).with_prometheus_addr(address)).await;
+    let config = CollectionConfig::default().with_consensus(together(3));
+    let map = Map::<u8, u8>::writer_with_config(&node, "a secret name", config);
+    let tickets =
+        JwtTicketBuilder::new(EdDsaSigningKey::random()).expires_in(ChronoDuration::zero());
+    node.discovery()
+        .add_ticket(tickets.build(&node.local().id()));
+    let scraped_with = async |problems: f64| {
+        let kind = [r#"kind="expired_ticket""#, r#"severity="error""#].map(str::to_owned);
+        loop {
+            let text = scrape(address).await;
+            if value(&text, "mosaik_problems", &kind) == Some(problems) {
+                return text;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    within("the problem", scraped_with(1.0)).await;
+    // The first scrape may have interrupted the update.
+    let text = scraped_with(1.0).await;
+    assert_eq!(value(&text, "mosaik_groups_can_lose", &[]), Some(-1.0));
+    let expiry = value(&text, "mosaik_tickets_expiry", &[]).unwrap();
+    assert!(
+        (expiry - chrono::Utc::now().timestamp() as f64).abs() < 600.0,
+        "{expiry}"
+    );
+    assert!(!text.contains("a secret name"));
+    drop(map);
+    node.discovery().remove_tickets_of(Jwt::CLASS);
+    let text = within("its end", scraped_with(0.0)).await;
+    assert!(value(&text, "mosaik_groups_can_lose", &[]).is_some_and(f64::is_nan));
+}

@@ -12,7 +12,8 @@ use {
 
 const NETWORK_HELP: &str = "Only this network [default: all networks on this machine]";
 const REMOTE_HELP: &str = "Also join the network, and ask its nodes on other machines. A node answers \
-    only if it allows inspection by a ticket that this command presents. Implied by --ticket and --peer";
+    only if it allows inspection by a ticket that this command presents. The default preset is then \
+    `internet`. With --ticket or --peer, the command joins too, with the usual preset";
 
 /// The arguments of any command that joins a network, but all optional. clap cannot derive that.
 #[derive(Debug)]
@@ -38,8 +39,14 @@ impl FromArgMatches for SourceArgs {
         let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         let network = matches.contains_id("network");
         let network = network.then(|| NetworkArgs::from_arg_matches(matches));
+        let mut network = network.transpose()?;
+        // The tool's usual preset would not reach other machines. If the environment names an
+        // invalid preset, joining reports that.
+        if let (Some(args), true) = (&mut network, is_given("remote")) {
+            args.preset = args.preset_of_programs().ok();
+        }
         Ok(Self {
-            network: network.transpose()?,
+            network,
             is_remote: ["remote", "peers", "ticket_files"]
                 .into_iter()
                 .any(is_given),

@@ -5,6 +5,11 @@ use {
         planted::{HOSTILE, NETWORK, PAYLOAD, PROBLEMS, Planted},
         tool::Place,
     },
+    mosaik::{
+        Network, SecretKey,
+        network::Preset,
+        tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder},
+    },
     serde_json::Value,
     testkit::{Process, seconds},
 };
@@ -33,6 +38,7 @@ fn check(place: &Place, network: &str) -> (Option<i32>, String) {
     (check.wait(seconds(30)).code(), check.lines().join("\n"))
 }
 
+// Guarantees: I1
 #[test]
 fn planted_problems_are_reported_by_name_and_without_payloads() {
     Planted::run_if_asked();
@@ -110,4 +116,61 @@ fn suspended_and_killed_nodes_are_marked_and_affect_only_their_network() {
     faulty.kill();
     wait_for(&watch, |overview| states(overview) == ["up", "dead"]);
     assert_eq!(check(&place, "faulty").0, Some(1), "no node answers");
+}
+
+#[test]
+fn nodes_elsewhere_answer_only_to_the_right_ticket() {
+    let (place, runtime) = (
+        Place::new(),
+        tokio::runtime::Runtime::new().expect("a runtime"),
+    );
+    let (key, other_key) = (EdDsaSigningKey::random(), EdDsaSigningKey::random());
+    // These nodes do not use the tool's runtime directory, as if they ran on another machine.
+    let builder = || Network::builder("far").with_preset(Preset::Isolated);
+    let open = builder()
+        .with_name("open")
+        .allow_inspection(Jwt::with_key(key.verifying_key()));
+    let open = runtime.block_on(open.build()).expect("a network");
+    let closed = runtime
+        .block_on(builder().with_name("closed").build())
+        .expect("a network");
+    let met = runtime.block_on(closed.discovery().sync_with(open.local().addr()));
+    met.expect("the nodes meet");
+    let address = open
+        .local()
+        .addr()
+        .ip_addrs()
+        .next()
+        .copied()
+        .expect("an address");
+    let peer = format!("{}@{address}", open.local().id());
+    let inspect = |number: u8, key: EdDsaSigningKey| {
+        let tickets = JwtTicketBuilder::new(key).expires_in(ChronoDuration::hours(1));
+        let ticket = tickets.build(&SecretKey::from_bytes(&[number; 32]).public());
+        let (file, identity) = (
+            place.file(&format!("{number}.jwt")),
+            format!("{number:02x}").repeat(32),
+        );
+        std::fs::write(&file, ticket.data()).expect("a file");
+        let file = file.to_str().expect("UTF-8");
+        watch(
+            &place,
+            &[
+                "-n", "far", "--preset", "isolated", "-p", &peer, "-s", &identity, "--ticket", file,
+            ],
+        )
+    };
+    let (operator, stranger) = (inspect(1, key), inspect(2, other_key));
+    let short = |network: &Network| network.local().id().fmt_short().to_string();
+    let overview = wait_for(&operator, |overview| {
+        row(overview, "nodes", "name", "open")["state"] == "up"
+            && row(overview, "nodes", "name", &short(&closed))["state"] == "uninspected"
+            && row(overview, "refusals", "node", "open")["subject"] == "function mosaik.inspect"
+    });
+    assert_eq!(row(&overview, "nodes", "name", "open")["is_local"], false);
+    wait_for(&stranger, |overview| {
+        let note = &row(overview, "nodes", "name", &short(&open))["note"];
+        note.as_str().is_some_and(|note| note.contains("tickets"))
+    });
+    assert!(!stranger.lines().concat().contains("\"open\""));
 }

@@ -165,7 +165,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    fn shape<D: Datum>(&self) -> Option<Arc<Shape>> {
+    pub(super) fn shape<D: Datum>(&self) -> Option<Arc<Shape>> {
         self.chosen.clone().or_else(Shape::of::<D>)
     }
 

@@ -11,7 +11,6 @@ use {
             report::{ConsumerReport, Report},
         },
     },
-    mosaik_primitives::shape::Shape,
 };
 
 impl<D: Datum> Probe for Shared<D> {
@@ -21,7 +20,7 @@ impl<D: Datum> Probe for Shared<D> {
         let flows = connected.map(|channel| flow(&channel.producer_id, channel, 0));
         report.consumers.push(ConsumerReport {
             stream: self.subject.clone(),
-            item_type: item_type(Shape::of::<D>().as_deref()),
+            item_type: item_type(self.wanted.shape::<D>().as_deref()),
             items: self.stats.datums() as u64,
             lost: self.stats.missed() as u64,
             producers: flows.collect(),
