@@ -49,6 +49,9 @@ pub(crate) mod version;
 
 #[cfg(unix)]
 pub(crate) use bootstrap::rendezvous::control_directories;
+#[cfg(unix)]
+#[doc(hidden)]
+pub use bootstrap::rendezvous::runtime_directories;
 
 pub use {
     crate::peer::{Error, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry},

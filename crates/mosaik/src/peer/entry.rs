@@ -150,6 +150,11 @@ impl PeerEntry {
         self.stream_names.of(stream)
     }
 
+    /// Returns all names that the peer published, including the descriptions of its collections.
+    pub(crate) fn stream_names(&self) -> impl Iterator<Item = &str> {
+        self.stream_names.iter()
+    }
+
     /// Returns the stream's consumer count, or `None` if the peer has too many streams to list.
     pub(crate) fn consumers_of(&self, stream: &StreamId) -> Option<u32> {
         self.consumed.consumers_of(stream)

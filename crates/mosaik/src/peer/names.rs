@@ -32,9 +32,13 @@ impl Names {
         self.0.len() < MAX_NAMES && self.0.insert(name.to_owned())
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.iter().take(MAX_NAMES).map(String::as_str);
+        names.filter(|name| is_printable(name))
+    }
+
     pub(crate) fn of(&self, stream: &StreamId) -> Option<&str> {
-        let mut names = self.0.iter().take(MAX_NAMES).map(String::as_str);
-        names.find(|name| is_printable(name) && id(name) == *stream)
+        self.iter().find(|name| id(name) == *stream)
     }
 }
 

@@ -137,8 +137,14 @@ fn bases(
 
 /// Returns the owner-only directories for control sockets, creating them if necessary.
 pub(crate) fn control_directories() -> Vec<std::io::Result<PathBuf>> {
+    runtime_directories("control")
+}
+
+/// Returns the owner-only directory `name` in each runtime directory, creating it if necessary. Two
+/// processes that can find each other on this machine have at least one in common.
+pub fn runtime_directories(name: &str) -> Vec<std::io::Result<PathBuf>> {
     let open = |mut location: Location| {
-        "control".clone_into(&mut location.network);
+        name.clone_into(&mut location.network);
         location.open().map_err(std::io::Error::other)?;
         std::path::absolute(location.base.join(location.network))
     };

@@ -28,6 +28,8 @@ mod watch;
 #[cfg(unix)]
 pub(crate) use directory::control_directories;
 #[cfg(unix)]
+pub use directory::runtime_directories;
+#[cfg(unix)]
 pub(in crate::discovery) use directory::networks;
 #[cfg(all(test, unix))]
 pub(in crate::discovery) use directory::tests::Scratch;
