@@ -41,6 +41,15 @@ impl CollectionConfig {
         self
     }
 
+    /// Sets the [`min_voters`](ConsensusConfig::min_voters) and
+    /// [`max_voters`](ConsensusConfig::max_voters) of the consensus settings.
+    #[must_use]
+    pub const fn with_voters(mut self, min_voters: u32, max_voters: u32) -> Self {
+        self.consensus.min_voters = min_voters;
+        self.consensus.max_voters = max_voters;
+        self
+    }
+
     /// Makes this node a non-voting writer, which neither bootstraps the collection nor counts
     /// towards its quorum. Suits short-lived processes. Other nodes need not match this setting.
     #[must_use]

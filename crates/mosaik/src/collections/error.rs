@@ -80,6 +80,10 @@ pub enum Error<T> {
     /// The operation needs a feature that this member's version of mosaik lacks.
     #[error("Member {1} runs an older version of mosaik: upgrade it to use this operation")]
     OutdatedMember(T, PeerId),
+    /// An argument of a [dynamic](super::dynamic) handle does not fit the collection's types. The
+    /// text names the field.
+    #[error("{1}")]
+    Invalid(T, String),
 }
 
 impl<T> fmt::Debug for Error<T> {
@@ -98,6 +102,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::UnknownFields { .. } => "UnknownFields",
             Self::Fenced(_) => "Fenced",
             Self::OutdatedMember(..) => "OutdatedMember",
+            Self::Invalid(..) => "Invalid",
         };
         write!(f, "{name}({self})")
     }
@@ -118,6 +123,7 @@ impl<T> Error<T> {
             | Self::UnknownFields { item, .. }
             | Self::Fenced(item)
             | Self::OutdatedMember(item, _)
+            | Self::Invalid(item, _)
             | Self::Halted(item, _) => Some(item),
             Self::NetworkDown => None,
         }
@@ -145,6 +151,7 @@ impl<T> Error<T> {
             },
             Self::Fenced(item) => Error::Fenced(of(item)),
             Self::OutdatedMember(item, peer) => Error::OutdatedMember(of(item), peer),
+            Self::Invalid(item, reason) => Error::Invalid(of(item), reason),
         }
     }
 

@@ -5,7 +5,7 @@ use {
         SyncConfig,
         metrics::Metrics,
         state::{
-            Cx, History, Notes, PREFETCH_BATCH, State, Step,
+            Cx, History, Lease, Notes, PREFETCH_BATCH, State, Step,
             merge::{self, Findings, Journal, Rewriter},
             snapshot::Content,
         },
@@ -286,6 +286,19 @@ pub(crate) struct Machine<S> {
     pub(crate) signature: UniqueId,
     pub(crate) preference: LeadershipPreference,
     pub(crate) sync: SyncConfig,
+}
+
+impl Machine<Lease> {
+    /// Returns a machine that has the signatures of any collection with this description, for
+    /// computing the id of its group.
+    pub(crate) fn named(description: &str) -> Self {
+        Self {
+            store: Arc::new(Store::new(Lease::default())),
+            signature: UniqueId::hash(description.as_bytes()),
+            preference: LeadershipPreference::Observer,
+            sync: SyncConfig::default(),
+        }
+    }
 }
 
 impl<S: State> StateMachine for Machine<S> {

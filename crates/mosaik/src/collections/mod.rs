@@ -72,6 +72,8 @@
 //! not match, [`Error::OtherType`] names both. An encoded value may take up to [`MAX_VALUE_BYTES`],
 //! and an encoded key up to [`MAX_KEY_BYTES`].
 //!
+//! To open a map or queue without its Rust types, see [`dynamic`].
+//!
 //! # Two versions side by side
 //! An older program keeps the fields that a newer one has added when it changes a value with
 //! [`Map::update`], compare-exchange or a [`Transaction`]. A value that it cannot decode at all,
@@ -82,6 +84,7 @@ mod config;
 mod definition;
 mod displaced;
 mod disposal;
+pub mod dynamic;
 mod error;
 mod handle;
 mod lifecycle;

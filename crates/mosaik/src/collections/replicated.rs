@@ -154,13 +154,13 @@ impl<S: State> Replicated<S> {
             .writer_tickets
             .into_iter()
             .fold(builder, GroupBuilder::require_writer_ticket);
+        // Publish the description of the collection's types through discovery's stream names, so
+        // that peers can tell the types of the group as soon as they see it.
+        network.discovery().name_stream(&description);
         let group = builder.join();
         // If the collection is already open, share its existing store.
         let store = group.view().unwrap_or(store);
         store.measure(network.network_id(), group.id());
-        // Publish the description of the collection's types through discovery's stream names, so
-        // that a peer with different types can show it in its mismatch error.
-        network.discovery().name_stream(&description);
         let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let ticker = Ticker::of(network, &store, &group);
         Self {
@@ -201,6 +201,15 @@ impl<S: State> Replicated<S> {
     pub(super) fn lossy(&self) -> Self {
         Self {
             is_lossy: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a clone whose values are of the type `schema`.
+    pub(super) fn writing_as(&self, schema: Schema) -> Self {
+        let description = self.reader.description.clone();
+        Self {
+            reader: Arc::new(Reader::new(description, schema, self.group.to_string())),
             ..self.clone()
         }
     }

@@ -16,9 +16,11 @@ pub(super) fn rough<V: Datum>() -> String {
 
 /// Describes the key type `K` so precisely that types of different structure never match.
 pub(super) fn exact<K: Datum>() -> String {
-    let Some(shape) = Shape::of::<K>() else {
-        return type_name::<K>().to_owned();
-    };
+    Shape::of::<K>().map_or_else(|| type_name::<K>().to_owned(), |shape| exactly(&shape))
+}
+
+/// Like [`exact`], for a type that has a shape.
+pub(super) fn exactly(shape: &Shape) -> String {
     let outline = shape.outline();
     if shape.is_outlined() {
         return outline;

@@ -94,6 +94,7 @@ pub(crate) struct Queue<P> {
     evictions: Evictions,
     is_upgraded: bool,
     capacity: u64,
+    read: fn(&[u8]) -> Option<P>,
 }
 
 /// Decodes a priority. Returns `None` if the user's decoder fails or panics.
@@ -115,12 +116,19 @@ impl<P: OrderedKey> Queue<P> {
             evictions: Evictions::default(),
             is_upgraded: false,
             capacity,
+            read,
         }
     }
 
-    fn rank(item: &Item) -> Option<Rank<P>> {
+    /// Sets the function that decodes priorities, for a handle that learns their type at run time.
+    pub(crate) fn with_reader(mut self, read: fn(&[u8]) -> Option<P>) -> Self {
+        self.read = read;
+        self
+    }
+
+    fn rank(&self, item: &Item) -> Option<Rank<P>> {
         let queued = Queued::of(item)?;
-        Some((read(queued.priority)?, queued.since))
+        Some(((self.read)(queued.priority)?, queued.since))
     }
 
     /// Inserts or replaces an entry, keeping any claim on its key.
@@ -131,7 +139,7 @@ impl<P: OrderedKey> Queue<P> {
             self.forget(old);
         }
         notes.put(0, before, notes.keep(&item));
-        let Some(rank) = Self::rank(&item) else {
+        let Some(rank) = self.rank(&item) else {
             return;
         };
         if let Some(free) = self.free.as_mut().filter(|_| !is_held) {
@@ -141,7 +149,7 @@ impl<P: OrderedKey> Queue<P> {
     }
 
     fn forget(&mut self, item: &Item) {
-        if let Some(rank) = Self::rank(item) {
+        if let Some(rank) = self.rank(item) {
             self.order.remove(&rank);
             if let Some(free) = &mut self.free {
                 free.remove(&rank);
@@ -166,7 +174,7 @@ impl<P: OrderedKey> Queue<P> {
 
     /// Returns the entries whose priority this program cannot decode.
     pub(crate) fn unranked(&self) -> impl Iterator<Item = &Item> {
-        let unranked = self.table.iter().filter(|item| Self::rank(item).is_none());
+        let unranked = self.table.iter().filter(|item| self.rank(item).is_none());
         unranked.take(self.table.len().saturating_sub(self.order.len()))
     }
 
@@ -239,8 +247,8 @@ impl<P: OrderedKey> Queue<P> {
     fn range(&self, from: Bound<Raw<'_>>, to: Bound<Raw<'_>>) -> Option<Vec<Item>> {
         let edge = |bound: Bound<Raw<'_>>, included: Since, excluded: Since| {
             Some(match bound {
-                Bound::Included(priority) => Bound::Included((read(priority.0)?, included)),
-                Bound::Excluded(priority) => Bound::Excluded((read(priority.0)?, excluded)),
+                Bound::Included(priority) => Bound::Included(((self.read)(priority.0)?, included)),
+                Bound::Excluded(priority) => Bound::Excluded(((self.read)(priority.0)?, excluded)),
                 Bound::Unbounded => Bound::Unbounded,
             })
         };

@@ -15,7 +15,7 @@ use {
     std::sync::Arc,
 };
 
-/// The type fingerprint reserved for collections that store only keys.
+/// The type fingerprint reserved for collections that store only keys, and for undeclared types.
 pub(crate) const NO_VALUES: Fingerprint = 0;
 /// Maximum number of value types per collection.
 const MAX_SCHEMAS: usize = 256;
@@ -42,11 +42,33 @@ pub(crate) struct Declared<'a> {
 
 impl Schema {
     pub(crate) fn of<V: Datum>() -> Self {
-        let shape = Shape::of::<V>();
+        Self::new(Shape::of::<V>(), type_name::<V>())
+    }
+
+    /// Returns the schema of a type that is known only by its shape.
+    pub(crate) fn of_shape(shape: Shape) -> Self {
+        let name = shape.to_string();
+        Self::new(Some(Arc::new(shape)), &name)
+    }
+
+    /// Returns a schema that is never declared. Readers cannot look its shape up, so its values must
+    /// be encoded with their field names.
+    pub(crate) fn undeclared(shape: Arc<Shape>) -> Self {
+        Self {
+            name: shape.to_string(),
+            shape: Some(shape),
+            ..Self::none()
+        }
+    }
+
+    pub(crate) const fn is_undeclared(&self) -> bool {
+        self.fingerprint == NO_VALUES
+    }
+
+    fn new(shape: Option<Arc<Shape>>, name: &str) -> Self {
         let wire = shape
             .as_ref()
             .map_or_else(Vec::new, |shape| shape.to_wire().into());
-        let name = type_name::<V>();
         // Hash the type's structure, or its name if a custom encoding hides the structure.
         let digest = match &shape {
             Some(_) => Digest::hash(&wire),
@@ -111,7 +133,7 @@ impl Schemas {
 
     /// Returns whether `schema` is already declared or needs no declaration.
     pub(crate) fn has(&self, schema: &Schema) -> bool {
-        schema.fingerprint == NO_VALUES || self.get(schema.fingerprint).is_some()
+        schema.is_undeclared() || self.get(schema.fingerprint).is_some()
     }
 
     /// Registers a value type, and returns whether it was added. If the description of its

@@ -27,6 +27,8 @@ pub(crate) struct KeyHasher {
     /// A secret seed, so that outsiders cannot choose keys whose hashes collide.
     seed: u64,
     of: fn(u64, &[u8]) -> u64,
+    /// Whether `of` hashes with the key type, as lookups by a decoded key do.
+    is_typed: bool,
 }
 
 impl KeyHasher {
@@ -43,7 +45,15 @@ impl KeyHasher {
         Self {
             seed: u64::from_le_bytes(seed.expect("a digest has 32 bytes")),
             of: key_hash::<K>,
+            is_typed: true,
         }
+    }
+
+    /// Marks the hasher of a handle that does not know the key type. Typed handles that share its
+    /// table cannot compute its hashes.
+    pub(crate) const fn untyped(mut self) -> Self {
+        self.is_typed = false;
+        self
     }
 }
 
@@ -210,14 +220,17 @@ impl Table {
         K: Datum + Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
+        let matches = |item: &&Item| K::decode(item.key()).is_ok_and(|found| found.borrow() == key);
+        if !self.hasher.is_typed {
+            return self.iter().find(matches);
+        }
         let key_hash = hash(self.hasher.seed, key);
         let bucket = self.bucket(key_hash);
         let first = first(bucket, key_hash);
         let here = bucket[first..]
             .iter()
             .take_while(|slot| slot.key_hash == key_hash);
-        let mut here = here.map(|slot| &slot.item);
-        here.find(|item| K::decode(item.key()).is_ok_and(|found| found.borrow() == key))
+        here.map(|slot| &slot.item).find(matches)
     }
 
     fn key_hash(&self, key: &[u8]) -> u64 {

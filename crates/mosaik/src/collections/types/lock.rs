@@ -23,6 +23,8 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
+/// Stands for the types in a lock's description, and so is part of its identity.
+pub(in crate::collections) const DESCRIPTION: &str = "one holder";
 pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 /// The minimum lease duration. It is long enough for several renewal attempts.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
@@ -110,7 +112,7 @@ impl Lock {
             "two nodes can have the same lock",
         );
         let opening = Opening::new(store_id.into(), config);
-        let of = ("one holder".to_owned(), Schema::none());
+        let of = (DESCRIPTION.to_owned(), Schema::none());
         let shared = Replicated::open(network, Role::Writer, opening, of, Lease::default());
         Self {
             disposal: Disposal::new(network, &shared),

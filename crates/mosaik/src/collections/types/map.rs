@@ -33,6 +33,31 @@ use {
 const IMMEDIATE_RETRIES: u32 = 3;
 const CONFLICT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(32));
 
+/// Paces the retries of a compare-exchange that concurrent writes have defeated.
+pub(in crate::collections) struct Conflicts {
+    count: u32,
+    backoff: Backoff,
+}
+
+impl Default for Conflicts {
+    fn default() -> Self {
+        Self {
+            count: 0,
+            backoff: CONFLICT_BACKOFF,
+        }
+    }
+}
+
+impl Conflicts {
+    pub(in crate::collections) async fn pause(&mut self) {
+        if self.count < IMMEDIATE_RETRIES {
+            self.count += 1;
+        } else {
+            tokio::time::sleep(self.backoff.next_jittered()).await;
+        }
+    }
+}
+
 /// A replicated map.
 ///
 /// Reads are answered from this node's memory and never wait. Writes return when they are committed
@@ -309,7 +334,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     where
         F: FnMut(Option<V>) -> Option<V> + Send,
     {
-        let (mut conflicts, mut backoff) = (0u32, CONFLICT_BACKOFF);
+        let mut conflicts = Conflicts::default();
         loop {
             let (new, stored_key, exchange) = match self.prepare_update(&key, &mut change) {
                 Ok(prepared) => prepared,
@@ -320,8 +345,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
                 Ok(version) if version.applied() => return Ok(new),
                 Ok(_) if self.shared.is_fenced_out() => return Err(Error::Fenced(key)),
                 // Another write to the key has succeeded, so the map as a whole makes progress.
-                Ok(_) if conflicts < IMMEDIATE_RETRIES => conflicts += 1,
-                Ok(_) => tokio::time::sleep(backoff.next_jittered()).await,
+                Ok(_) => conflicts.pause().await,
                 Err(error) => return Err(error.map(|()| key)),
             }
         }

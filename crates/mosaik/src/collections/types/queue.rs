@@ -103,6 +103,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         }
     }
 
+    pub(in crate::collections) const fn of(shared: Replicated<Queue<P>>) -> Self {
+        Self {
+            shared,
+            types: PhantomData,
+        }
+    }
+
     /// Opens the queue as a reader.
     pub fn reader(
         network: &Network,

@@ -116,7 +116,7 @@ impl<P: OrderedKey> Queue<P> {
 
     /// Takes an entry out of the free ones.
     fn hold(&mut self, key: &[u8]) {
-        let rank = self.table.get(key).and_then(Self::rank);
+        let rank = self.table.get(key).and_then(|item| self.rank(item));
         let free = self.free.get_or_insert_with(|| self.order.clone());
         if let Some(rank) = rank {
             free.remove(&rank);
@@ -130,7 +130,7 @@ impl<P: OrderedKey> Queue<P> {
             return;
         }
         let item = self.table.get(key).cloned();
-        let rank = item.as_ref().and_then(Self::rank);
+        let rank = item.as_ref().and_then(|item| self.rank(item));
         if let (Some(free), Some(rank), Some(item)) = (&mut self.free, rank, item) {
             free.insert(rank, item);
         }

@@ -1,7 +1,7 @@
 //! Evicts entries from a full queue, and remembers them for the writer that caused it.
 
 use {
-    super::{End, LAST, Pushed, Queue, read},
+    super::{End, LAST, Pushed, Queue},
     crate::collections::{
         OrderedKey,
         state::{Cx, Item, Notes},
@@ -54,7 +54,7 @@ impl<P: OrderedKey> Queue<P> {
         if (self.table.len() as u64) < self.capacity || self.table.get(entry.key.0).is_some() {
             return;
         }
-        let priority = read::<P>(entry.priority.0);
+        let priority = (self.read)(entry.priority.0);
         if priority.is_none() || self.order.len() < self.table.len() {
             Self::report_unranked("eviction");
         }
