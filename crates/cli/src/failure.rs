@@ -7,8 +7,8 @@ use {
 
 /// An error message and an exit code.
 ///
-/// Codes: 0 done, 1 failed, 2 invalid arguments, 3 items lost, 124 timed out (as in `timeout(1)`),
-/// 130 interrupted.
+/// Codes: 0 done, 1 failed, 2 invalid arguments, 3 items or a lock lost, 4 a condition not met,
+/// 124 timed out (as in `timeout(1)`), 130 interrupted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     message: String,
@@ -35,6 +35,14 @@ impl Failure {
         Self {
             message: message.into(),
             code: 3,
+        }
+    }
+
+    /// Creates a failure for a condition that did not hold, such as that of a compare-and-set.
+    pub(crate) fn unmet(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            code: 4,
         }
     }
 

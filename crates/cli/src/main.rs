@@ -6,6 +6,7 @@
 
 mod admission;
 mod args;
+mod collection;
 mod commands;
 mod demo;
 mod failure;

@@ -41,6 +41,8 @@ use {
 static QUIET: AtomicBool = AtomicBool::new(false);
 /// Whether a full-screen view occupies the terminal that standard error goes to.
 static DRAWS: AtomicBool = AtomicBool::new(false);
+/// Whether a second signal ends the process.
+static EXITS_ON_SIGNAL: AtomicBool = AtomicBool::new(true);
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 /// The environment variable that stands in for `--relay-ca`.
 const RELAY_CA_ENV: &str = "MOSAIK_RELAY_CA";
@@ -60,9 +62,9 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
         return;
     }
     // Mute the warnings that gossip and QUIC log when a peer exits. Also mute the library's
-    // warnings about stalls and discarded writes, because `mosaik map` reports these itself.
+    // warnings about stalls, discarded writes and `min_voters`, because the commands have their own.
     let muted = "iroh_gossip=error,noq_proto=error,mosaik::groups::stall=error,\
-                 mosaik::collections::displaced=error";
+                 mosaik::collections::displaced=error,mosaik::collections::config=error";
     let default = if quiet { "error" } else { "warn" };
     let filter =
         std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_else(|_| format!("{default},{muted}"));
@@ -304,9 +306,16 @@ pub(crate) fn watch_signals(before_exit: fn()) {
         INTERRUPTED.send_replace(true);
         tokio::time::sleep(SIGNAL_DEBOUNCE).await;
         mosaik::shutdown_signal().await;
-        before_exit();
-        std::process::exit(130);
+        if EXITS_ON_SIGNAL.load(Ordering::Relaxed) {
+            before_exit();
+            std::process::exit(130);
+        }
     });
+}
+
+/// Keeps a second signal from ending the process, for a command that passes signals on to a child.
+pub(crate) fn keep_running_on_signals() {
+    EXITS_ON_SIGNAL.store(false, Ordering::Relaxed);
 }
 
 /// Resolves when the user or the system asks the process to end.

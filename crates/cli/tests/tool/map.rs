@@ -1,7 +1,7 @@
 //! Tests `mosaik map`.
 
 use {
-    crate::tool::Place,
+    crate::tool::{Place, open},
     serde_json::Value,
     std::{
         fs, io,
@@ -14,22 +14,40 @@ use {
 };
 
 /// Runs command lines in a temporary directory. `MAP` expands to the network and map arguments.
-struct Shell(Place);
+pub(crate) struct Shell(pub(crate) Place);
 
 impl Shell {
-    fn start(&self, line: &str) -> Process {
+    /// Splits `line` at spaces, except that everything after ` | ` is one argument.
+    pub(crate) fn command(&self, line: &str) -> Command {
         let line = line.replace("MAP", "-n shop prices");
-        let args: Vec<_> = line.split(' ').collect();
-        Process::start(self.0.command(&args).current_dir(self.0.file("")))
+        let mut parts = line.splitn(2, " | ");
+        let words = parts.next().unwrap_or_default().split(' ');
+        let mut command = self.0.command(&words.chain(parts).collect::<Vec<_>>());
+        command.current_dir(self.0.file(""));
+        command
     }
 
-    fn output(&self, line: &str) -> Vec<String> {
+    pub(crate) fn start(&self, line: &str) -> Process {
+        Process::start(&mut self.command(line))
+    }
+
+    /// Runs the tool with `input` on its standard input, and returns it when it has exited with `code`.
+    pub(crate) fn feed(&self, line: &str, input: impl AsRef<[u8]>, code: i32) -> Process {
+        let path = self.0.file("input");
+        fs::write(&path, input).expect("a file");
+        let mut tool = Process::start(self.command(line).stdin(open(&path)));
+        let status = tool.wait(seconds(60));
+        assert_eq!(status.code(), Some(code), "{line}: {:#?}", tool.said());
+        tool
+    }
+
+    pub(crate) fn output(&self, line: &str) -> Vec<String> {
         let mut tool = self.start(line);
         tool.succeed(seconds(60));
         tool.lines()
     }
 
-    fn fails(&self, line: &str, code: i32, text: &str) {
+    pub(crate) fn fails(&self, line: &str, code: i32, text: &str) {
         let mut tool = self.start(line);
         assert_eq!(
             tool.wait(seconds(60)).code(),
@@ -84,11 +102,11 @@ impl Shell {
     }
 }
 
-fn says(tool: &Process, text: &str) -> String {
+pub(crate) fn says(tool: &Process, text: &str) -> String {
     tool.wait_said(text, |line| line.contains(text).then(|| line.to_owned()))
 }
 
-fn stop(mut tool: Process) {
+pub(crate) fn stop(mut tool: Process) {
     tool.terminate();
     tool.succeed(seconds(30));
 }
@@ -359,4 +377,69 @@ fn adding_min_keepers_later_names_the_stored_map_and_its_settings() {
     );
     shell.output("map delete MAP --yes");
     assert!(shell.output("map ls MAP").is_empty());
+}
+
+#[test]
+fn conditional_writes_and_additions_are_atomic() {
+    let shell = Shell(Place::new());
+    let _keeper = shell.keeper("MAP");
+    let race = |line: &dyn Fn(u32) -> String| {
+        let tools: Vec<_> = (1..=4).map(|n| shell.start(&line(n))).collect();
+        let end = |mut tool: Process| (tool.wait(seconds(60)).code(), tool.lines().concat());
+        let mut outcomes: Vec<_> = tools.into_iter().map(end).collect();
+        outcomes.sort();
+        outcomes.into_iter().unzip::<_, _, Vec<_>, Vec<_>>()
+    };
+    let (codes, _) = race(&|n| format!("map set MAP owner {n} --if-absent"));
+    assert_eq!(codes, [0, 4, 4, 4].map(Some));
+    let (_, sums) = race(&|_| "map add MAP visits".to_owned());
+    assert_eq!(sums, ["1", "2", "3", "4"]);
+    assert_eq!(shell.output("map add MAP visits -4.5"), ["-0.5"]);
+    shell.output("map set MAP most 18446744073709551615");
+    shell.fails("map add MAP most", 1, "overflows");
+
+    shell.output(r#"map set MAP cart {"a":1,"b":[2]}"#);
+    shell.fails("map add MAP cart", 1, "is not a number");
+    shell.fails(
+        r#"map rm MAP cart --if-value {"a":1}"#,
+        4,
+        r#"{"a":1,"b":[2]}"#,
+    );
+    let watcher = shell.start("map watch MAP --prefix ca");
+    watcher.wait_lines(1);
+    shell.output(r#"map set MAP cart 7 --ttl 100ms --if-value {"b":[2],"a":1}"#);
+    assert_eq!(watcher.wait_lines(3)[1..], ["set\tcart\t7", "rm\tcart"]);
+}
+
+#[test]
+fn values_come_from_standard_input_and_listings_load_back() {
+    let shell = Shell(Place::new());
+    let _keeper = shell.keeper("MAP");
+    let utf16 = "\u{feff}{\"z\": 1.0, \"a\": 1e21}\r\n".encode_utf16();
+    let utf16: Vec<_> = utf16.flat_map(u16::to_le_bytes).collect();
+    shell.feed("map set MAP app/json --json", utf16, 0);
+    shell.feed("map set MAP app/a\tb", "two\nlines\n", 0);
+    says(&shell.feed("map set MAP empty", "", 2), "input is empty");
+    for broken in [r#"{"a":1"#, "{a: 1}", "{“a”: 1}", "'[1]'"] {
+        shell.fails(&format!("map set MAP x --json | {broken}"), 2, "not JSON");
+    }
+    shell.fails("map set MAP other | {a: 1}", 0, "looks like JSON");
+
+    let listing = shell.output("map ls MAP --prefix app/");
+    let json = serde_json::json!({"a": 1e21, "z": 1.0});
+    let expected = [
+        "\"app/a\\tb\"\t\"two\\nlines\"",
+        &format!("app/json\t{json}"),
+    ];
+    assert_eq!(listing, expected);
+    assert_eq!(shell.output("map rm MAP --prefix app/"), ["2"]);
+    let refused = shell.feed("map load MAP", "fine\t1\nno tab\n", 2);
+    says(&refused, "line 2");
+    shell.feed(
+        "map load MAP",
+        format!("\u{feff}{}\r\n\r\n", listing.join("\r\n")),
+        0,
+    );
+    let all = shell.output("map ls MAP");
+    assert_eq!(all, [expected[0], expected[1], "other\t\"{a: 1}\""]);
 }

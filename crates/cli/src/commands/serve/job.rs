@@ -1,52 +1,144 @@
 //! [`Job`]: a running command, together with the processes that it starts.
 
 use {
+    super::watchdog::Watchdog,
+    crate::{admission::PRIVATE_VARIABLES, failure::Failure, session::complain},
+    core::time::Duration,
     std::{
         collections::BTreeSet,
+        ffi::OsString,
+        fs::File,
         io,
-        process::{Output, Stdio},
+        process::{ExitStatus, Output, Stdio},
         sync::{Mutex, MutexGuard, PoisonError},
     },
     tokio::{
         io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-        process::{Child, Command},
+        process::{Child, ChildStdin, Command},
     },
 };
 
 /// The process ids of the running jobs.
 static RUNNING: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
 
-/// A command in a process group of its own. Dropping it before it has finished kills it and its
-/// descendants.
-///
-/// The separate group also keeps Ctrl-C in the terminal from reaching the command, so that it can
-/// finish while the handler drains.
-pub(super) struct Job {
+/// Returns the command for a program and its arguments.
+pub(crate) fn command(line: &[OsString]) -> Command {
+    let (program, args) = line.split_first().expect("clap requires a command");
+    let mut command = Command::new(program);
+    command.args(args);
+    for name in PRIVATE_VARIABLES {
+        command.env_remove(name);
+    }
+    command
+}
+
+/// Puts a command in a process group of its own. That keeps Ctrl-C in the terminal from reaching it,
+/// so that it can finish while the tool drains.
+pub(crate) fn detach(command: &mut Command) {
+    system::detach(command);
+}
+
+/// Returns how long a command gets to exit when its lease is lost. The holder of a lease learns of
+/// that a quarter of the lease before anyone else can get it.
+pub(crate) fn grace(lease: Duration) -> Duration {
+    (lease / 8).min(Duration::from_secs(2))
+}
+
+/// A running command. Dropping it before it has finished kills it and its descendants.
+pub(crate) struct Job {
     child: Child,
     id: u32,
+    watchdog: Option<Watchdog>,
 }
 
 impl Job {
+    /// Starts a [detached](detach) command whose input and output are pipes.
     pub(super) fn start(command: &mut Command) -> io::Result<Self> {
-        system::detach(command);
+        detach(command);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let command = command.stderr(Stdio::piped()).kill_on_drop(true);
+        Self::spawn(command.stderr(Stdio::piped()))
+    }
+
+    /// Starts a command that must not outlive this process. If this process dies, the locked file
+    /// `held` stays locked until the command is dead too.
+    pub(crate) fn start_watched(
+        command: &mut Command,
+        held: Option<&File>,
+    ) -> Result<Self, Failure> {
+        let watchdog = cfg!(unix).then(|| Watchdog::start(held)).transpose();
+        let mut job = Self::spawn(command).map_err(|error| {
+            let program = command.as_std().get_program().display();
+            Failure::new(format!("cannot run {program}: {error}"))
+        })?;
+        let watch = |mut watchdog: Watchdog| watchdog.watch(job.id).map(|()| watchdog);
+        match watchdog.and_then(|watchdog| watchdog.map(watch).transpose()) {
+            Ok(watchdog) => job.watchdog = watchdog,
+            Err(error) => complain(format_args!(
+                "warning: the command will go on running if this process is killed: /bin/sh: {error}"
+            )),
+        }
+        Ok(job)
+    }
+
+    fn spawn(command: &mut Command) -> io::Result<Self> {
         // Lock first, so that `kill_all` cannot miss a job that has just started.
         let mut running = running();
-        let child = command.spawn()?;
+        let child = command.kill_on_drop(true).spawn()?;
         let id = child.id().expect("the child has not been waited for");
         running.insert(id);
-        Ok(Self { child, id })
+        Ok(Self {
+            child,
+            id,
+            watchdog: None,
+        })
+    }
+
+    pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.child.wait().await
+    }
+
+    /// Writes `input` to the command, and waits until it has exited.
+    pub(crate) async fn feed(&mut self, input: &[u8]) -> io::Result<ExitStatus> {
+        let stdin = self.child.stdin.take();
+        // A background process of the command may hold the pipe open without reading it.
+        tokio::select! {
+            () = write(stdin, input) => self.wait().await,
+            status = self.wait() => status,
+        }
+    }
+
+    /// Sends a signal to the command alone.
+    #[cfg(unix)]
+    pub(crate) fn signal(&self, signal: rustix::process::Signal) {
+        system::Tree::alone(self.id).signal(signal);
+    }
+
+    /// Sends a signal to the command and its descendants.
+    #[cfg(unix)]
+    pub(crate) fn signal_all(&self, signal: rustix::process::Signal) {
+        system::Tree::of(self.id).signal(signal);
+    }
+
+    /// Asks the command and its descendants to exit, and kills them after `grace`.
+    pub(crate) async fn stop(self, grace: Duration) {
+        #[cfg(unix)]
+        {
+            // List them first, because a process whose parent has exited cannot be traced.
+            let tree = system::Tree::of(self.id);
+            tree.signal(rustix::process::Signal::TERM);
+            tokio::time::sleep(grace).await;
+            drop(self);
+            tree.signal(rustix::process::Signal::KILL);
+        }
+        #[cfg(not(unix))]
+        drop((self, grace));
     }
 
     /// Writes `input` to the command, and waits until it has closed its output and exited.
     pub(super) async fn finish(mut self, input: &[u8]) -> io::Result<Output> {
         let stdin = self.child.stdin.take();
         let write = async {
-            if let Some(mut stdin) = stdin {
-                // The command may exit without reading its input.
-                let _ = stdin.write_all(input).await;
-            }
+            write(stdin, input).await;
             Ok(())
         };
         let (stdout, stderr) = (self.child.stdout.take(), self.child.stderr.take());
@@ -68,6 +160,9 @@ impl Drop for Job {
             system::kill(self.id);
         }
         running().remove(&self.id);
+        if let Some(watchdog) = self.watchdog.take() {
+            watchdog.dismiss();
+        }
     }
 }
 
@@ -81,6 +176,13 @@ pub(crate) fn kill_all() {
 
 fn running() -> MutexGuard<'static, BTreeSet<u32>> {
     RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn write(pipe: Option<ChildStdin>, input: &[u8]) {
+    if let Some(mut pipe) = pipe {
+        // The command may exit without reading its input.
+        let _ = pipe.write_all(input).await;
+    }
 }
 
 async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
@@ -97,7 +199,7 @@ mod system {
         crate::session::complain,
         rustix::{
             io::Errno,
-            process::{Pid, Signal, kill_process_group},
+            process::{Pid, Signal, getpgid, kill_process, kill_process_group},
         },
         std::{collections::BTreeSet, fs},
         tokio::process::Command,
@@ -107,22 +209,8 @@ mod system {
         command.process_group(0);
     }
 
-    /// Kills the process group that `leader` leads, and the groups that its descendants have
-    /// created, as `timeout(1)` and `setsid(1)` do.
     pub(super) fn kill(leader: u32) {
-        for group in groups(leader, &processes()) {
-            let Some(pid) = Pid::from_raw(group.cast_signed()) else {
-                continue;
-            };
-            match kill_process_group(pid, Signal::KILL) {
-                Ok(()) | Err(Errno::SRCH) => {}
-                // macOS reports this for a group whose processes have all exited.
-                Err(Errno::PERM) if cfg!(target_vendor = "apple") => {}
-                Err(error) => complain(format_args!(
-                    "cannot end process group {group} of a cancelled command: {error}"
-                )),
-            }
-        }
+        Tree::of(leader).signal(Signal::KILL);
     }
 
     struct Process {
@@ -131,21 +219,66 @@ mod system {
         group: u32,
     }
 
-    /// Returns `leader`'s group, and the groups that descendants of its members lead.
-    fn groups(leader: u32, processes: &[Process]) -> BTreeSet<u32> {
-        let (mut groups, mut members) = (BTreeSet::from([leader]), BTreeSet::from([leader]));
-        loop {
-            let before = (groups.len(), members.len());
-            for process in processes {
-                if groups.contains(&process.group) || members.contains(&process.parent) {
-                    members.insert(process.id);
-                    if process.group == process.id {
-                        groups.insert(process.group);
+    /// A command and its descendants.
+    pub(super) struct Tree {
+        /// The process groups that they lead, as the command does if it is detached, and as
+        /// `timeout(1)` and `setsid(1)` do.
+        groups: BTreeSet<u32>,
+        /// Those that are in none of `groups`.
+        others: BTreeSet<u32>,
+    }
+
+    impl Tree {
+        pub(super) fn alone(command: u32) -> Self {
+            Self {
+                groups: BTreeSet::new(),
+                others: BTreeSet::from([command]),
+            }
+        }
+
+        pub(super) fn of(command: u32) -> Self {
+            let processes = processes();
+            let (mut groups, mut members) = (BTreeSet::from([command]), BTreeSet::from([command]));
+            loop {
+                let before = (groups.len(), members.len());
+                for process in &processes {
+                    if groups.contains(&process.group) || members.contains(&process.parent) {
+                        members.insert(process.id);
+                        if process.group == process.id {
+                            groups.insert(process.group);
+                        }
                     }
                 }
+                if before == (groups.len(), members.len()) {
+                    break;
+                }
             }
-            if before == (groups.len(), members.len()) {
-                return groups;
+            // Each process must get a signal only once.
+            members.retain(|id| {
+                let group = getpgid(Pid::from_raw(id.cast_signed()));
+                group.is_ok_and(|group| !groups.contains(&group.as_raw_pid().cast_unsigned()))
+            });
+            Self {
+                groups,
+                others: members,
+            }
+        }
+
+        pub(super) fn signal(&self, signal: Signal) {
+            let pid = |id: &u32| Pid::from_raw(id.cast_signed());
+            let groups = self.groups.iter().filter_map(pid);
+            let groups = groups.map(|id| (id, kill_process_group(id, signal)));
+            let others = self.others.iter().filter_map(pid);
+            for (id, sent) in groups.chain(others.map(|id| (id, kill_process(id, signal)))) {
+                match sent {
+                    Ok(()) | Err(Errno::SRCH) => {}
+                    // macOS reports this for a group whose processes have all exited.
+                    Err(Errno::PERM) if cfg!(target_vendor = "apple") => {}
+                    Err(error) => complain(format_args!(
+                        "cannot signal process {} of a command: {error}",
+                        id.as_raw_pid()
+                    )),
+                }
             }
         }
     }

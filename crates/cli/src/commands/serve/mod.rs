@@ -1,12 +1,13 @@
 //! `mosaik serve`: serves a function by running a command for each call.
 
-mod job;
-mod program;
+pub(crate) mod job;
+pub(crate) mod program;
+mod watchdog;
 
 pub(crate) use job::kill_all;
 use {
     crate::{
-        admission::{FunctionTickets, PRIVATE_VARIABLES},
+        admission::FunctionTickets,
         args::NetworkArgs,
         failure::Failure,
         names,
@@ -17,7 +18,6 @@ use {
     job::Job,
     mosaik::{CallContext, FunctionId, functions::FunctionDef},
     std::{ffi::OsString, process::Output, sync::Arc},
-    tokio::process::Command,
 };
 
 /// How long calls in progress may take at shutdown to finish and deliver their answers.
@@ -60,9 +60,7 @@ fn definition(function: &str) -> FunctionDef<String, String, String> {
 /// Serves calls until interrupted.
 pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     session::warn_odd_names([args.function.as_str()]);
-    if let Some(program) = args.command.first() {
-        program::check(program).map_err(|why| Failure::usage(format!("cannot run {why}")))?;
-    }
+    program::check_command(&args.command)?;
     let network = args.network.join().await?;
     let command = Arc::new(args.command);
     let mut handler = network.functions().handler_of(definition(&args.function));
@@ -100,17 +98,9 @@ async fn answer(
     request: String,
     context: &CallContext,
 ) -> Result<String, String> {
-    let Some((program, args)) = command.split_first() else {
-        return Err("no command given".to_owned());
-    };
-    let failed = |error| format!("{}: {error}", program.display());
-    let mut command = Command::new(program);
-    command
-        .args(args)
-        .env("MOSAIK_CALLER", context.caller().id().to_string());
-    for name in PRIVATE_VARIABLES {
-        command.env_remove(name);
-    }
+    let failed = |error| format!("{}: {error}", command[0].display());
+    let mut command = job::command(command);
+    command.env("MOSAIK_CALLER", context.caller().id().to_string());
     let job = Job::start(&mut command).map_err(failed)?;
     let Output {
         status,

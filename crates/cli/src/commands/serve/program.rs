@@ -1,19 +1,28 @@
 //! Checks at startup that a program can be run, so that a typing error does not become a handler
 //! that fails every call.
 
-use std::{
-    env,
-    ffi::OsStr,
-    fs::{self, File},
-    io::Read,
-    path::{self, Path, PathBuf},
+use {
+    crate::failure::Failure,
+    std::{
+        env,
+        ffi::{OsStr, OsString},
+        fs::{self, File},
+        io::Read,
+        path::{self, Path, PathBuf},
+    },
 };
 
 /// The most that Linux reads of a script's first line.
 const SHEBANG_BYTES: u64 = 256;
 
+/// Checks the program of a command line.
+pub(crate) fn check_command(command: &[OsString]) -> Result<(), Failure> {
+    let checked = command.first().map_or(Ok(()), |program| check(program));
+    checked.map_err(|why| Failure::usage(format!("cannot run {why}")))
+}
+
 /// Looks `program` up as the system will for each call. The error says why it cannot be run.
-pub(super) fn check(program: &OsStr) -> Result<(), String> {
+fn check(program: &OsStr) -> Result<(), String> {
     let name = program.to_string_lossy();
     let is_path = name.contains(path::is_separator);
     let directories = if is_path {

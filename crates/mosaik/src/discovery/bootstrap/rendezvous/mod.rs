@@ -28,9 +28,9 @@ mod watch;
 #[cfg(unix)]
 pub(crate) use directory::control_directories;
 #[cfg(unix)]
-pub use directory::runtime_directories;
-#[cfg(unix)]
 pub(in crate::discovery) use directory::networks;
+#[cfg(unix)]
+pub use directory::runtime_directories;
 #[cfg(all(test, unix))]
 pub(in crate::discovery) use directory::tests::Scratch;
 #[cfg(unix)]
