@@ -12,6 +12,7 @@ use {
             snapshot::{Command, encode},
         },
         ticking::Ticker,
+        type_names,
     },
     crate::{
         groups::{
@@ -22,7 +23,7 @@ use {
         transport::tasks::Tasks,
     },
     core::{fmt, future::Future, time::Duration},
-    mosaik_primitives::{Digest, UniqueId},
+    mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape},
     std::sync::Arc,
 };
 
@@ -41,6 +42,7 @@ pub(super) struct Opening {
     pub(super) config: CollectionConfig,
     pub(super) secret: Digest,
     name: Option<Arc<str>>,
+    types: [String; 2],
 }
 
 impl Opening {
@@ -54,7 +56,19 @@ impl Opening {
             config,
             secret,
             name: store.name(),
+            types: Default::default(),
         }
+    }
+
+    /// Lets reports show the key and value types, so that tools can write the first entry.
+    pub(super) fn reporting(mut self, key: Option<&Shape>, value: Option<&Shape>) -> Self {
+        self.types = [key, value].map(|shape| shape.and_then(type_names::full).unwrap_or_default());
+        self
+    }
+
+    /// Like [`Opening::reporting`], for Rust types.
+    pub(super) fn reporting_types<K: Datum, V: Datum>(self) -> Self {
+        self.reporting(Shape::of::<K>().as_deref(), Shape::of::<V>().as_deref())
     }
 }
 
@@ -113,6 +127,7 @@ impl<S: State> Replicated<S> {
             config,
             secret,
             name,
+            types,
         } = opening;
         let difference = config.sync.difference();
         let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
@@ -142,7 +157,7 @@ impl<S: State> Replicated<S> {
         let builder = groups
             .with_key(GroupKey::new(secret))
             .with_name(name.as_deref().unwrap_or_default())
-            .with_kind(&description)
+            .with_kind(&description, types)
             .with_state_machine(machine)
             .with_consensus_config(config.consensus)
             .with_view(Arc::clone(&store) as _);

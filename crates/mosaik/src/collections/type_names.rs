@@ -9,6 +9,15 @@ use {
     mosaik_primitives::ShortFmtExt,
 };
 
+/// Reports are sent every second, so they omit longer types.
+const MAX_FULL_BYTES: usize = 8 << 10;
+
+/// Returns the whole text of a shape, if its outline omits something.
+pub(super) fn full(shape: &Shape) -> Option<String> {
+    let text = (!shape.is_outlined()).then(|| shape.to_text())?;
+    (text != shape.outline() && text.len() <= MAX_FULL_BYTES).then_some(text)
+}
+
 /// Returns a rough outline of the structure of `V`, or its type name if the structure is unknown.
 pub(super) fn rough<V: Datum>() -> String {
     Shape::of::<V>().map_or_else(|| type_name::<V>().to_owned(), |shape| shape.outline())

@@ -35,6 +35,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     view: Option<View>,
     name: Option<Arc<str>>,
     kind: Option<Arc<str>>,
+    types: [String; 2],
 }
 
 impl<S, M> fmt::Debug for GroupBuilder<'_, S, M> {
@@ -60,6 +61,7 @@ impl<'g> GroupBuilder<'g> {
             view: None,
             name: None,
             kind: None,
+            types: Default::default(),
         }
     }
 
@@ -80,6 +82,7 @@ impl<'g> GroupBuilder<'g> {
             view: None,
             name: self.name,
             kind: self.kind,
+            types: self.types,
         }
     }
 
@@ -132,6 +135,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             view: self.view,
             name: self.name,
             kind: self.kind,
+            types: self.types,
         }
     }
 }
@@ -170,9 +174,10 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
-    /// Tells reports which collection the group holds.
-    pub(crate) fn with_kind(mut self, kind: &str) -> Self {
+    /// Tells reports which collection the group holds, and its key and value types.
+    pub(crate) fn with_kind(mut self, kind: &str, types: [String; 2]) -> Self {
         self.kind = Some(kind.into());
+        self.types = types;
         self
     }
 
@@ -198,7 +203,8 @@ where
     pub fn join(self) -> Group<M> {
         let config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
             .with_writers(self.writers)
-            .with_labels(self.name, self.kind);
+            .with_labels(self.name, self.kind)
+            .with_types(self.types);
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)
     }

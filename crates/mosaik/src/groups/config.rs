@@ -114,6 +114,8 @@ pub struct GroupConfig {
     /// What reports call the group, and what kind of group it is. Not part of its id.
     name: Arc<str>,
     kind: Arc<str>,
+    /// The key and value types of a collection, for reports.
+    types: [String; 2],
 }
 
 impl GroupConfig {
@@ -141,6 +143,7 @@ impl GroupConfig {
             durability: Durability::Memory,
             name: core::any::type_name::<M>().into(),
             kind: "group".into(),
+            types: Default::default(),
         };
         config.id = config.id_with(&config.consensus);
         config
@@ -150,6 +153,15 @@ impl GroupConfig {
         self.name = name.unwrap_or(self.name);
         self.kind = kind.unwrap_or(self.kind);
         self
+    }
+
+    pub(super) fn with_types(mut self, types: [String; 2]) -> Self {
+        self.types = types;
+        self
+    }
+
+    pub(crate) const fn types(&self) -> &[String; 2] {
+        &self.types
     }
 
     pub(crate) fn subject(&self) -> Subject {

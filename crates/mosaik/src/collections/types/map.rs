@@ -94,7 +94,7 @@ handle!(Map [K: Key, V: Value] [K, V] (K, V));
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
-        let opening = Opening::new(store, config);
+        let opening = Opening::new(store, config).reporting_types::<K, V>();
         let empty = Keyed::new(KeyHasher::of::<K>(&opening.secret));
         let of = format!(
             "{} to {}",

@@ -89,7 +89,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
     fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
-        let opening = Opening::new(store, config);
+        let opening = Opening::new(store, config).reporting_types::<K, V>();
         let empty = Queue::new(KeyHasher::of::<K>(&opening.secret), CAP);
         let (priority, key) = (type_names::exact::<P>(), type_names::exact::<K>());
         let room = match CAP {

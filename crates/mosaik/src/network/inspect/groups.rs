@@ -28,7 +28,12 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         let overview = GroupOverview::joined(&group, &local);
         let status = group.shared.status.lock().clone();
         let (kind, subject) = (group.config.kind(), group.config.subject());
-        report.groups.push(describe(&overview, kind, &subject));
+        let [key_type, value_type] = group.config.types().clone();
+        report.groups.push(GroupReport {
+            key_type,
+            value_type,
+            ..describe(&overview, kind, &subject)
+        });
         report
             .problems
             .extend(diagnose(&overview, &subject, &status));
@@ -63,6 +68,8 @@ pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> 
     GroupReport {
         group: subject.clone(),
         kind: kind.to_owned(),
+        key_type: String::new(),
+        value_type: String::new(),
         role: group.role.clone(),
         leader: group.leader,
         can_lose: group.can_lose.filter(|_| group.stall.is_none()),

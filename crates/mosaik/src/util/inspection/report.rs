@@ -186,6 +186,11 @@ reports! {
         pub group: Subject,
         /// `group`, or the kind and types of a collection.
         pub kind: String,
+        /// The key type of a map or queue as the text of a [`Shape`](crate::dynamic::Shape), if it
+        /// has fields or variants, which `kind` omits. Otherwise empty.
+        pub key_type: String,
+        /// The value type, like `key_type`.
+        pub value_type: String,
         /// This member's role, as one word.
         pub role: String,
         /// The leader, if this member knows one.
