@@ -2,15 +2,15 @@
 
 use {
     crate::{
-        admission::FunctionTickets,
+        admission::{FunctionTickets, refusal},
         args::{NetworkArgs, TimeoutArgs},
         failure::Failure,
         io::json::{self, TypeArgs},
         names,
-        session::{self, interrupted, meanwhile},
+        session::{self, interrupted, meanwhile, say},
     },
     clap::Args,
-    core::time::Duration,
+    core::{convert::Infallible, time::Duration},
     mosaik::{
         Network,
         dynamic::{Node, Shape, Value},
@@ -27,6 +27,7 @@ use {
 /// The practically infinite timeout that applies without `--timeout`.
 const NO_TIMEOUT: Duration = Duration::from_secs(1 << 30);
 
+const MISMATCH_POLL: Duration = Duration::from_millis(250);
 const TICKET_FLAGS: &str = "state the handler's requirements with --require-ticket, \
      --require-caller-ticket or --require-handler-ticket, and present a ticket with --ticket";
 
@@ -127,8 +128,11 @@ impl Function<'_> {
 
     async fn run(&self, request: &str) -> Result<(), Failure> {
         let asking = self.caller(Shapes::default());
-        let shapes = meanwhile(asking.handler_shapes(), "waiting for an answer").await;
-        let shapes = shapes.map_err(|error| failure(error, false))?;
+        let shapes = tokio::select! {
+            shapes = meanwhile(asking.handler_shapes(), "waiting for an answer") => shapes,
+            never = name_ticket_flags(&asking) => match never {},
+        };
+        let shapes = shapes.map_err(|error| self.failure(error, false))?;
         let TypeArgs { json, shape } = &self.args.typing;
         if self.args.show_types {
             return show_types(shapes);
@@ -195,7 +199,7 @@ impl Function<'_> {
             if error.is_type_mismatch() {
                 return Failed::Mismatch;
             }
-            Failed::Other(failure(error, call.prints_text))
+            Failed::Other(self.failure(error, call.prints_text))
         };
         let put = |answer| print(&shown(answer, call.prints_text)).map_err(Failed::Other);
         let caller = self.caller(call.shapes.clone());
@@ -209,6 +213,29 @@ impl Function<'_> {
             put(answer.map_err(failed)?)?;
         }
         Ok(())
+    }
+
+    fn failure(&self, error: CallError<Value>, prints_text: bool) -> Failure {
+        match error {
+            CallError::Application(Value::Unit) => Failure::new("the function returned an error"),
+            CallError::Application(error) => Failure::new(shown(error, prints_text)),
+            // The library retries unreachable handlers until the deadline, so `Unavailable` and
+            // `Transport` also mean that the call timed out.
+            CallError::Timeout | CallError::Unavailable | CallError::Transport(_) => {
+                Failure::timeout(error.to_string())
+            }
+            CallError::Rejected(ref close) if error.is_ticket_mismatch() => {
+                Failure::timeout(String::from_utf8_lossy(&close.reason))
+            }
+            CallError::Rejected(ref close)
+                if close.reason == "NotAllowed"
+                    && self.args.tickets.of_callers().next().is_some() =>
+            {
+                let has_tickets = !self.args.network.admission.ticket_files().is_empty();
+                Failure::new(format!("{error}: the handler {}", refusal(has_tickets)))
+            }
+            other => Failure::new(other.to_string()),
+        }
     }
 }
 
@@ -226,6 +253,15 @@ impl Failed {
             Self::Other(failure) => failure,
         }
     }
+}
+
+/// Follows the library's warning about other ticket requirements with the flags that state them.
+async fn name_ticket_flags(caller: &Caller<Value, Value, Value>) -> Infallible {
+    while caller.ticket_mismatch().is_none() {
+        tokio::time::sleep(MISMATCH_POLL).await;
+    }
+    say!("{TICKET_FLAGS}");
+    std::future::pending().await
 }
 
 fn anything() -> Shapes {
@@ -269,21 +305,4 @@ fn print(answer: &str) -> Result<(), Failure> {
         out.write_all(b"\n")?;
     }
     Ok(out.flush()?)
-}
-
-fn failure(error: CallError<Value>, prints_text: bool) -> Failure {
-    match error {
-        CallError::Application(Value::Unit) => Failure::new("the function returned an error"),
-        CallError::Application(error) => Failure::new(shown(error, prints_text)),
-        // The library retries unreachable handlers until the deadline, so `Unavailable` and
-        // `Transport` also mean that the call timed out.
-        CallError::Timeout | CallError::Unavailable | CallError::Transport(_) => {
-            Failure::timeout(error.to_string())
-        }
-        CallError::Rejected(ref close) if error.is_ticket_mismatch() => {
-            let difference = String::from_utf8_lossy(&close.reason);
-            Failure::timeout(format!("{difference}\n{TICKET_FLAGS}"))
-        }
-        other => Failure::new(other.to_string()),
-    }
 }

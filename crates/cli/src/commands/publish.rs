@@ -43,6 +43,10 @@ use {
 /// The producer also limits the total size of these items.
 const BUFFER: usize = 100_000;
 
+/// A program whose type is self-describing passes the type check, and leaves at the first text.
+const JSON_AS_TEXT: &str = "a subscriber left early; if it is a program that could not decode the \
+     lines as text, pass --json";
+
 pub(crate) const HELP: &str = "\
 Everyone who subscribed before the start receives all items from the first one on. The slowest
 subscriber sets the pace, so a connected subscriber loses nothing. At the end of the input,
@@ -283,6 +287,10 @@ async fn publish<I: Datum>(
         () = interrupted() => return Err(Failure::interrupted()),
     };
     say!("published {sent}");
+    let has_left = delivered.map_or(true, |delivered| delivered.left > 0);
+    if has_left && sent.has_json_as_text.get() {
+        say!("{JSON_AS_TEXT}");
+    }
     delivered.map_err(|undelivered| Failure::lost(undelivered.to_string()))?;
     match sent.refused.get() {
         0 => Ok(()),
@@ -297,6 +305,8 @@ struct Sent {
     bytes: Cell<u64>,
     /// The number of lines that did not fit the stream's type.
     refused: Cell<u64>,
+    /// Whether the first line looked like a JSON object and was sent as text.
+    has_json_as_text: Cell<bool>,
 }
 
 impl Display for Sent {
@@ -324,6 +334,10 @@ async fn send<I: Datum>(
             for bytes in batch {
                 let size = bytes.len() as u64;
                 line += 1;
+                if line == 1 && bytes.starts_with(b"{") {
+                    let is_text = producer.shape().is_none_or(|shape| json::is_text(shape));
+                    sent.has_json_as_text.set(is_text);
+                }
                 match item(producer, bytes) {
                     Ok(Some(item)) => producer.feed(item).await?,
                     Ok(None) => continue,

@@ -203,6 +203,9 @@ fn call_says_that_a_handler_requires_tickets() {
     waiting.wait_said("the difference", |line| {
         line.contains(difference).then_some(())
     });
+    waiting.wait_said("the flag", |line| {
+        line.contains("--require-caller-ticket").then_some(())
+    });
     let timeout = format!("--timeout={}ms", seconds(3).as_millis());
     let (status, _, tool) = ended(place.run(&[&args[..], &["-q", &timeout]].concat()));
     let said = tool.said().join("\n");

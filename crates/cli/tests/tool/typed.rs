@@ -173,6 +173,9 @@ async fn call_uses_the_types_of_the_handler() {
     assert!(types.contains("\nresponse: { price: u64 }\n"), "{types}");
     assert_eq!(runs.load(Ordering::Relaxed), 2);
 
+    // A handler that does not tell its shapes is called like this, with field names.
+    let unchecked = answer(&["total", "--type=anything"], &cash_json(8));
+    assert_eq!(unchecked, r#"{"price":8}"#);
     assert_eq!(answer(&["count"], ""), "1\n2");
     let stop = answer(&["stop", r#"{"kind":"Stop","after":3}"#], "");
     assert_eq!(stop, r#""Stop { after: 3 }""#);
@@ -236,6 +239,8 @@ async fn pub_sends_json_to_subscribers_that_read_anything() {
     let program = Program::new().await;
     let mut commands = program.consumer::<Command>(Criteria::default());
     let input = "stop\n{\"after\":3,\"kind\":\"Stop\"}\n";
+    let (code, _, said) = program.run(&["pub", "orders"], &input[5..]);
+    assert!(said.contains("pass --json"), "{code}: {said}");
     let (code, _, said) = program.run(&["pub", "orders", "--json"], input);
     assert!(code == 1 && said.contains("line 1: invalid JSON"), "{said}");
     assert_eq!(

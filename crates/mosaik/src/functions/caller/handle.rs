@@ -56,6 +56,12 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self.when
     }
 
+    /// While there is no handler, returns how the ticket requirements of a running one differ from
+    /// this caller's, if they do.
+    pub fn ticket_mismatch(&self) -> Option<String> {
+        self.pool.mismatch.lock().clone()
+    }
+
     /// The settings of the caller.
     pub fn config(&self) -> &super::Config {
         &self.pool.settings.config
