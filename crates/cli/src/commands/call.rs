@@ -151,11 +151,11 @@ impl Function<'_> {
             }
         }
         let call = self.call(&self.prepare(request, anything())?).await;
-        call.map_err(|failed| {
-            failed.with_hint(
-                "its version of mosaik does not tell its types, so pass the request's with --type",
-            )
-        })
+        let hint = match shape {
+            Some(_) => "its type differs from --type",
+            None => "its version of mosaik does not tell its types; --type checks the request",
+        };
+        call.map_err(|failed| failed.with_hint(hint))
     }
 
     /// Converts the request for a handler with these shapes. Unknown shapes count as text.

@@ -11,7 +11,7 @@ use {
 /// Decodes hex digits, two for each byte.
 pub(super) fn hex(text: &str) -> Option<Vec<u8>> {
     let digit = |digit: &u8| char::from(*digit).to_digit(16);
-    let byte = |pair: &[u8]| Some((digit(pair.first()?)? << 4 | digit(pair.get(1)?)?) as u8);
+    let byte = |pair: &[u8]| Some(((digit(pair.first()?)? << 4) | digit(pair.get(1)?)?) as u8);
     text.as_bytes().chunks(2).map(byte).collect()
 }
 

@@ -53,7 +53,7 @@ struct Open {
 }
 
 fn bits(random: &mut Prng) -> u128 {
-    (u128::from(random.next()) << 64 | u128::from(random.next())) >> random.below(128)
+    ((u128::from(random.next()) << 64) | u128::from(random.next())) >> random.below(128)
 }
 
 fn text(random: &mut Prng) -> String {

@@ -75,11 +75,12 @@ impl Shape {
             return Err(ShapeError("a node of the type is missing".to_owned()));
         }
         for node in &shape.nodes {
-            let names: Vec<&Box<str>> = match node {
+            let names: Vec<&str> = match node {
                 Node::Struct(record) => (record.fields.iter())
                     .flat_map(|field| field.aliases.iter().chain([&field.name]))
+                    .map(|name| &**name)
                     .collect(),
-                Node::Enum(variants) => variants.iter().map(|variant| &variant.name).collect(),
+                Node::Enum(variants) => variants.iter().map(|variant| &*variant.name).collect(),
                 _ => continue,
             };
             let mut seen = HashSet::new();

@@ -150,7 +150,7 @@ mod tests {
         let meter = Meter::new(&["network", "stream"].map(|key| (key, String::new())));
         let channels = ChannelsSender::new();
         let policy = Policy::new(&config.network_id, "a test", |_| true, &[]);
-        let matches = Box::new(|_: &mut _, _: &_| true);
+        let matches: super::super::shared::Matches = Box::new(|_, _| true);
         let shared = Shared::new(config, policy, SESSION, matches, channels, meter, 1 << 20);
         Arc::new(shared)
     }

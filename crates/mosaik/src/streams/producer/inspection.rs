@@ -10,16 +10,15 @@ use {
             report::{ProducerReport, Report},
         },
     },
-    mosaik_primitives::shape::Shape,
 };
 
 impl Registered {
     pub(in crate::streams) fn report(&self, discovery: &Discovery, report: &mut Report) {
         let shared = &self.shared;
-        let shape = Shape::from_wire(&self.offered.to_wire()).ok();
+        let shape = self.offered.shape().cloned();
         let mut producer = ProducerReport {
             stream: shared.subject.clone(),
-            item_type: item_type(shape.as_ref()),
+            item_type: item_type(shape.as_deref()),
             ..ProducerReport::default()
         };
         let channels = shared.channels.snapshot();
