@@ -114,9 +114,7 @@ function activate(target) {
   const name = target.closest("[data-node]")?.getAttribute("data-node");
   const key = target.closest("[data-expand]")?.getAttribute("data-expand");
   if (typeof name === "string") {
-    // Refusals and tickets can name peers that are not in the overview.
-    const isKnown = view.overview.nodes.some((node) => node.name === name);
-    view.selected = isKnown && view.selected !== name ? name : null;
+    view.selected = view.selected === name ? null : name;
   } else if (typeof key === "string") {
     if (!view.expanded.delete(key)) view.expanded.add(key);
   } else {

@@ -163,16 +163,14 @@ function groups(view) {
 /** @param {View} view */
 function nodes(view) {
   const styles = { up: "good", silent: "warning", dead: "error", uninspected: "" };
+  const order = ["dead", "silent", "up", "uninspected"];
   const hasNetworks = view.overview.networks.length > 1;
   /** @param {string} text */
   const item = (text) => h("span", { class: "item" }, text);
   return table(view, {
     title: "Nodes",
     // Nodes that are down come first, so that collapsing the table does not hide them.
-    rows: view.overview.nodes.toSorted(
-      (a, b) =>
-        Number(["dead", "silent"].includes(b.state)) - Number(["dead", "silent"].includes(a.state)),
-    ),
+    rows: view.overview.nodes.toSorted((a, b) => order.indexOf(a.state) - order.indexOf(b.state)),
     key: (node) => node.name,
     nodes: (node) => [node.name],
     columns: [

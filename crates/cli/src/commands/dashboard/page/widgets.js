@@ -38,6 +38,10 @@ export function badge(style, text) {
  * @param {string} name
  */
 export function nodeButton(view, name, style = "") {
+  // A refused peer, for example, may not be in the overview. There is nothing to select then.
+  if (!view.overview.nodes.some((node) => node.name === name)) {
+    return h("span", { key: name, class: `chip ${style}`, title: name }, name);
+  }
   const pressed = String(view.selected === name);
   return h(
     "button",
