@@ -130,7 +130,10 @@ impl Counting {
             let groups = network.groups().clone();
             let consensus = consensus.clone();
             let join = async move {
-                let builder = groups.with_key(key).with_consensus_config(consensus);
+                let builder = groups
+                    .with_key(key)
+                    .with_name("demo.counts")
+                    .with_consensus_config(consensus);
                 builder.with_state_machine(Counts::default()).join()
             };
             members.push(Member {

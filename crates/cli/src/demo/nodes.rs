@@ -100,6 +100,7 @@ impl Nodes {
             let mut limits = Limits::DEFAULT;
             limits.producer_bytes = MAX_BUFFER_BYTES;
             let building = Network::builder(network_name.as_str())
+                .with_name(&name(index))
                 .with_preset(Preset::Isolated)
                 .with_limits(limits)
                 .with_discovery(discovery)
