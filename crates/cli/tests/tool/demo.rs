@@ -1,7 +1,11 @@
 //! Tests the `demo`, `peers` and `beacon` commands, and invalid arguments.
 
 use {
-    crate::tool::{Place, create, wait_id},
+    crate::{
+        dashboard::Dashboard,
+        inspect::row,
+        tool::{Place, create, wait_id},
+    },
     std::process::Stdio,
     testkit::{Process, seconds},
 };
@@ -41,6 +45,27 @@ fn demo_delivers_and_counts_everything_despite_a_killed_leader() {
     assert!(
         end.starts_with("5 nodes, 20 of 20 pairs knew each other"),
         "{end}"
+    );
+}
+
+#[test]
+fn demo_with_a_dashboard_shows_the_killed_leader_and_runs_until_interrupted() {
+    let place = Place::new();
+    let args = ["demo", "--dashboard", "--nodes", "4", "--rate", "20"];
+    let mut demo = Dashboard::start(&place, &args);
+    let killed = demo.wait_for(|overview| {
+        let dead = row(overview, "nodes", "state", "dead")["name"].as_str()?;
+        let group = row(overview, "groups", "name", "demo.counts");
+        let is_missing = row(group, "members", "node", dead)["is_missing"] == true;
+        (is_missing && group["leader"].as_str()? != dead).then(|| dead.to_owned())
+    });
+    demo.process.terminate();
+    demo.process.succeed(seconds(60));
+    let lines = demo.process.lines();
+    let verdict = format!("{killed}  killed after ");
+    assert!(
+        lines.iter().any(|line| line.starts_with(&verdict)),
+        "{verdict}: {lines:#?}"
     );
 }
 
