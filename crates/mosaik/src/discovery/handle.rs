@@ -3,7 +3,7 @@
 use {
     super::{
         AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, SharedKey,
-        StartOrder,
+        StartOrder, TicketVersion,
         authority::node_key,
         bootstrap::{dht, introduce::Introducer, mdns, rendezvous, settling::Settling},
         driver::Driver,
@@ -69,6 +69,7 @@ struct Inner {
     /// Set if the whole network requires tickets.
     own_ticket: OnceLock<Arc<OwnTicket>>,
     held: HeldCounts,
+    ticket_version: TicketVersion,
 }
 
 impl Discovery {
@@ -79,7 +80,7 @@ impl Discovery {
     pub(crate) async fn start(
         links: &Links,
         config: Config,
-        validators: &[Arc<dyn TicketValidator>],
+        (validators, tickets): (&[Arc<dyn TicketValidator>], &[Ticket]),
         preset: Preset,
         resumes: bool,
         dht_access: DhtAccess,
@@ -88,6 +89,7 @@ impl Discovery {
         let endpoint = links.endpoint().ok_or(Error::Cancelled)?;
         let entry = PeerEntry::starting_now(*links.network_id(), endpoint.addr())
             .add_tags(config.tags.clone());
+        let entry = tickets.iter().cloned().fold(entry, PeerEntry::add_ticket);
         let secret = endpoint.secret_key().clone();
         let (gate, waiting) = Gate::new(links, validators);
         let state = State::new(
@@ -172,6 +174,7 @@ impl Discovery {
             dht,
             own_ticket: OnceLock::new(),
             held: HeldCounts::default(),
+            ticket_version: TicketVersion::default(),
         })))
     }
 
@@ -393,9 +396,26 @@ impl Discovery {
         self.update_local(|entry| entry.remove_tags(tags));
     }
 
-    /// Adds a ticket to the local peer.
+    /// Adds a ticket to the local peer. To have it from the start, use
+    /// [`NetworkBuilder::with_ticket`](crate::network::NetworkBuilder::with_ticket).
     pub fn add_ticket(&self, ticket: Ticket) {
-        self.update_local(|entry| entry.add_ticket(ticket));
+        self.present(ticket, |entry| entry);
+    }
+
+    /// Applies `prepare` to the local entry and adds `ticket`, in one update.
+    fn present(&self, ticket: Ticket, prepare: impl FnOnce(PeerEntry) -> PeerEntry) {
+        let mut is_new = false;
+        self.update_local(|entry| {
+            is_new = !entry.tickets_of(ticket.class).any(|known| *known == ticket);
+            prepare(entry).add_ticket(ticket)
+        });
+        if is_new {
+            self.0.ticket_version.advance();
+        }
+    }
+
+    pub(crate) fn ticket_version(&self) -> TicketVersion {
+        self.0.ticket_version.latest()
     }
 
     /// Removes a ticket from the local peer.
@@ -410,7 +430,8 @@ impl Discovery {
 
     /// Adds `ticket` to the local peer and removes its other tickets of that class, in one update.
     pub fn replace_ticket(&self, ticket: Ticket) {
-        self.update_local(|entry| entry.remove_tickets_of(ticket.class).add_ticket(ticket));
+        let class = ticket.class;
+        self.present(ticket, |entry| entry.remove_tickets_of(class));
     }
 
     /// Changes the local entry. It is signed and published within milliseconds, together with
@@ -505,6 +526,11 @@ impl Discovery {
         if let Some(info) = self.entry(&peer) {
             return Some(info);
         }
+        self.refresh(peer).await
+    }
+
+    /// Requests a peer's current entry, and returns the newest one that is known afterwards.
+    pub(crate) async fn refresh(&self, peer: PeerId) -> Option<PeerInfo> {
         let asking = self.0.introducer.resolve(peer);
         match tokio::time::timeout(RESOLVE_TIMEOUT, asking).await {
             Ok(Ok(())) => {}

@@ -37,6 +37,7 @@ mod own_ticket;
 mod state;
 #[cfg(test)]
 mod tests;
+mod ticket_version;
 pub(crate) mod waiting;
 
 // These files live in `peer/` but are declared here, to keep the `type_name`s of earlier releases.
@@ -73,4 +74,5 @@ pub(crate) use {
     config::Validators,
     duplicate::incarnations::StartOrder,
     held::Held,
+    ticket_version::TicketVersion,
 };

@@ -2,7 +2,7 @@
 
 use {
     super::stall::Stall,
-    crate::util::PeerId,
+    crate::{discovery::TicketVersion, util::PeerId},
     core::{cell::RefCell, fmt, time::Duration},
     mosaik_primitives::ShortFmtExt,
     std::time::Instant,
@@ -17,6 +17,17 @@ const HINT_LIFETIME: Duration = Duration::from_secs(5);
 pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,
     pub(crate) refused_by: Option<PeerId>,
+    /// The tickets that were refused. Without them, adding a ticket does not suspend the refusal.
+    pub(crate) refused_tickets: Option<TicketVersion>,
+}
+
+impl Blocked {
+    /// Returns the member that refuses this node, unless it has yet to judge a new ticket.
+    pub(crate) fn refuser(&self) -> Option<PeerId> {
+        let tickets = self.refused_tickets.as_ref();
+        let is_outdated = tickets.is_some_and(TicketVersion::is_outdated);
+        self.refused_by.filter(|_| !is_outdated)
+    }
 }
 
 thread_local! {

@@ -17,7 +17,7 @@ use {
         store::{NodeStore, Saved},
         when::{Leadership, Progress},
     },
-    crate::{transport::close::Cancelled, util::PeerId},
+    crate::{discovery::TicketVersion, transport::close::Cancelled, util::PeerId},
     bytes::Bytes,
     core::{fmt, ops::Deref},
     mosaik_primitives::Digest,
@@ -197,14 +197,17 @@ impl Shared {
     }
 
     /// Records in the group's status which member, if any, refuses to admit this node.
-    pub(crate) fn set_refused(&self, by: Option<PeerId>) {
+    pub(crate) fn set_refused(&self, by: Option<PeerId>, tickets: Option<TicketVersion>) {
         self.status.lock().refused_by = by;
-        self.blocked
-            .send_if_modified(|blocked| core::mem::replace(&mut blocked.refused_by, by) != by);
+        self.blocked.send_if_modified(|blocked| {
+            let is_changed = (blocked.refused_by, &blocked.refused_tickets) != (by, &tickets);
+            (blocked.refused_by, blocked.refused_tickets) = (by, tickets);
+            is_changed
+        });
     }
 
     pub(crate) fn is_refused(&self) -> bool {
-        self.blocked.borrow().refused_by.is_some()
+        self.blocked.borrow().refuser().is_some()
     }
 
     pub(crate) fn notify(&self, event: Event) {

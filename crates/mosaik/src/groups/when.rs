@@ -159,7 +159,7 @@ impl When {
     /// Resolves when the group refuses this node's tickets, with the id of a member that refused
     /// them. See [`GroupStatus::refused_by`](super::GroupStatus::refused_by).
     pub fn refused(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
-        self.blocked(|blocked| blocked.refused_by)
+        self.blocked(Blocked::refuser)
     }
 
     /// Resolves once `find` returns `Some`. It is given the group's stall and refusal status.

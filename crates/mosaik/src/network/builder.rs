@@ -9,7 +9,7 @@ use {
         functions,
         groups::{self, NodeStore, Warden},
         streams,
-        tickets::TicketValidator,
+        tickets::{Ticket, TicketValidator},
         transport::Preset,
         util::NetworkId,
     },
@@ -59,6 +59,8 @@ pub struct NetworkConfig {
     /// The validators of which a peer must satisfy one to inspect this node.
     pub(super) inspectors: Validators,
     pub(super) name: String,
+    /// The tickets in the node's first entry.
+    pub(super) tickets: Vec<Ticket>,
     /// Whether `secret_key` was generated at this start, and is stored nowhere.
     pub(super) is_key_ephemeral: bool,
     /// Set for the network of a zone.
@@ -103,6 +105,7 @@ pub struct NetworkBuilder {
     validators: Validators,
     inspectors: Validators,
     name: Option<String>,
+    tickets: Vec<Ticket>,
     #[cfg(feature = "prometheus")]
     prometheus_addr: Option<SocketAddr>,
 }
@@ -168,8 +171,8 @@ impl NetworkBuilder {
     /// calls and replication. The peer is admitted again once it publishes a valid ticket. A peer
     /// is also refused if its entry cannot be fetched, or if the validator panics or stalls.
     ///
-    /// Each node enforces its own requirement, so give all nodes the same validators, and add each
-    /// node's [ticket](discovery::Discovery::add_ticket) as soon as the node has started. A peer
+    /// Each node enforces its own requirement, so give all nodes the same validators, and give each
+    /// node its ticket, [at startup](Self::with_ticket) or soon after. A peer
     /// without a ticket can still read the entry of a node that it contacts, because two nodes
     /// exchange their entries to validate each other.
     ///
@@ -194,6 +197,15 @@ impl NetworkBuilder {
     /// collection's name can open it unless the collection requires tickets.
     pub fn allow_inspection(mut self, validator: impl TicketValidator) -> Self {
         self.inspectors.0.push(Arc::new(validator));
+        self
+    }
+
+    /// Publishes `ticket` from the start, so that no peer sees this node without it. A ticket is
+    /// issued to a peer id, so set the node's [key](Self::with_secret_key) too.
+    ///
+    /// [`Discovery::add_ticket`](discovery::Discovery::add_ticket) adds one to a running node.
+    pub fn with_ticket(mut self, ticket: Ticket) -> Self {
+        self.tickets.push(ticket);
         self
     }
 
@@ -297,6 +309,7 @@ impl NetworkBuilder {
             validators: self.validators,
             inspectors: self.inspectors,
             name: self.name.unwrap_or_else(Inspector::default_name),
+            tickets: self.tickets,
             #[cfg(feature = "prometheus")]
             prometheus_addr: self.prometheus_addr,
         })

@@ -165,7 +165,7 @@ impl Network {
         let starting = Discovery::start(
             &links,
             discovery_config,
-            validators,
+            (validators, &config.tickets),
             config.discovery_preset,
             resumes,
             dht,

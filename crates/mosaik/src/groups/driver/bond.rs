@@ -78,6 +78,16 @@ enum HelloDecision {
     NeedsValidation(PeerInfo),
 }
 
+/// Returns whether a newer entry than `info` could give the sender of `hello` more rights. A hello
+/// often overtakes the entry with a ticket that was added just before.
+fn may_lack_tickets(info: &PeerInfo, verdict: &Result<Rights, Denial>, hello: &Hello) -> bool {
+    match verdict {
+        // A writer adds its ticket before it joins, so an entry that lists the group has it.
+        Ok(rights) => !rights.may_write() && !info.groups().contains(&hello.group),
+        Err(_) => true,
+    }
+}
+
 /// Lets the application's `Bond` handle close the bond and read its RTT.
 struct Control {
     slot: Slot,
@@ -156,6 +166,9 @@ impl Member {
             return;
         };
         let id = *self.config.group_id();
+        if !bond.handshake.has_sent_hello() {
+            bond.evidence.offered = io.discovery.ticket_version();
+        }
         let (nonce, heard) = bond.handshake.next_hello(random());
         let hello = Frame::Hello(Hello {
             group: id,
@@ -180,7 +193,19 @@ impl Member {
 
     /// Handles a hello. `peer` is the authenticated identity of the lane's connection.
     pub(super) fn on_hello(&mut self, peer: PeerId, hello: &Hello, io: &mut Io) {
-        let rights = match self.admit(peer, hello, io) {
+        self.answer_hello(peer, hello, !self.may_fetch(&peer), io);
+    }
+
+    /// Returns whether a verdict may wait for the peer's current entry. That of a bonded peer may
+    /// not, or the peer could outlast its ticket by answering slowly.
+    fn may_fetch(&self, peer: &PeerId) -> bool {
+        let bond = self.bonds.get(&peer_key(peer));
+        bond.is_none_or(|bond| bond.up.is_none())
+    }
+
+    /// Unless the known entry `is_final`, fetches the current one before it refuses the peer.
+    fn answer_hello(&mut self, peer: PeerId, hello: &Hello, is_final: bool, io: &mut Io) {
+        let rights = match self.admit(peer, hello, is_final, io) {
             HelloDecision::Accepted(rights) => rights,
             HelloDecision::NeedsValidation(info) => {
                 return self.start_validation(info, Some(*hello), io);
@@ -241,7 +266,8 @@ impl Member {
     /// Records the reason that a peer gave for refusing or ending a bond.
     fn note_reason(&mut self, key: PeerKey, code: u32, io: &mut Io) {
         if let Some(bond) = self.bonds.get_mut(&key) {
-            bond.evidence.refuses_us = code == reasons::NotAllowed::REASON.code;
+            let is_refusal = code == reasons::NotAllowed::REASON.code;
+            bond.evidence.refuses_us = is_refusal.then(|| bond.evidence.offered.clone());
         }
         self.review_refusals(io);
     }
@@ -252,7 +278,7 @@ impl Member {
         rights.is_some_and(|rights| rights.may_write())
     }
 
-    fn admit(&self, peer: PeerId, hello: &Hello, io: &Io) -> HelloDecision {
+    fn admit(&self, peer: PeerId, hello: &Hello, is_final: bool, io: &Io) -> HelloDecision {
         if self.leaving.is_some() {
             return HelloDecision::Refused(reasons::GroupNotFound.into());
         }
@@ -269,6 +295,9 @@ impl Member {
         };
         match self.admission.of(&info) {
             None => HelloDecision::NeedsValidation(info),
+            Some(verdict) if !is_final && may_lack_tickets(&info, &verdict, hello) => {
+                HelloDecision::NeedsValidation(info)
+            }
             // A refusal would make the peer report that it has no ticket.
             Some(Err(why)) if why == Denial::PENDING => HelloDecision::NeedsValidation(info),
             Some(Ok(rights)) => HelloDecision::Accepted(rights),
@@ -294,22 +323,36 @@ impl Member {
         }
         let (admission, inbox) = (self.admission.clone(), Arc::clone(&io.inbox));
         let (slot, limits) = (self.slot, io.links.limits().clone());
+        let (discovery, may_fetch) = (io.discovery.clone(), self.may_fetch(&peer));
         io.links.tasks().spawn(async move {
             // An existing bond must end at once, so only a hello waits for a pending challenge.
             match hello {
-                Some(_) => admission.answered(&info, &limits).await,
+                Some(hello) => {
+                    admission.answered(&info, &limits).await;
+                    let verdict = admission.of(&info);
+                    if may_fetch
+                        && verdict.is_none_or(|verdict| may_lack_tickets(&info, &verdict, &hello))
+                        && let Some(newer) = discovery.refresh(peer).await
+                        && newer.update_version() != info.update_version()
+                    {
+                        admission.answered(&newer, &limits).await;
+                    }
+                }
                 None => admission.asked(&info).await,
             }
-            inbox.notify(Command::Validated { peer, slot });
+            let nonce = hello.map_or(0, |hello| hello.nonce);
+            inbox.notify(Command::Validated { peer, slot, nonce });
         });
     }
 
-    pub(super) fn on_validated(&mut self, peer: PeerId, io: &mut Io) {
+    pub(super) fn on_validated(&mut self, peer: PeerId, nonce: u64, io: &mut Io) {
         let key = peer_key(&peer);
         match self.asked.remove(&key).flatten() {
             // The proof of the group key is tied to a connection, which may have changed during
             // validation. Check the proof again; if it is stale, the peer will send a new hello.
-            Some(hello) if self.has_proven(peer, &hello, io) => self.on_hello(peer, &hello, io),
+            Some(hello) if self.has_proven(peer, &hello, io) => {
+                self.answer_hello(peer, &hello, hello.nonce == nonce, io);
+            }
             _ => self.check_ticket(key, io),
         }
     }
@@ -380,7 +423,7 @@ impl Member {
             write_attempted: false,
         });
         bond.failures = 0;
-        bond.evidence.refuses_us = false;
+        bond.evidence.refuses_us = None;
         bond.waits = false;
         let delay = self.admission.revalidate_after(&rights);
         let at = delay.map(|left| io.now + left);

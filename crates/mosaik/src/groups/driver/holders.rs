@@ -77,12 +77,12 @@ impl Member {
         // A peer that refuses this node, or is refused by it, will never send a hello. The
         // `refusals` module decides whether such a peer counts.
         holders.retain(|(peer, _)| {
-            let evidence = self.bonds.get(&peer_key(peer)).map(|bond| bond.evidence);
+            let evidence = self.bonds.get(&peer_key(peer)).map(|bond| &bond.evidence);
             let rights = io
                 .discovery
                 .entry(peer)
                 .and_then(|info| self.admission.of(&info));
-            !evidence.is_some_and(|evidence| evidence.is_rejected || evidence.refuses_us)
+            !evidence.is_some_and(|evidence| evidence.is_rejected || evidence.refuses_us.is_some())
                 && !matches!(rights, Some(Err(_)))
         });
         if holders != self.local_holders {

@@ -212,6 +212,8 @@ pub(crate) enum Command {
     Validated {
         peer: PeerId,
         slot: Slot,
+        /// The nonce of the hello for which the tickets were validated, or 0.
+        nonce: u64,
     },
     /// The warden has answered a request.
     Permit {

@@ -7,18 +7,20 @@
 
 use {
     super::{io::Io, member::Member},
-    crate::util::PeerId,
+    crate::{discovery::TicketVersion, util::PeerId},
     mosaik_protocol::consensus::Input,
 };
 
 /// Records whether this node and a peer accepted each other's handshakes. Reset when a
 /// stream between the two nodes breaks.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
     /// Whether this node accepted the peer's latest hello message as proof of membership.
     pub(super) is_proven: bool,
-    /// The peer's latest reply was `NotAllowed`.
-    pub(super) refuses_us: bool,
+    /// This node's tickets when it began the latest handshake.
+    pub(super) offered: TicketVersion,
+    /// The tickets that the peer refused, if its latest reply was `NotAllowed`.
+    pub(super) refuses_us: Option<TicketVersion>,
     /// Whether this node rejected the peer's tickets or its proof of knowing the group key.
     pub(super) is_rejected: bool,
     /// The nonce of the peer's last hello that this node refused because of invalid tickets, or
@@ -32,12 +34,14 @@ impl Member {
         if !self.admission.needs_tickets() {
             return;
         }
-        let refuser = self
+        let (refuser, tickets) = self
             .bonds
             .values()
-            .filter(|bond| bond.evidence.is_proven && bond.evidence.refuses_us)
-            .map(|bond| bond.peer)
-            .find(|peer| self.refusal_counts(peer, io));
+            .filter(|bond| bond.evidence.is_proven)
+            .filter_map(|bond| Some((bond.peer, bond.evidence.refuses_us.clone()?)))
+            .filter(|(peer, _)| self.refusal_counts(peer, io))
+            .min_by_key(|(_, tickets)| tickets.is_outdated())
+            .unzip();
         if self.is_refused != refuser.is_some() {
             self.is_refused = refuser.is_some();
             self.handle(Input::Refused(self.is_refused), io);
@@ -52,7 +56,17 @@ impl Member {
         // Tell the application only if no member admits this node. A single member that refuses it
         // may just be validating tickets with outdated keys.
         let is_shut_out = self.bonds.values().all(|bond| bond.up.is_none());
-        self.shared.set_refused(refuser.filter(|_| is_shut_out));
+        // After a new ticket, calls wait for the members' next answer, unless this node could commit
+        // them on its own in the meantime.
+        let tickets = tickets.filter(|_| !self.could_continue_alone());
+        self.shared
+            .set_refused(refuser.filter(|_| is_shut_out), tickets);
+    }
+
+    /// Returns whether this node is the only voter, or could become it by removing a silent one.
+    fn could_continue_alone(&self) -> bool {
+        let status = self.core.status();
+        status.membership.is_voter(&status.me) && status.membership.voters().len() <= 2
     }
 
     /// Returns whether to act on the peer's refusal. A refusal by an observer or read-only peer

@@ -267,8 +267,8 @@ impl Driver {
             Command::Resolved { peer, slot } => {
                 self.with(slot, |member, io| member.want(peer, io));
             }
-            Command::Validated { peer, slot } => {
-                self.with(slot, |member, io| member.on_validated(peer, io));
+            Command::Validated { peer, slot, nonce } => {
+                self.with(slot, |member, io| member.on_validated(peer, nonce, io));
             }
             Command::Permit { request, granted } => self.on_permit(request, granted),
             Command::DuplicateIdentity(by) => self.duplicate_identity(by),
