@@ -5,7 +5,10 @@ use {
     crate::failure::Failure,
     clap::{Args, ValueHint},
     core::time::Duration,
-    mosaik::{Network, NetworkId, PeerId, network::NetworkBuilder},
+    mosaik::{
+        Network, NetworkId,
+        network::{NetworkBuilder, control},
+    },
     std::path::{Path, PathBuf},
 };
 
@@ -78,7 +81,9 @@ impl AdmissionArgs {
         }
         // A variable that was exported for other commands must not turn a member into another node.
         let stored = match data_dir {
-            Some(directory) if !self.identity.is_explicit() => stored_identity(directory)?,
+            Some(directory) if !self.identity.is_explicit() => {
+                control::stored_id(directory, false)?
+            }
             _ => None,
         };
         let identity = match stored {
@@ -95,10 +100,10 @@ impl AdmissionArgs {
             }
             builder = builder.with_secret_key(identity.key);
         }
+        let builder = presented
+            .tickets()
+            .fold(builder, NetworkBuilder::with_ticket);
         let network = builder.build().await?;
-        for ticket in presented.tickets() {
-            network.discovery().add_ticket(ticket);
-        }
         tokio::spawn(presented.follow(network.discovery().clone()));
         tokio::spawn(async move {
             tokio::time::sleep(LISTING_DELAY).await;
@@ -106,8 +111,4 @@ impl AdmissionArgs {
         });
         Ok(network)
     }
-}
-
-fn stored_identity(_: &Path) -> Result<Option<PeerId>, Failure> {
-    Ok(None)
 }

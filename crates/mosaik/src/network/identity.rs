@@ -4,7 +4,7 @@
 //! identity is never replaced if a store exists, because the group logs belong to that identity.
 
 use {
-    crate::util::IDENTITY_FILE,
+    crate::util::{IDENTITY_FILE, PeerId},
     iroh::SecretKey,
     mosaik_storage::create_private,
     std::{
@@ -67,6 +67,16 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     }
     sync_ancestors(directory)?;
     Ok(key)
+}
+
+/// Returns the id of the identity in a data directory. If there is none, `create` creates it.
+pub fn stored_id(directory: &Path, create: bool) -> io::Result<Option<PeerId>> {
+    // If the file cannot be examined, `load` explains why.
+    let is_missing = matches!(directory.join(IDENTITY_FILE).try_exists(), Ok(false));
+    if is_missing && !create {
+        return Ok(None);
+    }
+    load(directory).map(|key| Some(key.public()))
 }
 
 /// Fails if there is an identity in `directory` that cannot be used.

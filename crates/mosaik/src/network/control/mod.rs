@@ -27,6 +27,7 @@ use {
 };
 
 pub use {
+    super::identity::stored_id,
     backup::BackUp,
     client::{Target, back_up, recover, restore, running, status},
     overview::{GroupOverview, MemberOverview, NodeOverview, StallOverview},
