@@ -25,6 +25,9 @@ pub(crate) struct NetworkArgs {
     /// processes of the same user on one machine.
     #[arg(short, long = "peer", visible_alias = "peers", value_name = "PEER")]
     pub(crate) peers: Vec<Peer>,
+    /// This node's name in `mosaik inspect`, `top` and `dashboard` [default: the command's name]
+    #[arg(long, value_name = "NAME", value_parser = names::parse)]
+    pub(crate) node_name: Option<String>,
     /// Do not use the DHT, even if the preset does.
     #[arg(long)]
     pub(crate) no_dht: bool,

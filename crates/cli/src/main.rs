@@ -18,10 +18,18 @@ mod names;
 mod session;
 mod terminal;
 
-use {clap::Parser, commands::Cli, failure::Failure, std::process::ExitCode};
+use {
+    clap::{CommandFactory, FromArgMatches},
+    commands::Cli,
+    failure::Failure,
+    std::process::ExitCode,
+};
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches);
+    let cli = cli.unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
+    session::remember_command(&matches);
     session::start_logging(cli.command.draws(), cli.quiet);
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,

@@ -8,6 +8,7 @@ use {
         failure::Failure,
         names,
     },
+    clap::ArgMatches,
     core::{
         fmt,
         pin::pin,
@@ -25,7 +26,7 @@ use {
         fs::File,
         io::{self, IsTerminal, Write},
         path::PathBuf,
-        sync::LazyLock,
+        sync::{LazyLock, OnceLock},
     },
     tokio::{
         sync::{broadcast::error::RecvError, watch},
@@ -43,6 +44,8 @@ static QUIET: AtomicBool = AtomicBool::new(false);
 static DRAWS: AtomicBool = AtomicBool::new(false);
 /// Whether a second signal ends the process.
 static EXITS_ON_SIGNAL: AtomicBool = AtomicBool::new(true);
+/// The running command, such as `mosaik map keep`.
+static COMMAND: OnceLock<String> = OnceLock::new();
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 /// The environment variable that stands in for `--relay-ca`.
 const RELAY_CA_ENV: &str = "MOSAIK_RELAY_CA";
@@ -51,6 +54,13 @@ const PROGRESS_DELAY: Duration = Duration::from_secs(2);
 /// Signals that arrive within this interval count as one, because programs such as
 /// `timeout(1)` send the same signal twice.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
+
+/// Notes which command runs, as the default name of its node.
+pub(crate) fn remember_command(matches: &ArgMatches) {
+    let path = core::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    let words: Vec<&str> = path.map(|(word, _)| word).collect();
+    COMMAND.get_or_init(|| format!("mosaik {}", words.join(" ")));
+}
 
 /// Starts logging to standard error. Logs are suppressed if the command `draws` a full-screen view
 /// and standard error is a terminal.
@@ -177,7 +187,9 @@ impl NetworkArgs {
             peers.push(peer.resolve().await?);
         }
         let discovery = self.discovery().with_bootstrap(peers).with_tags(tags);
+        let name = self.node_name.as_ref().or(COMMAND.get());
         let builder = Network::builder(self.network.as_str())
+            .with_name(name.map_or("mosaik", String::as_str))
             .with_preset(self.preset()?)
             .with_discovery(discovery);
         // The preset's relays need this too, if a proxy inspects TLS.

@@ -45,6 +45,10 @@ pub(crate) struct AdmissionArgs {
     /// Admit only peers whose ticket meets the rule, such as keys=office.jwks,issuer=office
     #[arg(long, value_name = "RULE", long_help = RULE_HELP, help_heading = HEADING)]
     require_network_ticket: Vec<Rule>,
+    /// Let peers whose ticket meets the rule inspect this node from other machines. Repeatable; one
+    /// of the rules must be met [default: nobody may]
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    allow_inspection: Vec<Rule>,
 }
 
 impl AdmissionArgs {
@@ -78,6 +82,9 @@ impl AdmissionArgs {
     ) -> Result<Network, Failure> {
         for rule in self.rules()? {
             builder = builder.require_ticket(rule.validator());
+        }
+        for rule in &self.allow_inspection {
+            builder = builder.allow_inspection(rule.validator());
         }
         // A variable that was exported for other commands must not turn a member into another node.
         let stored = match data_dir {

@@ -1,9 +1,12 @@
 //! Tests that commands present and require tickets, against programs that use the library.
 
 use {
-    crate::tool::Place,
+    crate::{
+        inspect::{row, wait_for},
+        tool::Place,
+    },
     mosaik::{
-        CollectionConfig, FunctionId, Network, StreamId,
+        CollectionConfig, Digest, FunctionId, Network, SecretKey, StreamId,
         collections::{Error, Map},
         functions::FunctionDef,
         futures::SinkExt,
@@ -14,7 +17,11 @@ use {
         },
     },
     serde_json::Value,
-    std::{fs, os::unix::fs::PermissionsExt, process::Command},
+    std::{
+        fs,
+        os::unix::fs::PermissionsExt,
+        process::{Command, Stdio},
+    },
     testkit::{Process, seconds},
     tokio::{runtime::Runtime, time::timeout},
 };
@@ -53,7 +60,7 @@ impl Office {
     }
 
     fn run(&self, line: &str) -> Process {
-        Process::start(&mut self.command(line))
+        Process::start(self.command(line).stdin(Stdio::piped()))
     }
 
     /// Runs a command that must succeed, and returns its output.
@@ -401,5 +408,107 @@ fn a_member_fetches_the_current_entry_before_it_refuses_a_peer() {
             }
         }
         office.wait(node.close());
+    }
+}
+
+#[test]
+fn a_command_is_inspected_from_elsewhere_only_with_the_ticket_that_it_allows() {
+    let (office, elsewhere) = (Office::new(), Place::new());
+    let allow = format!("--allow-inspection {RULE},claim=role=operator");
+    let beacon = office.run(&format!("beacon -n office --node-name gate {allow}"));
+    let lines = beacon.wait_lines(7);
+    let join = lines[6].strip_prefix("join with ").unwrap();
+    let _subscriber = office.run(&format!("sub -n office news {allow}"));
+    let inspect = |name, claims| {
+        let ticket = office.hire(name, claims);
+        let line = format!("inspect --json --watch -n office {join} {ticket}");
+        let mut command = office.command(&line);
+        Process::start(command.env("MOSAIK_RUNTIME_DIR", elsewhere.file("run")))
+    };
+    let operator = inspect("operator", "--issuer office --claim role=operator");
+    let clerk = inspect("clerk", "--issuer office --claim role=clerk");
+    let shows = |overview: &Value, name| !row(overview, "nodes", "name", name).is_null();
+    wait_for(&operator, |all| {
+        shows(all, "gate") && shows(all, "mosaik sub")
+    });
+    let id = &join["--peer ".len()..][..64];
+    let overview = wait_for(&clerk, |all| all.to_string().contains(id));
+    assert!(!shows(&overview, "gate"), "{overview}");
+}
+
+#[test]
+fn every_command_works_in_a_network_that_requires_tickets() {
+    let office = Office::new();
+    let _runtime = office.runtime.enter();
+    let builder = Network::builder(NETWORK).with_name("program");
+    let builder = builder.require_ticket(office.validator());
+    let (network, join) = office.program(builder.allow_inspection(office.validator()));
+    let id = network.local().id().to_string();
+    let start = |name: &str, line: &str| {
+        let key = SecretKey::from_bytes(Digest::from(name).as_bytes());
+        office.save(name, text(&office.issuer().build(&key.public())));
+        let options = format!("{join} -s {name} --ticket {name} --require-network-ticket {RULE}");
+        office.run(&line.replace("JOIN", &options))
+    };
+    let news = network
+        .streams()
+        .producer::<String>()
+        .with_stream_id("news");
+    let mut news = news.build().unwrap();
+    let inbox = network.streams().consumer::<String>();
+    let mut inbox = inbox.with_stream_id("inbox").build();
+    let echo = FunctionDef::<String, String, String>::with_function_id(FunctionId::from("echo"));
+    let echo = network.functions().handler_of(echo);
+    let _echo = echo.serve(async |request, _| Ok(request)).unwrap();
+    let prices = Map::<String, Value>::writer(&network, "prices");
+    office.wait(prices.when().online());
+    office
+        .wait(prices.insert("apple".to_owned(), 45.into()))
+        .unwrap();
+
+    let _server = start("server", "serve JOIN upper -- tr a-z A-Z");
+    let caller = network.functions().caller_of(upper()).build();
+    assert_eq!(office.wait(caller.call("a".to_owned())).unwrap(), "A");
+    let subscriber = start("subscriber", "sub JOIN news --count 1");
+    assert!(office.wait(news.send("hello".to_owned())).is_ok());
+    assert_eq!(output(subscriber), "hello");
+    let mut publisher = start("publisher", "pub JOIN inbox");
+    publisher.write("hello\n");
+    assert_eq!(office.wait(inbox.recv()).unwrap(), "hello");
+
+    let table = [
+        ("peers JOIN --watch --wait 0", &*id),
+        ("doctor JOIN --json", &id),
+        ("call JOIN echo hello", "hello"),
+        ("map get JOIN prices apple", "45"),
+        ("inspect JOIN nodes --watch", "program"),
+    ];
+    let tools = table.iter().enumerate();
+    let tools: Vec<_> = tools
+        .map(|(at, (line, _))| start(&format!("n{at}"), line))
+        .collect();
+    for (tool, (line, wanted)) in tools.iter().zip(table) {
+        let shown = tool.wait_written(|lines| lines.concat().contains(wanted).then_some(()));
+        assert!(
+            shown.is_some(),
+            "{line}: {:?} {:?}",
+            tool.lines(),
+            tool.said()
+        );
+    }
+    // These show nothing of a peer. The program's catalog shows that they are admitted.
+    for line in [
+        "beacon JOIN",
+        "deployments JOIN --wait 1h",
+        "dashboard JOIN --listen 0",
+    ] {
+        let name = line.split(' ').next().unwrap();
+        let _tool = start(name, line);
+        let peer = SecretKey::from_bytes(Digest::from(name).as_bytes()).public();
+        let mut catalog = network.discovery().catalog_watch();
+        office
+            .wait(catalog.wait_for(|all| all.get(&peer).is_some()))
+            .map(drop)
+            .unwrap();
     }
 }
