@@ -23,13 +23,17 @@ Examples:
   mosaik inspect --json | jq .problems
   mosaik inspect -n shop --check  a health check: exits with 1 if something is wrong
 
-The command takes about a second, because it measures rates.
+The command takes about a second, because it measures rates. --check gives a node that does not
+answer three more seconds.
 `mosaik top` and `mosaik dashboard` show the same data live.";
 
 /// The width of the tables in a file or pipe. A list of a hundred nodes would make them unreadable.
 const PIPED_TABLE_WIDTH: usize = 160;
 /// How many lagging flows are listed, unless the streams are shown in full.
 const LAGGING_FLOWS: usize = 10;
+/// How many more overviews `--check` awaits while a node is silent. A short stall is worth showing,
+/// but should not fail a health check.
+const SILENCE_GRACE: usize = 3;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct InspectArgs {
@@ -69,6 +73,12 @@ async fn report(watcher: &mut Watcher, args: &InspectArgs) -> Result<(), Failure
     watcher.next().await;
     let mut overview = watcher.next().await;
     if args.check {
+        for _ in 0..SILENCE_GRACE {
+            if !overview.nodes.iter().any(|n| n.state == NodeState::Silent) {
+                break;
+            }
+            overview = watcher.next().await;
+        }
         let printed = print(&overview, args);
         verdict(&overview, args.strict)?;
         return Ok(printed?);
