@@ -30,6 +30,8 @@ const COMPACT: [Section; 7] = [
 ];
 /// The lines that problems leave for these tables, as long as each error still gets two lines.
 const COMPACT_MIN: usize = 7;
+/// A table is left out if it has room for fewer rows.
+const COMPACT_ROWS_MIN: usize = 2;
 /// On a lower screen, the tabs and the help line make room for content.
 const FULL_HEIGHT_MIN: usize = 6;
 
@@ -252,18 +254,18 @@ fn compact_tables(
     width: usize,
     height: usize,
 ) -> Vec<Line<'static>> {
-    let tables = COMPACT.map(|section| section.table(overview).filtered(filter));
-    let mut tables: Vec<Table> = tables.into_iter().filter(|t| !t.rows.is_empty()).collect();
-    // Each table needs a heading and a row. A blank line precedes the first table, or all of them
-    // if that still leaves each two rows.
-    tables.truncate(height.saturating_sub(1) / 2);
-    let is_spaced = tables
-        .iter()
-        .map(|t| 2 + t.rows.len().min(2))
-        .sum::<usize>()
-        <= height;
-    let blanks = if is_spaced { tables.len() } else { 1 };
-    let mut left = height.saturating_sub(blanks + tables.len());
+    let mut tables = Vec::new();
+    let mut unclaimed = height;
+    for section in COMPACT {
+        let table = section.table(overview).filtered(filter);
+        // Each table has a blank line and a heading above its rows.
+        let needed = 2 + table.rows.len().min(COMPACT_ROWS_MIN);
+        if !table.rows.is_empty() && needed <= unclaimed {
+            unclaimed -= needed;
+            tables.push(table);
+        }
+    }
+    let mut left = height - 2 * tables.len();
     let mut order: Vec<&mut Table> = tables.iter_mut().collect();
     order.sort_by_key(|table| table.rows.len());
     let count = order.len();
@@ -274,13 +276,8 @@ fn compact_tables(
     }
     let mut lines = Vec::new();
     for table in &tables {
-        if is_spaced || lines.is_empty() {
-            lines.push(Line::default());
-        }
-        let heading = lines.len();
+        lines.push(Line::default());
         lines.extend(table.lines(width));
-        // The rule separates the tables even where there is no room for blank lines.
-        lines[heading].style = Style::new().underlined();
     }
     lines
 }
@@ -356,7 +353,7 @@ mod tests {
         has(&first, &errors);
         has(
             &first,
-            &["5 errors, 3 warnings", "STREAM", "GROUP", "q quit"],
+            &["5 errors, 3 warnings", "STREAM", "FUNCTION", "q quit"],
         );
         has(&first, &["\\u{1b}]0;owned\\u{7}"]);
         let flood = vec![overview.problems[0].clone(); 50];
@@ -366,7 +363,7 @@ mod tests {
         let healthy = screen(&mut showing(overview));
         has(
             &healthy,
-            &["No problems.", " of 100)", "node-003", "TICKET"],
+            &["No problems.", " of 100)", "node-003", "WAITING"],
         );
     }
 

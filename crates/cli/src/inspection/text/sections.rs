@@ -101,8 +101,8 @@ fn nodes(overview: &Overview) -> Table {
         .number("UPTIME", |n| known(n.uptime_s, span))
         .number("PID", |n| known(n.process, |id| id.to_string()))
         .text("NETWORK", |n| network(overview, &n.network))
+        .prose("NOTE", |n| n.note.as_deref().unwrap_or_default())
         .text("TAGS", |n| n.tags.join(", "))
-        .text("NOTE", |n| n.note.as_deref().unwrap_or_default())
         .text("VERSION", |n| n.version.as_deref().unwrap_or_default())
         .detail("ID", |n| &n.id)
         .detail("ADDRESSES", |n| n.addresses.join(", "))
@@ -114,7 +114,7 @@ pub(crate) fn links<'a>(links: impl IntoIterator<Item = &'a Link>) -> Table {
         .text("NODE", |l| &l.from)
         .text("PEER", |l| &l.to)
         .number("RTT", |l| units::millis(l.rtt_ms))
-        .text("PATH", |l| warn_if(l.is_relayed, l.path.clone()))
+        .prose("PATH", |l| warn_if(l.is_relayed, l.path.clone()))
         .build()
 }
 
@@ -192,7 +192,8 @@ fn groups(overview: &Overview) -> Table {
         .number("COMMITS/S", |g| known(g.commits_per_s, units::scaled))
         .number("LAG", |g| units::count(g.lag))
         .number("COMMITTED", |g| units::count(g.committed))
-        .text("ID", |g| &g.id)
+        .text("ID", |g| format!("{:.10}", g.id))
+        .detail("FULL ID", |g| &g.id)
         .build()
 }
 
@@ -232,7 +233,7 @@ fn refusals(overview: &Overview) -> Table {
     .text("REFUSED", |r| &r.subject)
     .text("PEER", |r| &r.peer)
     .text("BY", |r| &r.node)
-    .text("REASON", |r| &r.reason)
+    .prose("REASON", |r| &r.reason)
     .number("TIMES", |r| units::count(r.count))
     .number("AGO", |r| span(r.ago_s))
     .build()
@@ -243,7 +244,7 @@ fn waits(overview: &Overview) -> Table {
         .text("WAITING FOR", |w| &w.subject)
         .text("NODE", |w| &w.node)
         .number("TIME", |w| span(w.for_s))
-        .text("DETAIL", |w| &w.detail)
+        .prose("DETAIL", |w| &w.detail)
         .build()
 }
 

@@ -17,6 +17,8 @@ const TEXT_MIN: usize = 14;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Text,
+    /// A sentence, which gets spare room before names do.
+    Prose,
     /// Aligned to the right, and never clipped.
     Number,
     /// Too long for a table, and shown only on request.
@@ -77,6 +79,10 @@ impl<'a, T: Copy> Builder<T> {
 
     pub(super) fn text<S: Into<Span<'a>>>(self, title: &str, cell: impl Fn(T) -> S) -> Self {
         self.column(title, Kind::Text, &|item| cell(item).into())
+    }
+
+    pub(super) fn prose<S: Into<Span<'a>>>(self, title: &str, cell: impl Fn(T) -> S) -> Self {
+        self.column(title, Kind::Prose, &|item| cell(item).into())
     }
 
     pub(super) fn number<S: Into<Span<'a>>>(self, title: &str, cell: impl Fn(T) -> S) -> Self {
@@ -201,12 +207,18 @@ impl Table {
             layout.push((at, least));
             wanted.push(full - least);
         }
-        // Share the remaining cells evenly. Columns that want little go first, and leave the rest
-        // of their share to the others.
+        // Prose takes what it wants of the remaining cells, and the other columns share the rest.
+        // Those that want little go first, and leave the rest of their share to the others.
+        let is_prose = |column: usize| self.columns[column].kind == Kind::Prose;
         let mut order: Vec<usize> = (0..layout.len()).collect();
-        order.sort_by_key(|&at| wanted[at]);
+        order.sort_by_key(|&at| (!is_prose(layout[at].0), wanted[at]));
         for (served, &at) in order.iter().enumerate() {
-            let extra = wanted[at].min(left / (order.len() - served));
+            let sharers = if is_prose(layout[at].0) {
+                1
+            } else {
+                order.len() - served
+            };
+            let extra = wanted[at].min(left / sharers);
             layout[at].1 += extra;
             left -= extra;
         }
