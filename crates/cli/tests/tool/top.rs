@@ -1,7 +1,10 @@
 //! Tests `mosaik top`, the text of `mosaik inspect` and the demo's view in a real terminal.
 
 use {
-    crate::tool::Place,
+    crate::{
+        planted::{PROBLEMS, Planted},
+        tool::Place,
+    },
     std::{
         fs, io,
         path::PathBuf,
@@ -95,7 +98,6 @@ impl<'p> Terminal<'p> {
         loop {
             let screen = self.tmux(&["capture-pane", "-p"]);
             if is_ready(&screen) {
-                println!("{what}:\n{screen}");
                 return screen;
             }
             assert!(Instant::now() < deadline, "waited for {what}:\n{screen}");
@@ -128,6 +130,56 @@ impl Drop for Terminal<'_> {
         // This fails if the test has already ended the server.
         let _ = self.try_tmux(&["kill-server"]);
     }
+}
+
+fn shows_all_problems(screen: &str) -> bool {
+    let shows = |(kind, subject)| screen.contains(&format!("{kind}: {subject} - "));
+    PROBLEMS.into_iter().all(shows)
+}
+
+#[test]
+fn top_and_inspect_show_five_planted_problems_on_the_first_screen() {
+    let place = Place::new();
+    let Some(terminal) = Terminal::open(&place) else {
+        return;
+    };
+    let _network = Planted::start(&place);
+    terminal.start("", "top");
+    terminal.wait("all problems", shows_all_problems);
+    assert!(terminal.has_colour());
+    terminal.press(&["/", "hung", "Enter", "Enter"]);
+    terminal.wait("the details", |screen| {
+        screen.contains("REMEDY") && screen.contains("checkout")
+    });
+    terminal.press(&[
+        "Enter", "/", "BSpace", "BSpace", "BSpace", "BSpace", "Enter",
+    ]);
+    terminal.press(&["Right"]);
+    terminal.wait_for("UPTIME");
+    for (key, heading) in [
+        ("Tab", "RTT"),
+        ("4", "BYTES/S"),
+        ("5", "P99"),
+        ("6", "VOTERS"),
+        ("7", "EXPIRES"),
+    ] {
+        terminal.press(&[key]);
+        terminal.wait_for(heading);
+    }
+    terminal.press(&["2", "/", "onerror", "Enter", "Enter"]);
+    terminal.wait("the hostile name", |screen| {
+        screen.contains("<img src=x onerror=alert(1)>") && screen.contains("]0;owned")
+    });
+    terminal.press(&["q"]);
+    terminal.assert_restored("top");
+
+    terminal.start("", "inspect");
+    terminal.assert_restored("inspect");
+    let history = terminal.tmux(&["capture-pane", "-p", "-S", "-"]);
+    let rows = history.lines().skip_while(|row| !row.contains(" errors"));
+    let first: Vec<&str> = rows.take(24).collect();
+    assert!(shows_all_problems(&first.join("\n")), "{history}");
+    assert!(history.contains("<img src=x"), "{history}");
 }
 
 #[test]
