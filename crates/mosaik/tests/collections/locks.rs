@@ -3,7 +3,7 @@
 use {
     super::{
         alone, among,
-        support::{network_id, node, nodes, succeeds, tickets::Clerks, until, within},
+        support::{network_id, node, nodes, succeeds, tickets::Clerks, within},
     },
     mosaik::{
         Network,
@@ -144,22 +144,8 @@ async fn a_disconnected_holder_loses_the_lock_before_another_gets_it() {
     // node can acquire it.
     const LEASE: Duration = Duration::from_secs(4);
     let nodes = nodes(network_id(), 3).await;
-    for node in &nodes {
-        node.discovery().add_ticket(Clerks::ticket(b"clerk"));
-    }
-    // A member refuses a peer whose ticket has not reached its catalog yet.
-    let knows_all_tickets = |node: &Network| {
-        let catalog = node.discovery().catalog();
-        let holders = catalog
-            .iter()
-            .filter(|peer| peer.tickets_of(Clerks::CLASS.into()).next().is_some());
-        holders.count() == nodes.len()
-    };
-    until("the tickets to spread", || {
-        nodes.iter().all(knows_all_tickets)
-    })
-    .await;
     let open = |node: &Network| {
+        node.discovery().add_ticket(Clerks::ticket(b"clerk"));
         let config = among(3).require_ticket(Clerks::only());
         Lock::new_with_config(node, "lock", config).with_lease(LEASE)
     };
