@@ -138,6 +138,21 @@ impl Function<'_> {
             return show_types(shapes);
         }
         if let Some(shapes) = shapes {
+            // Scripts rely on a function that takes anything getting a string. A tagged enum also
+            // looks like anything, but its handler refuses a string without running.
+            if !json && shape.is_none() && shapes.request.as_deref().is_some_and(is_any) {
+                let mut for_text = shapes.clone();
+                for_text.request = Some(json::text());
+                match self.call(&self.prepare(request, for_text)?).await {
+                    Err(Failed::Mismatch) => {}
+                    Err(Failed::Other(failure)) => return Err(failure),
+                    Ok(()) if request.trim_start().starts_with(['{', '[']) => {
+                        say!("the function got a string, as it takes any value; --json sends JSON");
+                        return Ok(());
+                    }
+                    Ok(()) => return Ok(()),
+                }
+            }
             let call = self.call(&self.prepare(request, shapes)?).await;
             return call.map_err(|failed| failed.with_hint("--show-types prints its types"));
         }
@@ -161,7 +176,6 @@ impl Function<'_> {
     /// Converts the request for a handler with these shapes. Unknown shapes count as text.
     fn prepare(&self, request: &str, mut shapes: Shapes) -> Result<Call, Failure> {
         let TypeArgs { json, shape: given } = &self.args.typing;
-        let is_any = |shape: &Shape| shape.nodes()[0] == Node::Any;
         let shape = given.clone().or(shapes.request.take());
         let shape = shape.unwrap_or_else(json::text);
         if !json && json::takes_text(&shape) && !is_any(&shape) {
@@ -262,6 +276,10 @@ async fn name_ticket_flags(caller: &Caller<Value, Value, Value>) -> Infallible {
     }
     say!("{TICKET_FLAGS}");
     std::future::pending().await
+}
+
+fn is_any(shape: &Shape) -> bool {
+    shape.nodes()[0] == Node::Any
 }
 
 fn anything() -> Shapes {

@@ -150,6 +150,11 @@ async fn call_uses_the_types_of_the_handler() {
         .with_function_id("echo");
     let _echo = echo.serve(|text, _| async { Ok(text) });
 
+    let kind = functions
+        .handler::<serde_json::Value, bool, ()>()
+        .with_function_id("is-string");
+    let _kind = kind.serve(|value, _| async move { Ok(value.is_string()) });
+
     let answer = |args: &[&str], input: &str| {
         let (code, out, said) = program.run(&[&["call"], args].concat(), input);
         assert_eq!(code, 0, "{said}");
@@ -177,6 +182,8 @@ async fn call_uses_the_types_of_the_handler() {
     let unchecked = answer(&["total", "--type=anything"], &cash_json(8));
     assert_eq!(unchecked, r#"{"price":8}"#);
     assert_eq!(answer(&["count"], ""), "1\n2");
+    assert_eq!(answer(&["is-string", "42"], ""), "true", "as released");
+    assert_eq!(answer(&["is-string", "--json", "42"], ""), "false");
     let stop = answer(&["stop", r#"{"kind":"Stop","after":3}"#], "");
     assert_eq!(stop, r#""Stop { after: 3 }""#);
     assert_eq!(answer(&["echo", r#""a\tb""#], ""), r#""a\tb""#);
