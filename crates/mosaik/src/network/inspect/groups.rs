@@ -111,7 +111,15 @@ pub(super) fn diagnose(
             let detail = format!("{missing} of {} voters are missing: {names}", stall.voters);
             ("lost majority", detail)
         };
-        let problem = error(kind, subject, detail, &stall.message);
+        // The first sentence of the message may repeat the detail.
+        let sentences = stall.message.split_once(". ");
+        let rest = sentences.filter(|(first, _)| first.contains("voters missing"));
+        let problem = error(
+            kind,
+            subject,
+            detail,
+            rest.map_or(&stall.message, |(_, rest)| rest),
+        );
         return Some(problem.involving(stall.missing.clone()));
     }
     // Only the leader is connected to every voter for certain.
