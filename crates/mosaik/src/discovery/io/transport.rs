@@ -504,7 +504,8 @@ impl Transport {
             .open(address, Protocol::Discovery, resource, greeting.encode())
             .await
             .inspect_err(|error| {
-                if error.refusal() == Some(NotAllowed::REASON) {
+                // A node that has left no longer shows its entry, so even a valid ticket is refused.
+                if error.refusal() == Some(NotAllowed::REASON) && !self.0.state.has_left() {
                     let refused = Some(Obstacle::TicketRefusedThere);
                     self.0.state.attempts.ended(&peer, refused);
                 }
