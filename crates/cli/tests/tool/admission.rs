@@ -7,7 +7,7 @@ use {
     },
     mosaik::{
         CollectionConfig, Digest, FunctionId, Network, SecretKey, StreamId,
-        collections::{Error, Map},
+        collections::{Error, Lock, Map, PriorityQueue},
         functions::FunctionDef,
         futures::SinkExt,
         groups::{Event, NoOp},
@@ -355,6 +355,67 @@ fn a_stream_that_requires_tickets_reaches_only_their_holders() {
 }
 
 #[test]
+fn commands_reach_the_functions_and_collections_that_a_program_restricts() {
+    let office = Office::new();
+    let _runtime = office.runtime.enter();
+    let (network, join) = office.program(Network::builder(NETWORK));
+    let editor = office.issuer().claim("role", "editor");
+    network
+        .discovery()
+        .add_ticket(editor.build(&network.local().id()));
+    let handler = network.functions().handler_of(upper());
+    let handler = handler.require_caller_ticket(office.validator());
+    let _handler = handler
+        .serve(async |text, _| Ok(text.to_uppercase()))
+        .unwrap();
+    let config = || {
+        let members = CollectionConfig::default().require_ticket(office.validator());
+        members.require_writer_ticket(office.validator().require_claim("role", "editor"))
+    };
+    let prices = Map::<String, Value>::writer_with_config(&network, "prices", config());
+    let jobs = PriorityQueue::<i64, String, String>::writer_with_config(&network, "jobs", config());
+    let lock = Lock::new_with_config(&network, "backup", config());
+    office.wait(prices.when().online());
+    let _held = office.wait(lock.acquire()).unwrap();
+    let reader = office.hire("reader", "--issuer office");
+    let editor = office.hire("editor", "--issuer office --claim role=editor");
+
+    let call = format!("call {join} upper a --require-caller-ticket {RULE}");
+    let stranger = office.run(&call);
+    assert_eq!(office.done(&format!("{call} {reader}")), "A");
+    assert_fails(stranger, "NotAllowed");
+
+    let rules = format!("--require-ticket {RULE} --require-writer-ticket {RULE},claim=role=editor");
+    let open = format!("{join} {rules} --timeout 30");
+    office.done(&format!("map set {open} {editor} prices apple 45"));
+    assert_eq!(
+        office.done(&format!("map get {open} {reader} prices apple")),
+        "45"
+    );
+    assert_fails(
+        office.run(&format!("map set {open} {reader} prices apple 0")),
+        "ticket",
+    );
+    assert_fails(
+        office.run(&format!("map get {open} prices apple")),
+        "ticket",
+    );
+    assert_eq!(prices.get("apple"), Some(45.into()));
+
+    office.done(&format!("queue push {open} {editor} jobs develop"));
+    assert_eq!(jobs.len(), 1);
+    let mut second = office.run(&format!(
+        "lock {join} {rules} {editor} --nonblock backup -- true"
+    ));
+    assert_eq!(
+        second.wait(seconds(30)).code(),
+        Some(4),
+        "{:?}",
+        second.said()
+    );
+}
+
+#[test]
 fn a_call_right_after_adding_a_ticket_is_not_refused() {
     let office = Office::new();
     let _runtime = office.runtime.enter();
@@ -461,6 +522,12 @@ fn every_command_works_in_a_network_that_requires_tickets() {
     let echo = network.functions().handler_of(echo);
     let _echo = echo.serve(async |request, _| Ok(request)).unwrap();
     let prices = Map::<String, Value>::writer(&network, "prices");
+    let _lock = Lock::new(&network, "backup");
+    let jobs = PriorityQueue::<i64, String, String>::writer(&network, "jobs");
+    office.wait(jobs.when().online());
+    office
+        .wait(jobs.insert(0, "1".to_owned(), "develop".to_owned()))
+        .unwrap();
     office.wait(prices.when().online());
     office
         .wait(prices.insert("apple".to_owned(), 45.into()))
@@ -481,6 +548,8 @@ fn every_command_works_in_a_network_that_requires_tickets() {
         ("doctor JOIN --json", &id),
         ("call JOIN echo hello", "hello"),
         ("map get JOIN prices apple", "45"),
+        ("lock JOIN backup -- echo locked", "locked"),
+        ("queue work JOIN jobs -- cat", "develop"),
         ("inspect JOIN nodes --watch", "program"),
     ];
     let tools = table.iter().enumerate();
