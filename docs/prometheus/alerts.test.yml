@@ -9,6 +9,7 @@ tests:
       - { series: 'mosaik_groups_can_lose{instance="a",group="lost"}', values: 1 -1 -1 -1 1 }
       - { series: 'mosaik_groups_can_lose{instance="a",group="election"}', values: 1 1 -1 1 1 }
       - { series: 'mosaik_groups_can_lose{instance="a",group="single"}', values: 0x4 }
+      - { series: 'mosaik_groups_can_lose{instance="a",group="left"}', values: 1 NaN NaN NaN NaN }
     alert_rule_test:
       - { alertname: MosaikQuorumLost, eval_time: 1m }
       - alertname: MosaikQuorumLost
@@ -90,11 +91,12 @@ tests:
           - exp_labels: { severity: critical, instance: a, ticket: old }
             exp_annotations: { summary: Ticket old of a has expired. }
 
-  - name: a lasting problem fires
+  - name: a lasting error fires, and a warning does not
     interval: 1m
     input_series:
-      - { series: 'mosaik_problems{instance="a",kind="hung_handler"}', values: 1x5 }
-      - { series: 'mosaik_problems{instance="a",kind="type_mismatch"}', values: 1 0x4 }
+      - { series: 'mosaik_problems{instance="a",kind="hung_handler",severity="error"}', values: 1x5 }
+      - { series: 'mosaik_problems{instance="a",kind="hung_handler",severity="warning"}', values: 1x5 }
+      - { series: 'mosaik_problems{instance="a",kind="type_mismatch",severity="error"}', values: 1 0x4 }
     alert_rule_test:
       - alertname: MosaikProblem
         eval_time: 5m

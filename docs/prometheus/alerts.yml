@@ -67,8 +67,9 @@ groups:
         annotations:
           summary: "Ticket {{ $labels.ticket }} of {{ $labels.instance }} has expired."
 
+      # Warnings are left out, because a peer's mistake can cause them on a healthy node.
       - alert: MosaikProblem
-        expr: mosaik_problems > 0
+        expr: mosaik_problems{severity="error"} > 0
         for: 5m
         labels:
           severity: warning

@@ -18,11 +18,12 @@ pub(crate) const FILE: &str = "docs/metrics.md";
 pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
 const LIBRARY: &str = "crates/mosaik/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
-/// Labels of key derivations and names of internal collections.
-const NOT_METRICS: [&str; 4] = [
+/// Labels of key derivations and names of internal functions and collections.
+const NOT_METRICS: [&str; 5] = [
     "mosaik.collections.places",
     "mosaik.derived",
     "mosaik.group.bond.id",
+    "mosaik.inspect",
     "mosaik.zone.register",
 ];
 
@@ -96,7 +97,8 @@ fn of_library(file: &str, text: &str) -> Vec<Mention> {
     let mentions = code.match_indices('"').filter_map(|(at, _)| {
         let (before, name) = (&code[..at], code[at + 1..].split('"').next()?);
         let created = created_kind(before);
-        let has_prefix = name.starts_with("mosaik.") && !before.ends_with('b');
+        let is_name = !before.ends_with('b') && !before.ends_with("starts_with(");
+        let has_prefix = is_name && name.starts_with("mosaik.");
         (created.is_some() || has_prefix && !NOT_METRICS.contains(&name)).then(|| Mention {
             at: format!("{file}:{}", line_of(&code, at)),
             name: name.replace('.', "_"),
