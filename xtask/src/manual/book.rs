@@ -43,8 +43,10 @@ pub(crate) fn preprocess(root: &Path) -> Result<()> {
 }
 
 fn chapter(name: &str, path: Option<&str>, content: &str, sub_items: &[Value]) -> Value {
+    // The book hides chapter numbers, but its sidebar nests chapters by their length.
+    let number = vec![1; if path.is_some() { 2 } else { 1 }];
     json!({ "Chapter": {
-        "name": name, "content": content, "number": null, "sub_items": sub_items,
+        "name": name, "content": content, "number": number, "sub_items": sub_items,
         "path": path, "source_path": path, "parent_names": [],
     }})
 }

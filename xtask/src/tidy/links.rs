@@ -11,7 +11,7 @@ const SUMMARY: &str = "docs/SUMMARY.md";
 /// Checks `pages`, the name and text of every Markdown file. `is_file` looks up other targets.
 pub(crate) fn check(pages: &[(String, String)], is_file: impl Fn(&str) -> bool) -> Vec<Violation> {
     let mut found = Vec::new();
-    let mut listed = BTreeSet::from([SUMMARY.to_owned()]);
+    let mut listed = BTreeSet::new();
     for (name, text) in pages {
         for at in markdown::links(text) {
             let place = format!("{name}:{}", line_of(text, at.start));
@@ -29,13 +29,13 @@ pub(crate) fn check(pages: &[(String, String)], is_file: impl Fn(&str) -> bool) 
                 let what = format!("{file} has no heading #{anchor}");
                 found.push(Violation::new(place, what));
             }
-            if name == SUMMARY {
-                listed.insert(file);
+            if name == SUMMARY && file != SUMMARY && !listed.insert(file) {
+                found.push(Violation::new(SUMMARY, format!("{target} is listed twice")));
             }
         }
     }
     for (name, _) in pages {
-        if name.starts_with(DIRECTORY) && !listed.contains(name) {
+        if name.starts_with(DIRECTORY) && name != SUMMARY && !listed.contains(name) {
             found.push(Violation::new(name, format!("not listed in {SUMMARY}")));
         }
     }
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn broken_links_and_unlisted_pages_are_found() {
         let pages = [
-            (SUMMARY, "[A](a.md)"),
+            (SUMMARY, "[Draft]() [A](a.md) [A](a.md)"),
             ("docs/a.md", "# A\n[](#a) [](../x.rs)\n[](b.md#c) [](c.md)"),
             ("docs/b.md", "# B"),
         ]
@@ -58,6 +58,7 @@ mod tests {
         assert_eq!(
             found.iter().map(ToString::to_string).collect::<Vec<_>>(),
             [
+                "docs/SUMMARY.md: a.md is listed twice",
                 "docs/a.md:3: docs/b.md has no heading #c",
                 "docs/a.md:3: c.md is not a file",
                 "docs/b.md: not listed in docs/SUMMARY.md",
