@@ -267,6 +267,10 @@ impl<S: State> Carrier for Store<S> {
         S::HAS_LEASES
     }
 
+    fn is_idle(&self) -> bool {
+        S::HAS_LEASES && self.read().state.len() == 0
+    }
+
     fn is_portable_term(&self, term: Term) -> bool {
         !S::HAS_LEASES || term.epoch() == 0
     }

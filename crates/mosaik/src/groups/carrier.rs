@@ -41,6 +41,9 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// so that fork's pending proposals must then fail.
     fn has_leases(&self) -> bool;
 
+    /// Returns whether the state is a free lock or an empty queue, whose loss needs no warning.
+    fn is_idle(&self) -> bool;
+
     /// Returns whether older mosaik versions apply the commands of `term` as this version does.
     fn is_portable_term(&self, term: Term) -> bool;
 
