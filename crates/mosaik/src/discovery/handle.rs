@@ -512,7 +512,6 @@ impl Discovery {
         &self.0.introducer.tasks
     }
 
-    #[cfg(any(test, feature = "tdx"))]
     pub(crate) fn links(&self) -> &Links {
         self.0.introducer.transport.links()
     }
