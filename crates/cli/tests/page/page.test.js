@@ -143,6 +143,16 @@ test("among 100 nodes, many problems of one kind do not hide the others", async 
   assert.equal(drawn?.match(/M/g)?.length, 99);
 });
 
+test("selected text survives when its row moves", async () => {
+  const overview = crowd(2, []);
+  await show(overview);
+  await page.locator("#nodes code").last().selectText();
+  overview.nodes.reverse();
+  await page.locator("#nodes tbody tr:first-child", { hasText: "worker-1" }).waitFor();
+  const selected = await page.evaluate(() => String(getSelection()));
+  assert.equal(selected, await page.locator("#nodes code").first().textContent());
+});
+
 test("a page without nodes says so", async () => {
   await show(crowd(0, []));
   await page.getByRole("heading", { name: "No nodes found" }).waitFor();

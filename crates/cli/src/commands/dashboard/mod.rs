@@ -30,11 +30,11 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct DashboardArgs {
-    #[command(flatten)]
-    source: SourceArgs,
     /// Listen on this loopback address [default: 127.0.0.1:7667, or a free port if that is taken]
     #[arg(long, value_name = "[ADDRESS:]PORT", value_parser = parse_loopback)]
     listen: Option<SocketAddr>,
+    #[command(flatten)]
+    source: SourceArgs,
 }
 
 pub(crate) async fn run(args: DashboardArgs) -> Result<(), Failure> {

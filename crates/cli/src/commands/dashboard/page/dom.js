@@ -38,11 +38,16 @@ export function update(parent, contents) {
     if (key !== undefined && wanted.has(key)) kept.set(key, node);
     else node.remove();
   }
-  /** @type {Node | null} */
   let next = parent.firstChild;
   for (const [key, content] of wanted) {
     const node = kept.get(key) ?? create(parent, content);
     keys.set(node, key);
+    // Moving a node takes away its focus and selection, so move the nodes before it instead.
+    while (next !== null && next !== node && isInUse(node)) {
+      const skipped = next;
+      next = next.nextSibling;
+      skipped.remove();
+    }
     if (node === next) next = node.nextSibling;
     else parent.insertBefore(node, next);
     if (typeof content === "string") {
@@ -52,6 +57,11 @@ export function update(parent, contents) {
       update(/** @type {Element} */ (node), content.children);
     }
   }
+}
+
+/** @param {Node} node */
+function isInUse(node) {
+  return node.contains(document.activeElement) || node.contains(getSelection()?.anchorNode ?? null);
 }
 
 /**

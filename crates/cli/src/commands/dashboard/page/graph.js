@@ -88,7 +88,9 @@ function layOut(nodes, available) {
   const { compare } = new Intl.Collator("en", { numeric: true });
   const sorted = nodes.toSorted((a, b) => compare(a.network, b.network) || compare(a.name, b.name));
   const isDense = nodes.length > ROOMY_NODES;
-  const letters = Math.max(...nodes.map((node) => Math.min(node.name.length, LABEL_LETTERS)), 11);
+  // A roomy graph also has notes, which come and go and must not move the nodes.
+  const longest = isDense ? Math.max(...nodes.map(({ name }) => name.length)) : LABEL_LETTERS;
+  const letters = Math.min(longest, LABEL_LETTERS);
   const margin = Math.ceil(letters * LETTER_WIDTH) + 30;
   const ry = isDense ? Math.max(170, nodes.length * 2.3) : Math.min(70 + nodes.length * 9, 230);
   const fitting = Math.max(available / 2 - margin, nodes.length * 10);

@@ -279,7 +279,8 @@ function links(view) {
     key: (link) => `${link.from} ${link.to}`,
     nodes: (link) => [link.from, link.to],
     columns: [
-      ["Peer", (link) => nodeButton(view, link.from === view.selected ? link.to : link.from)],
+      ["From", (link) => nodeButton(view, link.from)],
+      ["To", (link) => nodeButton(view, link.to)],
       ["Path", (link) => link.path],
       ["Round trip", (link) => duration(link.rtt_ms), "number"],
     ],
