@@ -1,5 +1,5 @@
 // The topology. Nodes stand on a ring in the order of their names, so they move only when a node
-// joins or leaves. Most networks are fully connected, and a force layout would reveal nothing more.
+// joins or leaves. A force layout would shift whenever a connection opens or closes.
 
 /** @import {Content} from "./dom.js" */
 /** @import {Link, Peer, View} from "./types.js" */
@@ -15,7 +15,7 @@ import { section, severity } from "./widgets.js";
 /** With more nodes than this, the nodes are small and their labels point outwards. */
 const ROOMY_NODES = 20;
 /** More lines of one kind than this would hide each other, and be slow to paint. */
-const MAX_LINES = 250;
+const MAX_LINES = 1_200;
 const MAX_LABELLED_ARROWS = 8;
 /** On a narrow screen, the graph shrinks this far and then scrolls. */
 const MIN_SCALE = 0.7;
