@@ -56,7 +56,8 @@ fn unknown_word(tool: &Command, line: &str) -> Option<String> {
             ("|" | "||" | "&&" | ";" | "--", _) => current = None,
             ("mosaik", _) => current = Some(tool),
             (_, Some(command)) if is_option(word) => {
-                if !has_option(command, word.split('=').next().unwrap()) {
+                let name = word.split('=').next().unwrap();
+                if !has_option(command, name) {
                     return Some(word.to_owned());
                 }
             }

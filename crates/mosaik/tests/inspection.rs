@@ -2,7 +2,7 @@
 
 use {
     crate::support::{
-        groups::{Counter, together},
+        groups::{Counter, POISON, join_with, together},
         isolated, lossless_producer, named_consumer, named_producer, network_id, node_knowing,
         reading_little, start_node, succeeds, two_nodes, until, within,
     },
@@ -11,7 +11,7 @@ use {
         CollectionWriter, FunctionCaller, FunctionHandler, GroupKey, Network, StreamConsumer,
         StreamId, StreamProducer, UniqueId,
         collections::{CollectionConfig, Map},
-        inspect::{InspectError, Problem, Remote, Subject},
+        inspect::{InspectError, Problem, Remote, Report, Subject},
         tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder},
     },
 };
@@ -261,4 +261,28 @@ async fn peers_inspect_only_where_it_is_allowed_and_while_their_ticket_is_valid(
         while remote.report(target).await != Err(InspectError::NotAllowed) {}
     })
     .await;
+}
+
+// Guarantees: I1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_panic_of_the_state_machine_is_reported_without_its_message() {
+    let node = start_node(isolated(network_id())).await;
+    let group = join_with(&node, together(1));
+    within("online", group.when().online()).await;
+    assert!(within("the command", group.execute(POISON)).await.is_err());
+    let halted = problem(&node, "halted group", core::any::type_name::<Counter>()).await;
+    assert_eq!(halted.detail, "the state machine panicked at command 1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_cannot_report_as_another_node() {
+    let (forger, operator) = two_nodes().await;
+    let stolen = operator.inspect();
+    let handler = forger.functions().handler::<(), Report, ()>();
+    let handler = handler.with_function_id("mosaik.inspect");
+    let _handler = handler.serve(move |(), _| std::future::ready(Ok(stolen.clone())));
+    let remote = Remote::new(&operator);
+    until("the forger is known", || !remote.peers().is_empty()).await;
+    let error = remote.report(forger.local().id()).await.unwrap_err();
+    assert_eq!(error.to_string(), "the report names another node");
 }

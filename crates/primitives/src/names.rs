@@ -66,6 +66,16 @@ impl Digest {
         self
     }
 
+    /// Forgets the text from which this digest was made, because it is a secret.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unnamed(self) -> Self {
+        let mut names = names();
+        names.new.remove(&self);
+        names.old.remove(&self);
+        self
+    }
+
     /// Returns the text from which this process has recently made this id.
     ///
     /// Call this only for ids that the program has used as names. The text of a key is a secret.
@@ -80,10 +90,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_remembered_but_hex_ids_and_data_are_not() {
+    fn text_is_remembered_but_secrets_hex_ids_and_data_are_not() {
         assert_eq!(Digest::from("prices").name().as_deref(), Some("prices"));
         let renamed = Digest::from("prices").named("other");
         assert_eq!(renamed.name().as_deref(), Some("prices"));
+        assert_eq!(Digest::from("a password").unnamed().name(), None);
         assert_eq!(Digest::from("ab".repeat(32).as_str()).name(), None);
         assert_eq!(
             Digest::from("x".repeat(MAX_BYTES + 1).as_str()).name(),

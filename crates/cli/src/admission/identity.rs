@@ -151,7 +151,9 @@ fn parse_secret(text: &str) -> Result<Secret, &'static str> {
         // Reject empty text, or all nodes started with an unset shell variable would share a key.
         return Err("an identity cannot be empty; is a variable unset?");
     }
-    Ok(Secret(SecretKey::from_bytes(Digest::from(text).as_bytes())))
+    Ok(Secret(SecretKey::from_bytes(
+        Digest::from(text.as_bytes()).as_bytes(),
+    )))
 }
 
 /// Parses the content of a file or variable. Any text gives a key, so a mixed-up file has to be

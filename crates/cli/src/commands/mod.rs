@@ -48,6 +48,7 @@ Exit codes:
     1  failed
     2  wrong arguments
     3  items were lost, or did not reach every subscriber
+    4  a condition did not hold: a comparison failed, a lock is held, or there is no job
   124  --timeout has passed
   130  interrupted before it was done
 Logs go to standard error. Choose them with RUST_LOG, for example RUST_LOG=mosaik=debug.";

@@ -206,7 +206,7 @@ async fn explain_mismatch<I: Datum>(producer: Producer<I>) {
             shape.to_text().replace('\'', "\\u0027")
         );
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Converts a line or frame to an item, or to `None` to skip it. An error refuses the line.

@@ -149,7 +149,7 @@ async fn report_refusals(mut events: Events, has_tickets: bool) {
             _ => {}
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 async fn copy(

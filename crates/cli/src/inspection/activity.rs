@@ -3,7 +3,7 @@
 use {
     super::{
         overview::{Flow, Function, Group, Member, Stream},
-        roster::{Roster, clean_name},
+        roster::{Roster, clean_name, natural},
     },
     mosaik::{
         Digest,
@@ -93,8 +93,9 @@ fn zip<A, B>(
 }
 
 fn names<'i>(ids: impl IntoIterator<Item = &'i Digest>, roster: &Roster) -> Vec<String> {
-    let names: BTreeSet<_> = ids.into_iter().map(|id| roster.node(id)).collect();
-    names.into_iter().collect()
+    let mut names: Vec<_> = ids.into_iter().map(|id| roster.node(id)).collect();
+    names.sort_by_cached_key(|name| natural(name));
+    names
 }
 
 fn nodes<'p, T>(parts: &'p [Part<'_, T>]) -> impl Iterator<Item = &'p Digest> {
@@ -290,6 +291,7 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
                 lag: Some(lag(own)),
             }
         }));
+        members.sort_by_cached_key(|it| (it.standing != "voter", natural(&it.node)));
         // A node of an earlier version does not know the kind.
         let kinds = parts.iter().map(|part| &part.now[0].kind);
         Some(Group {

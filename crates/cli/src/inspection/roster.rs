@@ -7,7 +7,7 @@ use {
     },
     mosaik::{
         Digest,
-        inspect::{Report, Subject},
+        inspect::{LocalNode, Report, Subject},
     },
     std::collections::{BTreeMap, HashMap},
 };
@@ -44,6 +44,12 @@ fn clean(text: &str, max_chars: usize) -> String {
 
 pub(super) fn clean_name(name: &str) -> String {
     clean(name, MAX_NAME_CHARS)
+}
+
+/// Returns a key that sorts `node-2` before `node-10`.
+pub(super) fn natural(name: &str) -> (String, usize, String) {
+    let stem = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    (stem.to_owned(), name.len(), name.to_owned())
 }
 
 pub(super) struct Roster {
@@ -135,7 +141,7 @@ impl Roster {
 
     fn describe(&self, seen: &Seen<'_>) -> Node {
         let name = seen.latest.map(|report| &*report.node.name);
-        let name = name.or(seen.local.map(|local| local.short_name()));
+        let name = name.or(seen.local.map(LocalNode::short_name));
         let name = name.filter(|name| !name.trim().is_empty());
         let report = seen.latest.filter(|_| seen.state == NodeState::Up);
         let is_earlier = report.is_some_and(|report| report.version.is_empty());
@@ -165,7 +171,7 @@ impl Roster {
             is_local: seen.local.is_some(),
             process: seen
                 .local
-                .map(|local| local.process())
+                .map(LocalNode::process)
                 .or(report.map(|it| it.process)),
             version: current.map(|report| clean_name(&report.version)),
             uptime_s: current.map(|report| report.uptime_ms / 1_000),
@@ -219,7 +225,7 @@ impl Roster {
 
     pub(super) fn into_nodes(self) -> Vec<Node> {
         let mut nodes: Vec<_> = self.nodes.into_values().collect();
-        nodes.sort_by(|a, b| (&a.network, &a.name).cmp(&(&b.network, &b.name)));
+        nodes.sort_by_cached_key(|node| (node.network.clone(), natural(&node.name)));
         nodes
     }
 }

@@ -32,7 +32,7 @@ impl GroupKey {
     /// Uses `secret` as the key; text is hashed. If the secret can be guessed, anyone who can reach
     /// a member can join.
     pub fn from_secret(secret: impl Into<Digest>) -> Self {
-        Self::new(secret.into())
+        Self::new(secret.into().unnamed())
     }
 
     /// Generates a random key.

@@ -430,7 +430,7 @@ impl ser::SerializeMap for Compound<'_> {
         self.key = (0, 0);
         if self.walk.is_variant {
             key.serialize(Key(|name: &str| {
-                self.walk.observe(Scalar::Blob(name.as_bytes()))
+                self.walk.observe(Scalar::Blob(name.as_bytes()));
             }))?;
         }
         if !self.through.is_empty() {

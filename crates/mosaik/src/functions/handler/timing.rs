@@ -24,8 +24,8 @@ struct State {
     /// Calls by [`bucket`].
     latency: Vec<u64>,
     longest: Duration,
-    /// The calls in a row whose callers gave up, and when the last one did.
-    abandoned: Option<(u64, Instant)>,
+    /// The calls in a row whose callers gave up, and when and after how long the last one did.
+    abandoned: Option<(u64, Instant, Duration)>,
 }
 
 /// Maps microseconds to one of four buckets per power of two.
@@ -62,12 +62,14 @@ impl Timing {
             state.latency.resize(at + 1, 0);
         }
         state.latency[at] += 1;
+        let was_waited_for =
+            took >= WAITED || deadline.is_some_and(|at| at <= now + DEADLINE_SLACK);
         if has_returned {
             state.longest = state.longest.max(took);
             state.abandoned = None;
-        } else if took >= WAITED || deadline.is_some_and(|at| at <= now + DEADLINE_SLACK) {
-            let before = state.abandoned.map_or(0, |(calls, _)| calls);
-            state.abandoned = Some((before + 1, now));
+        } else if was_waited_for && took >= state.longest {
+            let before = state.abandoned.map_or(0, |(calls, ..)| calls);
+            state.abandoned = Some((before + 1, now, took));
         }
     }
 
@@ -75,13 +77,14 @@ impl Timing {
         let state = self.0.lock();
         let oldest = state.running.iter().map(|(_, call)| *call).min();
         let abandoned = state.abandoned;
-        let abandoned = abandoned.filter(|(_, last)| last.elapsed() < KEEP_ABANDONED);
+        let abandoned = abandoned.filter(|(_, last, _)| last.elapsed() < KEEP_ABANDONED);
         let used = state.latency.iter().enumerate().filter(|(_, n)| **n > 0);
         HandlerReport {
             oldest_ms: oldest.map(|(started, _)| millis(started.elapsed())),
             oldest_timeout_ms: oldest.and_then(|(started, ends)| Some(millis(ends? - started))),
             longest_ms: millis(state.longest),
-            abandoned: abandoned.map_or(0, |(calls, _)| calls),
+            abandoned: abandoned.map_or(0, |(calls, ..)| calls),
+            abandoned_ms: abandoned.map_or(0, |(.., took)| millis(took)),
             latency: used.map(|(at, calls)| (upper_bound(at), *calls)).collect(),
             ..HandlerReport::default()
         }
@@ -115,7 +118,8 @@ mod tests {
         assert_eq!(call(30_000, 20, false).await, 0, "a hedged call");
         assert_eq!(call(200, 199, false).await, 1, "a short timeout");
         assert_eq!(call(30_000, 2_000, false).await, 2, "a dropped future");
-        assert_eq!(call(30_000, 5, true).await, 0);
+        assert_eq!(call(30_000, 50, true).await, 0);
+        assert_eq!(call(10, 10, false).await, 0, "too short a timeout");
         assert_eq!(call(200, 200, false).await, 1);
         advance(KEEP_ABANDONED).await;
         assert_eq!(timing.report().abandoned, 0);

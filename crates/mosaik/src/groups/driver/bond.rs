@@ -352,6 +352,10 @@ impl Member {
             // validation. Check the proof again; if it is stale, the peer will send a new hello.
             Some(hello) if self.has_proven(peer, &hello, io) => {
                 self.answer_hello(peer, &hello, hello.nonce == nonce, io);
+                // The hello may have overtaken a periodic check, which would then never recur.
+                if self.bonds.get(&key).is_some_and(|bond| bond.up.is_some()) {
+                    self.check_ticket(key, io);
+                }
             }
             _ => self.check_ticket(key, io),
         }

@@ -103,11 +103,17 @@ impl Member {
         {
             *self.shared.other_machine.lock() = Some(machine.to_owned());
         }
+        // A group that has other members works, whatever a newcomer opens.
+        let of_types = if self.listed.peers.is_empty() {
+            Cause::OurType
+        } else {
+            Cause::TheirType
+        };
         let (cause, reason) = match machine {
             Some(theirs) if differs.contains(&Mismatch::StateMachine) => {
                 let ours = self.config.kind();
                 (
-                    Cause::OurType,
+                    of_types,
                     format!("it has a {theirs}, but this node has a {ours}"),
                 )
             }

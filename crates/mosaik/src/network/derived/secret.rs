@@ -58,7 +58,7 @@ secret_from! {
 }
 
 fn of_text(text: &str) -> Digest {
-    Digest::from(strip_bom(text).trim())
+    Digest::from(strip_bom(text).trim().as_bytes())
 }
 
 /// A secret that has been stretched and bound to one network.

@@ -7,7 +7,7 @@ use {
     },
     crate::{
         discovery::{Discovery, waiting::Need},
-        groups::{GroupStatus, Groups, Overview, is_forming},
+        groups::{GroupStatus, Groups, Halted, Overview, is_forming},
         network::control::{GroupOverview, MemberOverview},
         util::inspection::{millis, node},
     },
@@ -92,8 +92,16 @@ pub(super) fn diagnose(
 ) -> Option<Problem> {
     let voters = group.voters().count();
     if let Some(why) = &group.halted {
-        let remedy = "Remove the cause, and restart the node.";
-        return Some(error("halted group", subject, why.clone(), remedy));
+        let remedy = "Remove the cause, which the node's log names, and restart the node.";
+        // These messages come from the program, and may quote its data.
+        let detail = match &status.halted {
+            Some(Halted::Panicked { index, .. }) => {
+                format!("the state machine panicked at command {index}")
+            }
+            Some(Halted::Undecodable { index, .. }) => format!("command {index} cannot be decoded"),
+            _ => why.clone(),
+        };
+        return Some(error("halted group", subject, detail, remedy));
     }
     if let Some(peer) = &status.refused_by {
         let detail = format!("{} accepts none of this node's tickets", node(peer).short());

@@ -1,11 +1,12 @@
 //! Diagnoses problems, other than those of groups.
 //!
-//! A problem is an error only if this node cannot do its work. What a stranger can cause, such as
-//! asking with the wrong type, is a warning, so that no peer can make a node fail its health check.
+//! A problem is an error only if this node cannot do its work. A peer's mistake, such as
+//! asking with the wrong type, is a warning, so that a working node passes its health check.
 
 use {
     super::{
-        ConsumerReport, HandlerReport, Problem, ProducerReport, Report, Subject, TicketReport,
+        ConsumerReport, HandlerReport, Problem, ProducerReport, RefusalReport, Report, Subject,
+        TicketReport,
     },
     crate::{
         discovery::Discovery,
@@ -21,6 +22,8 @@ const SLOW_MS: u64 = 5_000;
 const LONG_CALL_MS: u64 = 5_000;
 /// A long call is an error after this time, or a third of its timeout if that is longer.
 const HUNG_MS: u64 = 10_000;
+/// A caller that gives up sooner than this may just have a short timeout.
+const ABANDONED_MS: u64 = 900;
 /// How long a refusal counts as a problem. Peers retry at least once a minute.
 const REFUSAL_MS: u64 = 90_000;
 /// A ticket is about to expire in the last tenth of its lifetime, but no earlier than this.
@@ -156,7 +159,8 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
             Cause::TheirType | Cause::OurType if is_same => {
                 let remedy =
                     "Run both sides with compatible types, or give each type its own name.";
-                Some(found("type mismatch", remedy).error_if(cause == Cause::OurType))
+                let stops_work = cause == Cause::OurType && lacks_service(&refusal, report);
+                Some(found("type mismatch", remedy).error_if(stops_work))
             }
             Cause::Settings if is_same => {
                 let remedy = "Open the group with the same settings and validators on every node.";
@@ -168,6 +172,22 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
         };
         report.problems.extend(problem);
         report.refusals.push(refusal);
+    }
+}
+
+/// Returns whether no other peer provides what this node could not get from a refused one.
+fn lacks_service(refusal: &RefusalReport, report: &Report) -> bool {
+    let id = refusal.subject.id;
+    match &*refusal.class {
+        "stream" => report
+            .consumers
+            .iter()
+            .any(|it| it.stream.id == id && it.producers.is_empty()),
+        "function" => report
+            .callers
+            .iter()
+            .any(|it| it.function.id == id && it.unserved > 0),
+        _ => true,
     }
 }
 
@@ -240,7 +260,9 @@ fn handler(handler: &HandlerReport) -> Option<Problem> {
     };
     let remedy = "Look for a deadlock, a blocking call or a missing timeout in the function.";
     let problem = warning("hung handler", &handler.function, detail, remedy);
-    Some(problem.error_if(is_hung || handler.abandoned >= 2))
+    Some(
+        problem.error_if(is_hung || handler.abandoned >= 2 && handler.abandoned_ms >= ABANDONED_MS),
+    )
 }
 
 #[cfg(test)]
@@ -261,12 +283,14 @@ mod tests {
             (60, 90, 50, 0, "none"),
             (0, 1, 0, 1, "warning"),
             (0, 1, 0, 2, "error"),
+            (0, 0, 0, 9, "warning"),
         ] {
             let report = HandlerReport {
                 oldest_ms: Some(oldest_s * 1_000),
                 oldest_timeout_ms: Some(timeout_s * 1_000),
                 longest_ms: longest_s * 1_000,
                 abandoned,
+                abandoned_ms: timeout_s * 1_000,
                 ..HandlerReport::default()
             };
             assert_eq!(severity(handler(&report)), expected, "{report:?}");

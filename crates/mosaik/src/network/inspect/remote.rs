@@ -8,7 +8,7 @@ use {
         network::Network,
         peer::PeerInfo,
         tickets::{Policy, TicketValidator},
-        util::{FunctionId, PeerId},
+        util::{FunctionId, PeerId, inspection::node},
     },
     core::time::Duration,
     std::sync::Arc,
@@ -87,7 +87,10 @@ impl Remote {
     /// Asks a peer for its report. Fails after 10 s without an answer.
     pub async fn report(&self, peer: PeerId) -> Result<Report, InspectError> {
         match self.0.call_peer(&peer, ()).await {
-            Ok(report) => Ok(report),
+            Ok(report) if report.node.id == node(&peer) => Ok(report),
+            Ok(_) => Err(InspectError::Failed(
+                "the report names another node".to_owned(),
+            )),
             Err(CallError::Application(())) => Err(InspectError::NotAllowed),
             Err(CallError::Unavailable) => Err(InspectError::Stopped),
             Err(error) => Err(InspectError::Failed(error.to_string())),

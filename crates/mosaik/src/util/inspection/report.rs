@@ -165,6 +165,8 @@ reports! {
         pub longest_ms: u64,
         /// How many callers in a row have given up waiting, the last within a minute.
         pub abandoned: u64,
+        /// How long the last of those callers waited.
+        pub abandoned_ms: u64,
         /// The time that calls spent in the handler: pairs of an upper bound in microseconds and a
         /// number of calls, in ascending order. Bounds are at most a quarter apart.
         pub latency: Vec<(u64, u64)>,
