@@ -26,6 +26,8 @@ const PACKAGES: [&str; 8] = [
 ];
 /// The packages that only the command-line tool needs.
 const TOOL: [&str; 2] = ["mosaik-cli", "mosaik-relay"];
+/// The pages whose programs must compile without any of mosaik's features.
+const FIRST_STEPS: [&str; 2] = ["README.md", "docs/tutorial.md"];
 /// The page whose blocks are the parts of a single program.
 const ONE_PROGRAM: &str = "docs/build-your-own-service.md";
 /// The manifest of a user's crate, without mosaik's packages. It has the name of the tutorial's
@@ -98,7 +100,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes one binary for each complete program, and one for the fragments of all pages.
+/// Writes one binary for each program that needs no features, and one for all other code.
 fn write_code(root: &Path, binaries: &Path) -> Result<(), String> {
     let fragments = binaries.join("fragments");
     fs::create_dir_all(&fragments).map_err(|error| failed(&fragments, &error))?;
@@ -123,13 +125,12 @@ fn write_code(root: &Path, binaries: &Path) -> Result<(), String> {
         let code = code::extract(&text);
         let mut modules = Vec::from_iter(code.fragments.map(|module| (name.clone(), module)));
         for (number, program) in code.programs.into_iter().enumerate() {
-            // A build script uses `mosaik-image`, which only the fragments can depend on.
-            if program.contains("// build.rs") {
-                modules.push((format!("{name}_{number}"), program));
-            } else if program.contains(code::LIBRARY) {
+            if program.contains(code::LIBRARY) {
                 write(&binaries.with_file_name("lib.rs"), &program)?;
-            } else {
+            } else if FIRST_STEPS.contains(&&*page) {
                 write(&binaries.join(format!("{name}_{number}.rs")), &program)?;
+            } else {
+                modules.push((format!("{name}_{number}"), program));
             }
         }
         for (name, module) in modules {
