@@ -15,7 +15,7 @@ use {
     std::{
         cmp::Reverse,
         collections::{BTreeMap, BTreeSet},
-        time::SystemTime,
+        time::{Duration, SystemTime},
     },
 };
 
@@ -28,6 +28,8 @@ pub(super) struct Seen<'w> {
     pub(super) note: Option<String>,
     /// Whether the node has stopped, or died some time ago. It is shown only while others mention it.
     pub(super) is_history: bool,
+    /// How long requests to the node have been failing.
+    pub(super) failing: Duration,
     pub(super) latest: Option<&'w Report>,
     pub(super) previous: Option<&'w Report>,
 }
@@ -40,6 +42,7 @@ impl Seen<'_> {
             state: NodeState::Uninspected,
             note: None,
             is_history: false,
+            failing: Duration::ZERO,
             latest: None,
             previous: None,
         }

@@ -106,7 +106,7 @@ impl Roster {
         let others: BTreeMap<_, _> = others.collect();
         // A node may be seen twice, such as a restarted one. The liveliest sighting counts.
         let mut ranked: Vec<_> = seen.iter().collect();
-        ranked.sort_by_key(|seen| (seen.state != NodeState::Up, seen.is_history));
+        ranked.sort_by_key(|seen| (seen.state != NodeState::Up, seen.is_history, seen.failing));
         for seen in ranked {
             let key = seen.key();
             let is_missing = others.get(&key).map(|(_, (_, is_missing))| *is_missing);

@@ -310,6 +310,10 @@ impl Nodes {
                 state,
                 note,
                 is_history: has_stopped || state == NodeState::Dead && !has_just_died,
+                failing: node
+                    .failure
+                    .as_ref()
+                    .map_or(Duration::ZERO, |(_, at)| at.elapsed()),
                 latest: node.latest.as_ref(),
                 previous: node.previous.as_ref(),
             })
