@@ -46,8 +46,10 @@ fn main() -> ExitCode {
     });
     // Do not wait for threads that are blocked on standard input: they cannot be interrupted.
     runtime.shutdown_background();
-    match outcome {
+    let code = match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
-    }
+    };
+    io::stderr::flush();
+    code
 }

@@ -6,6 +6,7 @@ use {
         args::{NetworkArgs, Peer, TimeoutArgs},
         commands::ticket,
         failure::Failure,
+        io::stderr::Stderr,
         names,
     },
     clap::ArgMatches,
@@ -24,7 +25,7 @@ use {
     },
     std::{
         fs::File,
-        io::{self, IsTerminal, Write},
+        io::{IsTerminal, Write},
         path::PathBuf,
         sync::{LazyLock, OnceLock},
     },
@@ -86,24 +87,11 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     });
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::builder().parse_lossy(filter))
-        .with_writer(|| Unfailing(std::io::stderr()))
+        .with_writer(|| Stderr)
         .with_ansi(is_terminal)
         .finish()
         .with(not_from_closing)
         .init();
-}
-
-/// A wrapper for stderr that ignores write errors, since there is nowhere left to report them.
-struct Unfailing(std::io::Stderr);
-
-impl Write for Unfailing {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(self.0.write(bytes).unwrap_or(bytes.len()))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 /// Prints a status message to standard error, unless `--quiet` was given.
@@ -130,8 +118,8 @@ pub(crate) fn warn(text: fmt::Arguments<'_>) {
 
 /// Prints a message to standard error, even with `--quiet`.
 pub(crate) fn complain(text: fmt::Arguments<'_>) {
-    // A single write keeps other threads' logs from interleaving. `Unfailing` returns no errors.
-    let _ = Unfailing(io::stderr()).write_all(format!("mosaik: {text}\n").as_bytes());
+    // `Stderr` returns no errors.
+    let _ = Stderr.write_all(format!("mosaik: {text}\n").as_bytes());
 }
 
 /// Awaits `work`, and prints the message `what` if it takes longer than `PROGRESS_DELAY`.

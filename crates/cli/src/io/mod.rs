@@ -6,5 +6,6 @@ pub(crate) mod json;
 pub(crate) mod opaque;
 pub(crate) mod output;
 pub(crate) mod shown;
+pub(crate) mod stderr;
 pub(crate) mod text;
 pub(crate) mod units;

@@ -423,6 +423,9 @@ fn values_come_from_standard_input_and_listings_load_back() {
     for broken in [r#"{"a":1"#, "{a: 1}", "{“a”: 1}", "'[1]'"] {
         shell.fails(&format!("map set MAP x --json | {broken}"), 2, "not JSON");
     }
+    shell.fails("map set MAP other --if-absnet", 0, "is not an option");
+    shell.output(r#"map set MAP other {"a":1,"a":2}"#);
+    assert_eq!(shell.output("map get MAP other"), [r#"{"a":2}"#]);
     shell.fails("map set MAP other | {a: 1}", 0, "looks like JSON");
 
     let listing = shell.output("map ls MAP --prefix app/");

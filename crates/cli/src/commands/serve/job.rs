@@ -2,7 +2,7 @@
 
 use {
     super::watchdog::Watchdog,
-    crate::{admission::PRIVATE_VARIABLES, failure::Failure, session::complain},
+    crate::{admission::PRIVATE_VARIABLES, failure::Failure, io::stderr, session::complain},
     core::time::Duration,
     std::{
         collections::BTreeSet,
@@ -49,6 +49,9 @@ pub(crate) struct Job {
     child: Child,
     id: u32,
     watchdog: Option<Watchdog>,
+    /// The processes that were asked to exit. Once the command has exited, they cannot be traced.
+    #[cfg(unix)]
+    signalled: system::Tree,
 }
 
 impl Job {
@@ -65,6 +68,8 @@ impl Job {
         command: &mut Command,
         held: Option<&File>,
     ) -> Result<Self, Failure> {
+        // The command shares standard error, and may fill it while its lease needs attention.
+        stderr::never_block();
         let watchdog = cfg!(unix).then(|| Watchdog::start(held)).transpose();
         let mut job = Self::spawn(command).map_err(|error| {
             let program = command.as_std().get_program().display();
@@ -90,11 +95,20 @@ impl Job {
             child,
             id,
             watchdog: None,
+            #[cfg(unix)]
+            signalled: system::Tree::default(),
         })
     }
 
+    /// Waits until the command has exited, and with it all processes that [`Job::signal_all`] has
+    /// reached. A shell exits at once on a signal, while its children may still be cleaning up.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.child.wait().await
+        let status = self.child.wait().await?;
+        #[cfg(unix)]
+        while self.signalled.is_running() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(status)
     }
 
     /// Writes `input` to the command, and waits until it has exited.
@@ -115,17 +129,18 @@ impl Job {
 
     /// Sends a signal to the command and its descendants.
     #[cfg(unix)]
-    pub(crate) fn signal_all(&self, signal: rustix::process::Signal) {
-        system::Tree::of(self.id).signal(signal);
+    pub(crate) fn signal_all(&mut self, signal: rustix::process::Signal) {
+        self.signalled.add(system::Tree::of(self.id));
+        self.signalled.signal(signal);
     }
 
     /// Asks the command and its descendants to exit, and kills them after `grace`.
-    pub(crate) async fn stop(self, grace: Duration) {
+    #[cfg_attr(not(unix), allow(unused_mut))]
+    pub(crate) async fn stop(mut self, grace: Duration) {
         #[cfg(unix)]
         {
-            // List them first, because a process whose parent has exited cannot be traced.
-            let tree = system::Tree::of(self.id);
-            tree.signal(rustix::process::Signal::TERM);
+            self.signal_all(rustix::process::Signal::TERM);
+            let tree = std::mem::take(&mut self.signalled);
             tokio::time::sleep(grace).await;
             drop(self);
             tree.signal(rustix::process::Signal::KILL);
@@ -217,9 +232,11 @@ mod system {
         id: u32,
         parent: u32,
         group: u32,
+        is_zombie: bool,
     }
 
     /// A command and its descendants.
+    #[derive(Default)]
     pub(super) struct Tree {
         /// The process groups that they lead, as the command does if it is detached, and as
         /// `timeout(1)` and `setsid(1)` do.
@@ -264,6 +281,17 @@ mod system {
             }
         }
 
+        pub(super) fn add(&mut self, mut other: Self) {
+            self.groups.append(&mut other.groups);
+            self.others.append(&mut other.others);
+        }
+
+        pub(super) fn is_running(&self) -> bool {
+            let is_member =
+                |it: &Process| self.groups.contains(&it.group) || self.others.contains(&it.id);
+            !self.groups.is_empty() && processes().iter().any(|it| !it.is_zombie && is_member(it))
+        }
+
         pub(super) fn signal(&self, signal: Signal) {
             let pid = |id: &u32| Pid::from_raw(id.cast_signed());
             let groups = self.groups.iter().filter_map(pid);
@@ -291,10 +319,16 @@ mod system {
             let stat = fs::read(entry.path().join("stat")).ok()?;
             // The format is `id (name) state parent group`, and the name may contain anything.
             let stat = String::from_utf8_lossy(&stat);
-            let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(1);
+            let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+            let is_zombie = fields.next()? == "Z";
             let mut number = || fields.next()?.parse().ok();
             let (parent, group) = (number()?, number()?);
-            Some(Process { id, parent, group })
+            Some(Process {
+                id,
+                parent,
+                group,
+                is_zombie,
+            })
         };
         entries.filter_map(read).collect()
     }
