@@ -70,8 +70,8 @@ impl fmt::Display for Stall {
         if let Some(process) = self.silent_process {
             return write!(
                 f,
-                "process {process} on this machine holds its state but does not answer. If it is \
-                 suspended, resume it with `kill -CONT {process}`. To give that state up, end it with \
+                "process {process} on this machine holds its state but does not answer. If it requires \
+                 tickets, give this node a valid one and do nothing else. If it is suspended, resume it with `kill -CONT {process}`. To give that state up, end it with \
                  `kill -9 {process}`. To work until it answers, and merge then, {remedy}"
             );
         }

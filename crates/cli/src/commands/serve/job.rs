@@ -38,6 +38,19 @@ pub(crate) fn detach(command: &mut Command) {
     system::detach(command);
 }
 
+/// Returns the standard input for a command that will be [fed](Job::feed) `input`. A short input is
+/// in the pipe from the start, so that the command cannot find it empty if this process dies.
+pub(crate) fn stdin(input: &[u8]) -> io::Result<Stdio> {
+    /// Every system's pipes hold this much.
+    const PIPE_BYTES: usize = 4_096;
+    if input.len() > PIPE_BYTES {
+        return Ok(Stdio::piped());
+    }
+    let (reader, mut writer) = io::pipe()?;
+    io::Write::write_all(&mut writer, input)?;
+    Ok(reader.into())
+}
+
 /// Returns how long a command gets to exit when its lease is lost. The holder of a lease learns of
 /// that a quarter of the lease before anyone else can get it.
 pub(crate) fn grace(lease: Duration) -> Duration {
@@ -70,7 +83,9 @@ impl Job {
     ) -> Result<Self, Failure> {
         // The command shares standard error, and may fill it while its lease needs attention.
         stderr::never_block();
-        let watchdog = cfg!(unix).then(|| Watchdog::start(held)).transpose();
+        let watchdog = cfg!(unix)
+            .then(|| Watchdog::start(command, held))
+            .transpose();
         let mut job = Self::spawn(command).map_err(|error| {
             let program = command.as_std().get_program().display();
             Failure::new(format!("cannot run {program}: {error}"))
@@ -111,7 +126,7 @@ impl Job {
         Ok(status)
     }
 
-    /// Writes `input` to the command, and waits until it has exited.
+    /// Writes `input` to the command unless [`stdin`] has done so, and waits until it has exited.
     pub(crate) async fn feed(&mut self, input: &[u8]) -> io::Result<ExitStatus> {
         let stdin = self.child.stdin.take();
         // A background process of the command may hold the pipe open without reading it.
