@@ -165,6 +165,10 @@ fn parse_saved(text: &str) -> Result<SecretKey, &'static str> {
         Err("this is a ticket, not an identity; pass it with --ticket")
     } else if text.starts_with('{') || text.contains(char::is_control) {
         Err("an identity is one line with a secret, as `mosaik id --create` writes it")
+    } else if matches!(text.len(), 56..=63 | 65..=72)
+        && text.bytes().all(|it| it.is_ascii_hexdigit())
+    {
+        Err("this looks like a damaged identity, which has 64 hex digits")
     } else {
         parse_secret(text).map(|secret| secret.0)
     }

@@ -28,7 +28,7 @@ pub(super) struct Seen<'w> {
     pub(super) note: Option<String>,
     /// Whether the node has stopped, or died some time ago. It is shown only while others mention it.
     pub(super) is_history: bool,
-    /// How long requests to the node have been failing.
+    /// How long requests to the node have been failing. The maximum if it was never asked.
     pub(super) failing: Duration,
     pub(super) latest: Option<&'w Report>,
     pub(super) previous: Option<&'w Report>,
@@ -42,7 +42,7 @@ impl Seen<'_> {
             state: NodeState::Uninspected,
             note: None,
             is_history: false,
-            failing: Duration::ZERO,
+            failing: Duration::MAX,
             latest: None,
             previous: None,
         }
@@ -74,11 +74,9 @@ impl Combiner {
         let reports: Vec<&Report> = pairs.iter().map(|(report, _)| *report).collect();
         let own = own.map(|id| id.fmt_short().to_string());
         let roster = Roster::new(seen, &reports, own.as_deref());
-        let networks = reports.iter().map(|report| roster.subject(&report.network));
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let mut overview = Overview {
             time_ms: now.unwrap_or_default().as_millis() as u64,
-            networks: networks.collect::<BTreeSet<_>>().into_iter().collect(),
             problems: problems(&reports, &roster),
             links: links(&reports, &roster),
             streams: activity::streams(&pairs, &roster),
@@ -97,6 +95,9 @@ impl Combiner {
             .sort_by(|a, b| (&a.node, &a.subject).cmp(&(&b.node, &b.subject)));
         overview.refusals.sort_by_key(|refusal| refusal.ago_s);
         overview.nodes = roster.into_nodes();
+        let networks = overview.nodes.iter().map(|node| node.network.clone());
+        let networks: BTreeSet<_> = networks.filter(|name| !name.is_empty()).collect();
+        overview.networks = networks.into_iter().collect();
         let absent = overview.nodes.iter().filter_map(problem_of_node);
         overview.problems.extend(absent);
         let order = |it: &Problem| (it.severity, it.kind.clone(), it.subject.clone());

@@ -420,6 +420,7 @@ fn values_come_from_standard_input_and_listings_load_back() {
     shell.feed("map set MAP app/json --json", utf16, 0);
     shell.feed("map set MAP app/a\tb", "two\nlines\n", 0);
     says(&shell.feed("map set MAP empty", "", 2), "input is empty");
+    says(&shell.feed("map set MAP wide", "a\0b\0", 2), "UTF-16");
     for broken in [r#"{"a":1"#, "{a: 1}", "{“a”: 1}", "'[1]'"] {
         shell.fails(&format!("map set MAP x --json | {broken}"), 2, "not JSON");
     }

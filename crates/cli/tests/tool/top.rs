@@ -134,7 +134,7 @@ impl Drop for Terminal<'_> {
 
 fn shows_all_problems(screen: &str) -> bool {
     let shows = |(kind, subject)| screen.contains(&format!("{kind}: {subject} - "));
-    PROBLEMS.into_iter().all(shows)
+    PROBLEMS.into_iter().all(shows) && screen.contains("(on billing)")
 }
 
 #[test]

@@ -215,7 +215,10 @@ fn explanation(catalog: &Catalog, need: Need) -> String {
         Need::Consumers(stream) => format!("waiting for consumers of {}: ", name(catalog, &stream)),
         Need::Producers(stream) => format!("waiting for producers of {}: ", name(catalog, &stream)),
         Need::Handlers(function) => {
-            format!("waiting for handlers of function {}: ", function.short())
+            format!(
+                "waiting for handlers of function {}: ",
+                Subject::of(function).label()
+            )
         }
         Need::Members(group) => format!(
             "waiting for members of a group that needs {} to form: ",
@@ -297,7 +300,7 @@ fn handlers(text: &mut String, catalog: &Catalog, function: &FunctionId) -> core
     match catalog.peers().filter(answer).count() {
         0 => write!(
             text,
-            "{}, none of which serves it (check the types and the required tickets)",
+            "{}, none of which serves it (check the name, the types and the required tickets)",
             found(others)
         ),
         some => write!(

@@ -46,14 +46,19 @@ pub(super) const fn word(severity: Severity) -> &'static str {
     }
 }
 
-/// Returns the severity, kind, subject and detail of `problem`, wrapped to `limit`.
+/// Returns the severity, kind, subject, detail and first node of `problem`, wrapped to `limit`.
 pub(crate) fn lines(problem: &Problem, limit: usize) -> Vec<Line<'static>> {
     let style = style(problem.severity).bold();
     let label = Span::styled(format!("{:MARGIN$}", word(problem.severity)), style);
+    let node = problem
+        .nodes
+        .first()
+        .filter(|node| **node != problem.subject);
+    let node = node.map(|node| format!(" (on {})", safe(node)));
     let body = Line::from(vec![
         Span::styled(format!("{}: ", safe(&problem.kind)), style),
         Span::raw(safe(&problem.subject)).bold(),
-        format!(" - {}", safe(&problem.detail)).into(),
+        format!(" - {}{}", safe(&problem.detail), node.unwrap_or_default()).into(),
     ]);
     labelled(&label, &body, limit)
 }

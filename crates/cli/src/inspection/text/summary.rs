@@ -58,7 +58,15 @@ pub(crate) fn problem_counts(overview: &Overview) -> Line<'static> {
         }
     }
     if line.spans.is_empty() {
-        line.push_span("no problems".green());
+        let has_answer = overview
+            .nodes
+            .iter()
+            .any(|node| node.state == NodeState::Up);
+        line.push_span(if has_answer {
+            "no problems".green()
+        } else {
+            "no node answered".yellow()
+        });
     }
     line
 }

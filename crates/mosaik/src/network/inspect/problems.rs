@@ -9,8 +9,9 @@ use {
         TicketReport,
     },
     crate::{
-        discovery::Discovery,
+        discovery::{Discovery, PeerEntry},
         network::NetworkStatus,
+        tickets::{Jwt, Ticket, Unproven},
         util::{PeerId, inspection::Cause},
     },
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -149,6 +150,9 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
         // A peer that has left or restarted since may have been fixed.
         let peer = PeerId::from_bytes(refusal.peer.as_bytes()).ok();
         let entry = peer.and_then(|peer| discovery.entry(&peer));
+        let is_renewed = entry
+            .as_ref()
+            .is_some_and(|entry| has_only_current_tokens(entry));
         let is_same = entry.is_some_and(|it| it.uptime().as_millis() >= refusal.ago_ms.into());
         let found = |kind, remedy| {
             let detail = format!("{}: {}", refusal.peer.short(), refusal.reason);
@@ -167,12 +171,22 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
                 Some(found("settings mismatch", remedy))
             }
             Cause::TooSlow if is_same => Some(found("slow consumer", READ_FASTER)),
-            Cause::Expired => Some(found("expired ticket", "Issue a new ticket to the peer.")),
+            Cause::Expired if !is_renewed => {
+                Some(found("expired ticket", "Issue a new ticket to the peer."))
+            }
             _ => None,
         };
         report.problems.extend(problem);
         report.refusals.push(refusal);
     }
+}
+
+fn has_only_current_tokens(entry: &PeerEntry) -> bool {
+    let expiry = |ticket: &Ticket| Unproven::read(ticket.data()).ok()?.claims.expires;
+    let expiries = entry.tickets_of(Jwt::CLASS).filter_map(expiry);
+    expiries
+        .min()
+        .is_some_and(|first| first > chrono::Utc::now())
 }
 
 /// Returns whether no other peer provides what this node could not get from a refused one.

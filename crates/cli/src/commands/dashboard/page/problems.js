@@ -12,6 +12,9 @@ const ROWS = 7;
 /** @param {View} view */
 export function problemsSection(view) {
   const { problems } = view.overview;
+  if (problems.length === 0 && !view.overview.nodes.some((node) => node.state === "up")) {
+    return section("Problems", null, h("p", {}, "No node has answered."));
+  }
   if (problems.length === 0) {
     return section("Problems", null, h("p", { class: "healthy" }, "No problems found."));
   }
