@@ -88,8 +88,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Rotate the key: give the validator the new key, reissue the tickets, then remove the old key.
     // The subscription continues throughout.
     keys.replace(&published(&[&old, &new]))?;
-    alice.discovery().add_ticket(new.ticket(alice.local().id()));
+    let second = new.ticket(alice.local().id());
+    alice.discovery().add_ticket(second.clone());
     alice.discovery().remove_ticket(first.id());
+    // Removing the old key before the new ticket has arrived would end the subscription.
+    let mut catalog = exchange.discovery().catalog_watch();
+    let arrived = catalog.wait_for(|catalog| {
+        let entry = catalog.get(&alice.local().id());
+        entry.is_some_and(|entry| entry.tickets().contains_key(&second.id()))
+    });
+    drop(arrived.await?);
     keys.replace(&published(&[&new]))?;
     prices.send(1.09).await?;
     println!(
