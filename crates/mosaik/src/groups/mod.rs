@@ -38,6 +38,7 @@ mod machine;
 mod manage;
 mod managed;
 mod metrics;
+mod problems;
 mod query;
 mod registry;
 mod replica;

@@ -6,7 +6,7 @@ use {
         index::{Index, Term},
         stall::Stall,
     },
-    crate::util::PeerId,
+    crate::util::{PeerId, inspection::report::Problem},
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Member},
 };
@@ -115,6 +115,9 @@ pub struct GroupStatus {
     /// A member that rejected this node's tickets. Set only while no member admits this node. While
     /// it is set, commands and strong queries fail with `NotAllowed`.
     pub refused_by: Option<PeerId>,
+    /// What needs an operator's attention although the group may be committing, such as a fork or
+    /// replicas that differ. [Reports](crate::inspect) list the same problems.
+    pub problems: Vec<Problem>,
     /// Whether the entry that set this membership is committed.
     pub(crate) is_membership_committed: bool,
     /// Index of the log entry that set this membership.

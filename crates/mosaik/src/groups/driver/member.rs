@@ -596,6 +596,7 @@ impl Member {
             membership_index: status.membership_index.0,
             is_membership_committed: status.membership_index <= status.commit,
             refused_by: shown.refused_by,
+            problems: std::mem::take(&mut shown.problems),
             lost_voters: self
                 .core
                 .lost_voters()

@@ -37,6 +37,7 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         report
             .problems
             .extend(diagnose(&overview, &subject, &status));
+        report.problems.extend_from_slice(&status.problems);
         if is_forming(&status) {
             forming(&group, discovery, &subject, report);
         }

@@ -1,0 +1,35 @@
+//! The problems of a running group. Each one appears in the status, the log and the metrics.
+
+use {super::setup::Shared, crate::util::inspection::report::Problem};
+
+impl Shared {
+    /// Reports a problem, in place of any earlier one of its kind.
+    pub(crate) fn raise(&self, problem: Problem) {
+        if self.status.lock().problems.contains(&problem) {
+            return;
+        }
+        let (group, kind) = (problem.subject.id, &problem.kind);
+        let (detail, remedy) = (&problem.detail, &problem.remedy);
+        if problem.is_error {
+            tracing::error!(?group, "{kind}: {detail}. {remedy}");
+        } else {
+            tracing::warn!(?group, "{kind}: {detail}. {remedy}");
+        }
+        self.change_problems(|problems| {
+            problems.retain(|known| known.kind != problem.kind);
+            problems.push(problem);
+        });
+    }
+
+    /// Withdraws the problem of this kind, if there is one.
+    pub(crate) fn withdraw(&self, kind: &str) {
+        self.change_problems(|problems| problems.retain(|known| known.kind != kind));
+    }
+
+    fn change_problems(&self, change: impl FnOnce(&mut Vec<Problem>)) {
+        let problems = &mut self.status.lock().problems;
+        change(problems);
+        let errors = problems.iter().filter(|problem| problem.is_error).count();
+        self.metrics.errors.set(errors as f64);
+    }
+}
