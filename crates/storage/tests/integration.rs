@@ -7,6 +7,7 @@ mod common;
 
 mod integration {
     mod conformance;
+    mod damage;
     mod faults;
     mod observed;
     mod power_cut;

@@ -67,6 +67,7 @@ fn acknowledged_batches_survive_crashes_exactly_once() {
     for cycle in 0..cycles.unwrap_or(50) {
         let acknowledged = write_and_kill(directory.path(), 1 + rng.below(120));
         let mut store = DiskStore::open(directory.path()).expect("opens after a kill");
+        assert_eq!(store.damaged_tail(), None, "a kill is no damage");
         total = 0;
         for (group, model) in (0..GROUPS).zip(&mut models) {
             let workload = Workload {

@@ -184,7 +184,10 @@ fn fill(
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, BackUpFailure> {
     let unfinished = to.join(COPYING);
-    File::create_new(&unfinished).map_err(|error| failed(&unfinished, "create", &error))?;
+    super::private::options()
+        .create_new(true)
+        .open(&unfinished)
+        .map_err(|error| failed(&unfinished, "create", &error))?;
     sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
     let media = media(to, COPYING, Access::Create)?;
     let journal_bytes = from.database()?.node()?.journal_bytes;
@@ -228,11 +231,8 @@ fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError
 ///
 /// Windows can only sync a writable handle, and a read-only copy could not be reopened to get one.
 fn copy_file(source: &mut File, to: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    options.write(true).create(true).truncate(true);
-    // The file may hold a secret key, so keep it private until it has the source's permissions.
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut options = super::private::options();
+    options.create(true).truncate(true);
     let mut file = options.open(to)?;
     io::copy(source, &mut file)?;
     file.set_permissions(source.metadata()?.permissions())?;

@@ -95,6 +95,23 @@ pub(super) fn find_all<'f>(id: &StoreId, file: &'f [u8]) -> Vec<Found<'f>> {
     found
 }
 
+/// Returns whether the remains of the frame numbered `sequence` begin at `offset`, given that this
+/// frame is not intact. Any other bytes are zeros, or left over from the file's previous use.
+pub(super) fn is_damaged(id: &StoreId, file: &[u8], offset: usize, sequence: u64) -> bool {
+    let Some(header) = file.get(offset..offset + HEADER_LEN) else {
+        return false;
+    };
+    let sequence = sequence.to_le_bytes();
+    if header[8..16] == MAGIC && header[24..] == sequence {
+        return true;
+    }
+    // If the damage hit the fields that identify the frame, the checksum still does.
+    let mut mended = file[offset..].to_vec();
+    mended[8..16].copy_from_slice(&MAGIC);
+    mended[24..HEADER_LEN].copy_from_slice(&sequence);
+    find(id, &mended, 0).is_some()
+}
+
 fn find<'f>(id: &StoreId, file: &'f [u8], offset: usize) -> Option<Found<'f>> {
     let frame = &file[offset..];
     if frame[8..16] != MAGIC {

@@ -18,6 +18,9 @@ use {
 /// that created them, up to 2 MiB, and every later write and fsync walks through a whole unit.
 const FILL_BYTES: usize = 32 << 10;
 
+/// A signal can cut a write short, but only between pages, which have at least this size.
+const PAGE_BYTES: u64 = 4 << 10;
+
 #[derive(Debug)]
 struct JournalFile {
     medium: Arc<dyn Medium>,
@@ -71,8 +74,16 @@ impl JournalFile {
 
     fn write(&mut self, position: u64, frame: &[u8]) -> Result<(), StoreError> {
         self.extend_to(position + frame.len() as u64)?;
-        let written = self.medium.write(position, frame);
-        written.map_err(|error| self.error("write", &error))?;
+        // Write the header's page last. A killed process then leaves no header without its body,
+        // which would count as damage.
+        let in_page = (PAGE_BYTES - position % PAGE_BYTES) as usize;
+        let (first, rest) = frame.split_at(in_page.min(frame.len()));
+        for (at, piece) in [(position + first.len() as u64, rest), (position, first)] {
+            if !piece.is_empty() {
+                let written = self.medium.write(at, piece);
+                written.map_err(|error| self.error("write", &error))?;
+            }
+        }
         self.sync()
     }
 
@@ -108,6 +119,8 @@ pub(super) struct Journal {
     position: u64,
     next: u64,
     capacity: u64,
+    /// Where opening found a damaged frame that no intact one follows.
+    pub(super) damaged_tail: Option<StoreError>,
 }
 
 impl Journal {
@@ -178,6 +191,17 @@ impl Journal {
                 next += 1;
             }
         }
+        // The next frame follows the last one, or begins the other file. Frames that the tables
+        // have but the journal lacks are damage too, and there may have been more after them.
+        let damaged_tail = [(active, position), (1 - active, 0)]
+            .into_iter()
+            .find(|&(number, at)| {
+                last < applied || frame::is_damaged(&id, &contents[number], at as usize, next)
+            })
+            .map(|(number, at)| {
+                let what = format!("commit {} is damaged or incomplete", last + 1);
+                corrupt(&files[number].name, format!("byte {at}"), what)
+            });
         Ok((
             Self {
                 id,
@@ -186,6 +210,7 @@ impl Journal {
                 position,
                 next,
                 capacity,
+                damaged_tail,
             },
             replay,
         ))

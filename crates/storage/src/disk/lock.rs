@@ -8,7 +8,7 @@ use {
     },
     mosaik_protocol::store::StoreError,
     std::{
-        fs::{self, File, OpenOptions, TryLockError},
+        fs::{self, File, TryLockError},
         io,
         path::{Path, PathBuf},
         sync::Arc,
@@ -122,8 +122,10 @@ impl DirectoryLock {
     pub(super) fn take(directory: &Path) -> Result<Self, OpenError> {
         create_private(directory).map_err(|error| failed(directory, "create", &error))?;
         let path = directory.join(LOCK);
-        let mut options = OpenOptions::new();
-        let file = options.write(true).create(true).truncate(false).open(&path);
+        let file = super::private::options()
+            .create(true)
+            .truncate(false)
+            .open(&path);
         let file = file.map_err(|error| failed(&path, "open", &error))?;
         let deadline = Instant::now() + READER_TIMEOUT;
         let locked = loop {

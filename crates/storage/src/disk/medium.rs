@@ -5,7 +5,7 @@ use {
     redb::{StorageBackend, backends::FileBackend},
     std::{
         fmt,
-        fs::{File, OpenOptions},
+        fs::File,
         io,
         path::{Path, PathBuf},
         sync::{Arc, Mutex, PoisonError},
@@ -151,12 +151,13 @@ impl FileMedium {
     /// Opens a file for reading and writing. With `create`, creates it if it does not exist, and
     /// empties it if it does.
     pub fn open(path: &Path, create: bool) -> io::Result<Self> {
-        let file: File = OpenOptions::new()
+        let file = super::private::options()
             .read(true)
-            .write(true)
             .create(create)
             .truncate(create)
             .open(path)?;
+        #[cfg(unix)]
+        super::private::restrict(&file)?;
         Self::of(file, path)
     }
 
@@ -202,7 +203,10 @@ impl Medium for FileMedium {
         };
         synced.inspect_err(|_| {
             // Best effort: the sync error is returned even if the marker file cannot be created.
-            let _ = File::create(&self.unsynced);
+            let _ = super::private::options()
+                .create(true)
+                .truncate(true)
+                .open(&self.unsynced);
         })
     }
 }

@@ -166,7 +166,7 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
     #[cfg(windows)]
     let created = std::time::SystemTime::now();
     let write = || {
-        let mut file = File::create_new(&new)?;
+        let mut file = super::private::options().create_new(true).open(&new)?;
         #[cfg(windows)]
         set_created(&new, created)?;
         let mut text = format!("{HEADER}\nplace {number:016x}\n");

@@ -129,8 +129,8 @@ impl Reserve {
         if state.held >= state.wanted {
             return Ok(());
         }
-        let mut options = OpenOptions::new();
-        let file = options.write(true).create(true).truncate(false);
+        let mut options = super::private::options();
+        let file = options.create(true).truncate(false);
         let failed = |error: io::Error| failed(&self.path, "resize", &error);
         let file = file.open(&self.path).map_err(failed)?;
         while state.held < state.wanted {

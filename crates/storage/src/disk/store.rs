@@ -81,14 +81,15 @@ impl Default for DiskOptions {
 ///   in reserve, so that it can be opened again on a full disk. See also [`Self::shortage`] and
 ///   [`Self::essential`].
 /// - Opening a store discards a last commit that a crash interrupted. Any other damage is an error
-///   that names the file and position. The store cannot tell damage to the very last commit from an
-///   interrupted commit.
+///   that names the file and position. Damage to the last commits looks like a power failure, so they
+///   are discarded too, and reported by [`Self::damaged_tail`].
 pub struct DiskStore {
     shared: Arc<Shared>,
     mailbox: Arc<Mailbox>,
     next_token: u64,
     is_essential: bool,
     place: Arc<Place>,
+    damaged_tail: Option<Arc<StoreError>>,
     /// Stops the writer when the last handle is dropped.
     thread: Arc<Thread>,
 }
@@ -145,6 +146,7 @@ impl Clone for DiskStore {
             next_token: 0,
             is_essential: false,
             place: Arc::clone(&self.place),
+            damaged_tail: self.damaged_tail.clone(),
             thread: Arc::clone(&self.thread),
         }
     }
@@ -192,7 +194,16 @@ impl DiskStore {
         })?;
         let directory = Some(directory.to_owned());
         store.place = Arc::new(Place::new(store.place.origin, directory));
+        if store.damaged_tail.is_some() {
+            store.suspect_all()?;
+        }
         Ok(store)
+    }
+
+    /// Returns where opening found and dropped damaged commits at the end of the journal. They may
+    /// have been acknowledged, unless a power failure tore them. A killed process leaves none.
+    pub fn damaged_tail(&self) -> Option<&StoreError> {
+        self.damaged_tail.as_deref()
     }
 
     /// Opens the store in a directory read-only, without modifying any file.
@@ -421,7 +432,8 @@ impl DiskStore {
         });
         let journals = media.named_journals();
         let opened = Journal::open(journals, node.id, node.journal_bytes, node.applied);
-        let (journal, replay) = opened.inspect_err(|_| database.seal())?;
+        let (mut journal, replay) = opened.inspect_err(|_| database.seal())?;
+        let damaged_tail = journal.damaged_tail.take().map(Arc::new);
         let queue = Queue::new(options.limits);
         let pipeline = Pipeline::new(node.applied);
         let tables = media.tables;
@@ -468,6 +480,7 @@ impl DiskStore {
             next_token: 0,
             is_essential: false,
             place: Arc::new(Place::new(origin, None)),
+            damaged_tail,
             thread,
         })
     }

@@ -1,0 +1,49 @@
+//! Remembers which groups may have lost acknowledged writes with a damaged end of the journal.
+//!
+//! The next commit overwrites the evidence, and a group may be opened only after further restarts.
+//! Each group therefore gets an empty file, which has no content that could be damaged in turn.
+
+use {
+    super::{
+        DiskStore,
+        lock::{failed, sync_directory},
+        private,
+    },
+    mosaik_protocol::store::{GroupId, LogStore, StoreError},
+    std::{fs, io, path::PathBuf},
+};
+
+impl DiskStore {
+    fn suspect_file(&self, group: GroupId) -> PathBuf {
+        self.directory().join(format!("suspect-{group}"))
+    }
+
+    /// Marks all groups, because a damaged frame does not tell whose writes it held.
+    pub(super) fn suspect_all(&mut self) -> Result<(), StoreError> {
+        for group in self.groups()? {
+            let path = self.suspect_file(group);
+            let created = private::options().create(true).truncate(true).open(&path);
+            created.map_err(|error| failed(&path, "create", &error))?;
+        }
+        sync_directory(self.directory()).map_err(|error| failed(self.directory(), "fsync", &error))
+    }
+
+    /// Returns whether the store has dropped a [damaged tail](Self::damaged_tail), now or earlier,
+    /// since `group` was last [cleared](Self::clear_suspect).
+    pub fn is_suspect(&self, group: GroupId) -> Result<bool, StoreError> {
+        let path = self.suspect_file(group);
+        path.try_exists()
+            .map_err(|error| failed(&path, "find", &error))
+    }
+
+    /// Records that `group` has made up for any writes that it lost.
+    pub fn clear_suspect(&self, group: GroupId) -> Result<(), StoreError> {
+        let path = self.suspect_file(group);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(failed(&path, "remove", &error))
+            }
+            _ => Ok(()),
+        }
+    }
+}
