@@ -61,6 +61,8 @@ pub struct Chronicle {
     /// The final disk content of each former member. It is kept because the votes and
     /// acknowledgements stored there still count towards past quorums.
     pub graves: BTreeMap<Member, Image>,
+    /// The content that disks had just before they lost the end of their journal.
+    pub undamaged: Vec<Image>,
     /// Every vote that was ever persisted, keyed by voter, lineage and term.
     pub votes: BTreeMap<(Member, Lineage, Term), Member>,
     /// The leader of each term.

@@ -136,6 +136,9 @@ pub enum Record {
     Snapshot(Box<Snapshot>),
 }
 
+/// The number of durable records that the journal holds before the tables take them over.
+pub const JOURNAL_RECORDS: usize = 64;
+
 /// The disk of one node.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
@@ -144,6 +147,11 @@ pub struct Disk {
     unsynced: VecDeque<Record>,
     /// The total number of records written.
     count: u64,
+    /// The durable content without the records in `journal`.
+    tables: Image,
+    journal: VecDeque<Record>,
+    /// Whether the store has evidence that it dropped a damaged end of its journal.
+    pub is_suspect: bool,
 }
 
 impl Disk {
@@ -154,6 +162,7 @@ impl Disk {
         copy.hard.member = Member::default();
         Self {
             durable: copy.clone(),
+            tables: copy.clone(),
             written: copy,
             ..Self::default()
         }
@@ -181,12 +190,29 @@ impl Disk {
     pub fn sync(&mut self, upto: u64) {
         let unsynced = self.unsynced.len() as u64;
         let synced = self.count - unsynced;
-        for record in self
-            .unsynced
-            .drain(..upto.saturating_sub(synced).min(unsynced) as usize)
-        {
-            self.durable.apply(record);
+        self.make_durable(upto.saturating_sub(synced).min(unsynced) as usize);
+    }
+
+    fn make_durable(&mut self, count: usize) {
+        for record in self.unsynced.drain(..count) {
+            self.durable.apply(record.clone());
+            self.journal.push_back(record);
         }
+        let old = self.journal.len().saturating_sub(JOURNAL_RECORDS);
+        for record in self.journal.drain(..old) {
+            self.tables.apply(record);
+        }
+    }
+
+    /// Loses up to `count` of the last durable records of a crashed node.
+    pub fn lose_tail(&mut self, count: usize) {
+        self.journal
+            .truncate(self.journal.len().saturating_sub(count));
+        self.durable = self.tables.clone();
+        for record in &self.journal {
+            self.durable.apply(record.clone());
+        }
+        self.written = self.durable.clone();
     }
 
     /// Simulates a crash, keeping the unsynced records that `unsynced` selects.
@@ -196,9 +222,8 @@ impl Disk {
             Unsynced::Torn => rng.below(self.unsynced.len() as u64 + 1) as usize,
             Unsynced::Kept => self.unsynced.len(),
         };
-        for record in self.unsynced.drain(..).take(keep) {
-            self.durable.apply(record);
-        }
+        self.make_durable(keep);
+        self.unsynced.clear();
         self.written = self.durable.clone();
     }
 }

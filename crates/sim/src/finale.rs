@@ -26,7 +26,9 @@ pub fn play(world: &mut World, policy: MergePolicy) -> Result<bool, Failure> {
     world.mend()?;
     match converge(world, policy) {
         Err(failure) if failure.what == PROGRESS && world.lost_a_majority() => {
-            world.linearizable(linearizability::check_history)?;
+            if !world.has_silent_loss {
+                world.linearizable(linearizability::check_history)?;
+            }
             Ok(false)
         }
         ended => ended.map(|()| true),
@@ -42,6 +44,10 @@ fn converge(world: &mut World, policy: MergePolicy) -> Result<(), Failure> {
         ask(world, node, until)?;
     }
     until_holds(world, until, PROGRESS, agrees)?;
+    if world.has_silent_loss {
+        // Commands may be lost, but the members agree on which.
+        return Ok(());
+    }
     look_back(world, policy)
 }
 

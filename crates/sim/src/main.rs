@@ -25,13 +25,15 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --lifecycles N    run N lifecycles on all cores
   --guarded S       replay one run of a guarded group and print its trace
   --guarded-runs N  run N guarded groups on all cores
+  --damage S        replay one run with damaged files and print its trace
+  --damage-runs N   run N seeds with damaged files on all cores
   --scenarios       run every scenario script
   --scenario NAME   run one scenario script and print its trace
   --determinism     run a few seeds twice and compare their traces
   --mutants         plant every known fault and require that each is found
                     (needs the feature `mutants`)
-  --ci              determinism, scenarios, 2,000 seeds, 2,000 lifecycles
-                    and 150 guarded groups
+  --ci              determinism, scenarios, 2,000 seeds, 2,000 lifecycles,
+                    150 guarded groups and 500 seeds with damage
 
   --first S         first seed of --seeds (default 0)
   --members N       members a run starts with (default 5)
@@ -42,6 +44,7 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
 
 const CI_SEEDS: u64 = 2_000;
 const CI_GUARDED: u64 = 150;
+const CI_DAMAGE: u64 = 500;
 
 /// A kind of randomized run that returns its number of acknowledged writes.
 struct Family {
@@ -61,6 +64,11 @@ const GUARDED: Family = Family {
     plural: "guarded groups",
     run: guarded::run,
 };
+const DAMAGE: Family = Family {
+    flag: "damage",
+    plural: "seeds with damage",
+    run: run::run_damaged,
+};
 
 #[derive(Debug, Default)]
 struct Arguments {
@@ -71,6 +79,8 @@ struct Arguments {
     lifecycles: Option<u64>,
     guarded: Option<u64>,
     guarded_runs: Option<u64>,
+    damage: Option<u64>,
+    damage_runs: Option<u64>,
     first: u64,
     jobs: usize,
     scenarios: bool,
@@ -99,6 +109,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--lifecycles" => arguments.lifecycles = Some(number(value()?)?),
             "--guarded" => arguments.guarded = Some(number(value()?)?),
             "--guarded-runs" => arguments.guarded_runs = Some(number(value()?)?),
+            "--damage" => arguments.damage = Some(number(value()?)?),
+            "--damage-runs" => arguments.damage_runs = Some(number(value()?)?),
             "--first" => arguments.first = number(value()?)?,
             "--members" => arguments.options.members = number(value()?)? as usize,
             "--seconds" => arguments.options.seconds = number(value()?)?,
@@ -145,6 +157,7 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     for (Family { flag, run, .. }, seed) in [
         (LIFECYCLES, arguments.lifecycle),
         (GUARDED, arguments.guarded),
+        (DAMAGE, arguments.damage),
     ] {
         let Some(seed) = seed else {
             continue;
@@ -174,6 +187,9 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
         .or(arguments.ci.then_some(CI_GUARDED))
     {
         ran.push(runs(&GUARDED, count, arguments));
+    }
+    if let Some(count) = arguments.damage_runs.or(arguments.ci.then_some(CI_DAMAGE)) {
+        ran.push(runs(&DAMAGE, count, arguments));
     }
     if arguments.mutants {
         ran.push(all_mutants(arguments));

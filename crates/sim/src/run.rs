@@ -12,10 +12,10 @@ use {
         rng::Rng,
         setup,
         trace::Trace,
-        world::{Ended, Event, Halt, World},
+        world::{Ended, Event, Evidence, Halt, World},
     },
     core::fmt,
-    mosaik_protocol::consensus::MergePolicy,
+    mosaik_protocol::consensus::{MergePolicy, Preference},
 };
 
 /// The parameters of a run, other than its seed.
@@ -83,6 +83,7 @@ impl fmt::Display for Report {
 /// The id of the alarm that triggers the next fault. Client alarms have ids from 1.
 const NEMESIS: u64 = 0;
 const CLIENTS: u64 = 4;
+const DAMAGE: u64 = CLIENTS + 1;
 /// How long a client waits for a reply before it picks a node again.
 const CLIENT_TIMEOUT: Nanos = 2 * SECOND;
 
@@ -100,12 +101,52 @@ struct Run {
     faults: u64,
     values: u64,
     policy: MergePolicy,
+    /// Set if disks are damaged besides the other faults.
+    damage: Option<Evidence>,
 }
 
 /// Runs the simulation for `seed`.
 pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<Report, Failure> {
+    run_with(seed, options, None, trace)
+}
+
+/// Runs a shorter simulation of three to five durable members whose files are also damaged. In
+/// every fourth, one journal loses its end without a trace. Returns the acknowledged writes.
+pub fn run_damaged(seed: u64, options: &Options, trace: Trace) -> Result<usize, Failure> {
+    let mut rng = Rng::split(seed, "damage");
+    let options = Options {
+        members: [3, 3, 4, 5][rng.below(4) as usize],
+        seconds: options.seconds / 3,
+        ..*options
+    };
+    let evidence = if rng.chance(250) {
+        Evidence::None
+    } else {
+        Evidence::Remains
+    };
+    Ok(run_with(seed, &options, Some(evidence), trace)?.acknowledged)
+}
+
+fn run_with(
+    seed: u64,
+    options: &Options,
+    damage: Option<Evidence>,
+    trace: Trace,
+) -> Result<Report, Failure> {
     mutants::with(options.mutant, || {
         let (mut world, policy) = setup::world(seed, options, trace);
+        if damage.is_some() {
+            // Damage is injected only into a group with one history.
+            let voters = world.nodes[..options.members].iter();
+            let voters = voters
+                .filter(|it| it.config.preference != Preference::Observer)
+                .count();
+            for node in &mut world.nodes {
+                node.durable = true;
+                node.config.min_voters = (voters / 2 + 1) as u32;
+            }
+            world.queue.schedule(SECOND, Event::Alarm(DAMAGE));
+        }
         let nemesis = Nemesis::new(seed);
         world.tell(seed, || nemesis.temper());
         world.watch_leaders = nemesis.hunting;
@@ -119,6 +160,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<Report, Failure
             faults: 0,
             values: 0,
             policy,
+            damage,
         };
         run.begin(options);
         run.under_faults(options.seconds * SECOND)?;
@@ -140,7 +182,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<Report, Failure
 impl Run {
     fn begin(&mut self, options: &Options) {
         // Start some runs partitioned, so that several sides bootstrap concurrently.
-        if self.rng.chance(300) {
+        if self.rng.chance(300) && self.damage.is_none() {
             let victim = self.rng.below(options.members as u64) as usize;
             let division = match self.rng.below(4) {
                 0 => Division::One(victim),
@@ -188,6 +230,20 @@ impl Run {
                     let at = self.world.now() + self.nemesis.gap();
                     self.world.queue.schedule(at, Event::Alarm(NEMESIS));
                 }
+                Halt::Alarm(DAMAGE) => {
+                    match self.damage {
+                        // The next damage is worse if a node lags by then.
+                        Some(evidence) if self.rng.chance(600) => {
+                            self.world.damage(evidence, &mut self.rng)?
+                        }
+                        _ => {
+                            let node = self.rng.below(self.world.nodes.len() as u64) as usize;
+                            self.suffer(Fault::Divide(Division::One(node)))?;
+                        }
+                    }
+                    let at = self.world.now() + self.rng.between(20 * MILLI, 1_200 * MILLI);
+                    self.world.queue.schedule(at, Event::Alarm(DAMAGE));
+                }
                 Halt::Alarm(client) => {
                     self.client(client as usize - 1)?;
                     let at = self.world.now() + self.rng.between(MILLI, 120 * MILLI);
@@ -198,7 +254,9 @@ impl Run {
     }
 
     fn suffer(&mut self, fault: Fault) -> Result<(), Failure> {
-        if self.world.suffer(fault)? {
+        // A run with damage is short, so it lets the group form first.
+        let is_early = self.damage.is_some() && self.world.acknowledged.is_empty();
+        if !is_early && self.world.suffer(fault)? {
             self.faults += 1;
         }
         Ok(())

@@ -33,6 +33,7 @@ pub fn kind(body: &Body) -> &'static str {
         Body::Foreign { .. } => "foreign",
         Body::Forgot { .. } => "forgot",
         Body::Outlived { .. } => "outlived",
+        Body::Copy { .. } => "copy",
         _ => "other",
     }
 }

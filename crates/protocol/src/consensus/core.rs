@@ -4,16 +4,19 @@ use {
     super::{
         client::{clock::Clock, proposals::Proposals, reads::Reads},
         config::{Config, ConfigError},
+        damage::{abstention::Abstention, reuse::first_sequence},
         election::{Candidate, Following},
         entry::{Entry, EntryBody},
         ids::{Index, LogIndex, Member, PeerKey, Position},
         input::{Event, Input, NotDone, Outcome, Output, Outputs},
         lineage::{
             continuation::Gathering,
+            fork::Fork,
             formation::Fresh,
             guarded::Attempt,
             leaderless::{Leaderless, Stall},
             merge::Foreign,
+            rank::Age,
             resubmit::Retired,
             rival::Rival,
             survey::Survey,
@@ -123,6 +126,15 @@ pub struct Core {
     /// Whether a member refuses to admit this node. See [`Input::Refused`].
     pub(super) refused: bool,
     pub(super) attempt: Attempt,
+    pub(super) age: Age,
+    pub(super) fork: Option<Box<Fork>>,
+    pub(super) abstention: Option<Box<Abstention>>,
+    /// Whether to report [`Event::Repaired`] once the pending writes are stored.
+    pub(super) is_repairing: bool,
+    /// The leader that contradicts a committed entry, while this member's store is set aside.
+    pub(super) conflict: Option<Member>,
+    /// Whether a durable voter may have restarted since this member last skipped terms.
+    pub(super) saw_restart: bool,
 }
 
 /// Returns the stored or a new hard state, with its start counter incremented.
@@ -152,9 +164,42 @@ impl Core {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<Self, StartError> {
+        let mut core = Self::restore(config, restored, now, out)?;
+        core.settle(out);
+        Ok(core)
+    }
+
+    /// Like [`Core::new`], for a store that has dropped damaged writes which may have been
+    /// acknowledged. Use this at every start until the core reports [`Event::Repaired`].
+    pub fn after_damage(
+        config: Config,
+        restored: Restored,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<Self, StartError> {
+        let stored = restored.hard_state.as_ref().map(|hard| hard.member);
+        let mut core = Self::restore(config, restored, now, out)?;
+        core.abstain();
+        if stored != Some(core.me()) && !core.lineage().is_none() {
+            // The store is a copy or another node's, so nobody relies on this member anyway.
+            core.end_abstention();
+        }
+        core.settle(out);
+        Ok(core)
+    }
+
+    fn restore(
+        config: Config,
+        restored: Restored,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<Self, StartError> {
         config.validate()?;
         let mut rng = Prng::new(config.seed);
         let mut hard = start_again(&config, restored.hard_state)?;
+        // Incarnations are the times at which members began to look for their group.
+        let age = Duration::from_millis(config.incarnation.saturating_sub(hard.member.incarnation));
+        let sequence = first_sequence(hard.starts, config.seed);
         let was = record_location(
             &mut hard,
             (restored.place, restored.backup),
@@ -194,8 +239,8 @@ impl Core {
                 heard: now,
                 ..Following::default()
             },
-            proposals: Proposals::new(hard.starts),
-            reads: Reads::new(hard.starts),
+            proposals: Proposals::new(sequence),
+            reads: Reads::new(sequence),
             links: BTreeSet::new(),
             discovered: BTreeSet::new(),
             foreign: BTreeMap::new(),
@@ -213,6 +258,12 @@ impl Core {
             stall: None,
             refused: false,
             attempt: Attempt::default(),
+            age: Age::new(age.saturating_sub(config.bootstrap_delay), now),
+            fork: None,
+            abstention: None,
+            is_repairing: false,
+            conflict: None,
+            saw_restart: !fresh,
             storing: Storing::new(hard, log.last_index()),
             log,
             config,
@@ -235,7 +286,6 @@ impl Core {
         if let Some(was) = was {
             core.start_as_another(was, out);
         }
-        core.settle(out);
         Ok(core)
     }
 
@@ -269,7 +319,10 @@ impl Core {
                 self.send_farewell(out);
                 self.stop("the store has failed", out);
             }
-            Input::Propose(proposals) => self.propose(proposals, out),
+            Input::Propose(proposals) => {
+                self.skip_used_sequences();
+                self.propose(proposals, out);
+            }
             Input::Read(id) => self.read(id, out),
             Input::Applied(index) => self.on_applied(index),
             Input::Fetched { from, entries } => self.on_fetched(from, &entries, out),
@@ -289,7 +342,9 @@ impl Core {
             Input::LocalHolders(peers) => self.survey.local_holders = peers,
             Input::Stop => self.on_stop(),
             Input::Process { member, running } => self.on_process(member, running, out),
+            Input::SetAside if self.conflict.is_some() => self.leave_conflict(out),
             Input::SetAside => self.on_set_aside(),
+            Input::Horizon(horizon) => self.survey.horizon = horizon,
             Input::Recover => self.recover(out),
             Input::Permitted(token) => self.on_permitted(token),
             Input::Remove(member) => self.on_leave_request(member, member, out),
@@ -309,6 +364,7 @@ impl Core {
         self.leaderless_tick(out);
         self.survey_tick(out);
         self.rival_tick(out);
+        self.fork_tick();
         self.fetches.again_at.take_if(|at| *at <= self.now);
 
         self.ask_to_vote(out);
@@ -319,6 +375,7 @@ impl Core {
 
     /// Runs after each input: does the work that has become possible, then emits pending writes.
     pub(super) fn settle(&mut self, out: &mut Outputs) {
+        self.review_abstention(out);
         self.lead(out);
         self.emit_committed(out);
         self.forward(out);
@@ -334,6 +391,7 @@ impl Core {
             self.report_rival(leader, out);
         }
         self.storing.flush(out);
+        self.storing.time_writes(self.now);
     }
 
     /// Returns when the next [`Input::Tick`] is due, or `None` if no timer is pending.
@@ -346,7 +404,7 @@ impl Core {
             Role::Retired(retired) => Some(retired.deadline()),
             Role::Stopped => return None,
         };
-        let can_ask = matches!(self.role, Role::Follower) && self.following.leader.is_some();
+        let can_ask = self.leader_to_read_from().is_some();
         let is_leaving = self.is_leaving() && !matches!(self.role, Role::Leader(_));
         let asking = (is_leaving || self.could_ask_to_vote()).then_some(self.ask_at);
         let gathering = self.gathering.as_ref().map(|gathering| gathering.until);
@@ -356,6 +414,7 @@ impl Core {
             gathering.filter(|until| *until > self.now),
             self.leaderless.as_ref().map(|state| state.look_at),
             self.rival.as_ref().map(|rival| rival.probe_at),
+            self.fork.as_ref().map(|fork| fork.forget_at),
             self.fetches.again_at,
             self.proposals.deadline(),
             self.reads.deadline(can_ask),
@@ -372,6 +431,11 @@ impl Core {
 
     pub(super) fn is_observer(&self) -> bool {
         self.config.preference == Preference::Observer
+    }
+
+    /// Returns whether this member's log is too doubtful to lead or continue the group with.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.abstention.is_some() || self.conflict.is_some()
     }
 
     pub(super) fn is_voter(&self) -> bool {

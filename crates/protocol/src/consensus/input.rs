@@ -132,6 +132,21 @@ pub enum Input {
     },
     /// The driver has saved the copy of the store that [`Output::SetAside`] requested.
     SetAside,
+    /// Where members that discovery has not shown yet could be. The default is [`Horizon::Machine`].
+    Horizon(Horizon),
+}
+
+/// Where undiscovered members could be, which decides how long a new member looks for them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Horizon {
+    /// On this machine only, so newcomers that have met each other may bootstrap at once.
+    #[default]
+    Machine,
+    /// On other machines too. Newcomers wait for the whole bootstrap delay.
+    Network,
+    /// Behind a configured seed that has yet to answer. No group is bootstrapped meanwhile.
+    SilentSeed,
 }
 
 /// A write to the store.
@@ -200,7 +215,7 @@ pub enum Output {
         /// The id of the process in which the voter was running.
         process: ProcessId,
     },
-    /// The group was restored from a backup, which supersedes this member's data. Keep a copy of
+    /// A restored backup or an [`Event::Conflict`] supersedes this member's data. Keep a copy of
     /// the store for the operator, then answer with [`Input::SetAside`].
     SetAside,
     /// A guarded member is ready to start a lineage. If it may, answer with [`Input::Permitted`].
@@ -367,6 +382,18 @@ pub enum Event {
     },
     /// The member has stopped permanently, for the given reason.
     Stopped(&'static str),
+    /// The leader's log lacks an entry that this member has committed, so a voter has lost data.
+    /// This member serves nothing until [`Event::Reset`].
+    Conflict {
+        /// The leader, which need not be the voter that lost the data.
+        leader: Member,
+        /// An index at which the logs differ. They may differ earlier too.
+        index: LogIndex,
+    },
+    /// This member has dropped its log after an [`Event::Conflict`]. The state machine is reset.
+    Reset,
+    /// The damage reported with [`super::Core::after_damage`] no longer matters, even after a restart.
+    Repaired,
 }
 
 /// The output buffer. Reuse it between calls to avoid allocations.

@@ -13,6 +13,7 @@
 mod client;
 pub mod config;
 pub mod core;
+mod damage;
 mod election;
 pub mod ids;
 pub mod input;
@@ -34,8 +35,8 @@ pub use {
         GroupKeyId, Index, Lineage, LogIndex, Member, OpRun, Origin, PeerKey, Position, Term, Token,
     },
     input::{
-        CommittedEntry, Event, Input, NotDone, Outcome, Output, Outputs, Proposal, ProposalId,
-        ReadId, ReadOutcome, Write,
+        CommittedEntry, Event, Horizon, Input, NotDone, Outcome, Output, Outputs, Proposal,
+        ProposalId, ReadId, ReadOutcome, Write,
     },
     lineage::{ancestry, guarded::Permit, leaderless::Stall, rival::Generations},
     membership::{Membership, Preference, Replacement, Standing},

@@ -250,6 +250,55 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "guarded-keeps-its-vote",
         "a guarded member stops without resigning",
     ),
+    (
+        "damage-ignored",
+        "a member that dropped a damaged tail votes at once",
+    ),
+    (
+        "damage-follows",
+        "an abstaining member acknowledges a leader's entries",
+    ),
+    (
+        "damage-hears-one",
+        "an abstention ends before all voters have answered",
+    ),
+    (
+        "damage-copies-nothing",
+        "an abstention ends without the best log",
+    ),
+    (
+        "damage-votes-again",
+        "an abstention ends without the highest term",
+    ),
+    (
+        "loss-trusts-commit",
+        "committed entries are not compared with the leader's",
+    ),
+    (
+        "loss-reuses-term",
+        "an election after a restart skips no terms",
+    ),
+    (
+        "loss-reuses-operations",
+        "operation ids depend only on the stored count of starts",
+    ),
+    (
+        "loss-reads-unchecked",
+        "a follower serves strong reads before comparing its log",
+    ),
+    (
+        "newcomers-skip-wait",
+        "newcomers bootstrap at once although other machines are possible",
+    ),
+    ("newcomers-win", "a merge ignores the age of the lineages"),
+    (
+        "lone-node-wins",
+        "a lone voter with more commands wins a merge",
+    ),
+    (
+        "frozen-disk-counts",
+        "a voter that stores nothing counts towards the fault tolerance",
+    ),
 ];
 
 #[cfg(feature = "mutants")]

@@ -17,8 +17,13 @@ impl Core {
         if !to_me || message.from.peer == me.peer {
             return;
         }
+        if self.conflict.is_some() || self.abstains_from(&message) {
+            return;
+        }
         match message.body {
-            Body::Hello(hello) => self.on_hello(message.from, message.lineage, &hello, out),
+            Body::Hello(hello) => {
+                self.on_hello(message.from, (message.lineage, message.term), &hello, out);
+            }
             Body::Genesis(entry) => self.on_genesis(message.from, message.lineage, entry, out),
             Body::Resubmit(resubmit) => {
                 self.on_resubmit(message.from, message.lineage, &resubmit, out);
@@ -184,7 +189,11 @@ impl Core {
         };
         Box::new(Hello {
             group: self.config.group,
-            age_ms: self.now.since(self.started).as_millis() as u64,
+            age_ms: if self.lineage().is_none() {
+                self.now.since(self.started).as_millis() as u64
+            } else {
+                self.age.advertised(self.now)
+            },
             preference: self.config.preference,
             formed: !self.commit.is_zero(),
             leader,

@@ -99,6 +99,25 @@ impl Core {
         (self.following.leader.is_some() && heartbeats >= 2).then_some(strength)
     }
 
+    /// Returns whether this member's store has confirmed no write for a death timeout.
+    pub fn is_store_stuck(&self) -> bool {
+        self.storing.stuck_for(self.now) > self.config.death_timeout()
+    }
+
+    /// On the leader, returns the other voters that are linked, but have stored none of the entries
+    /// that they lack for a death timeout.
+    pub fn stuck_voters(&self) -> Vec<Member> {
+        let Role::Leader(leader) = &self.role else {
+            return Vec::new();
+        };
+        let voters = self.log.membership().voters().iter();
+        let stuck = voters.filter(|voter| {
+            leader.stuck_for(voter, &self.storing, self.now) > self.config.death_timeout()
+                && self.links.contains(&voter.peer)
+        });
+        stuck.copied().collect()
+    }
+
     /// Returns whether this member leads.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))

@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 30] = [
+const SIMULATOR_ONLY: [&str; 43] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -39,6 +39,19 @@ const SIMULATOR_ONLY: [&str; 30] = [
     "guarded-disk-breaks-ties",
     "guarded-disk-is-resubmitted",
     "guarded-keeps-its-vote",
+    "damage-ignored",
+    "damage-follows",
+    "damage-hears-one",
+    "damage-copies-nothing",
+    "damage-votes-again",
+    "loss-trusts-commit",
+    "loss-reuses-term",
+    "loss-reuses-operations",
+    "loss-reads-unchecked",
+    "newcomers-skip-wait",
+    "newcomers-win",
+    "lone-node-wins",
+    "frozen-disk-counts",
 ];
 
 /// Enables the mutant `name`, runs tests from cheapest to costliest, and names the first to fail.

@@ -33,9 +33,11 @@ fn check_quorum<'m>(
 ) -> Result<(), String> {
     let lineage = subject.lineage;
     let stored = |voter: &_| {
-        scene
+        let mut images = scene
             .stored(voter)
-            .is_some_and(|image| holds(image, lineage, position))
+            .into_iter()
+            .chain(scene.undamaged(*voter));
+        images.any(|image| holds(image, lineage, position))
     };
     let mut voters = Vec::new();
     for membership in memberships {

@@ -24,7 +24,13 @@ impl Invariant for ElectionQuorum {
             Fact::Synced => {
                 let hard = &subject.durable.hard;
                 let place = (hard.member, hard.lineage, hard.term);
+                // After damage, a member cannot know its vote, and gives it to nobody else.
+                let has_forgotten = hard.vote.is_none_or(|vote| vote == hard.member)
+                    && scene
+                        .undamaged(hard.member)
+                        .any(|image| image.hard.term >= hard.term);
                 match (votes.get(&place), hard.vote) {
+                    _ if has_forgotten => Ok(()),
                     (Some(before), now) if now != Some(*before) => Err(format!(
                         "voted for {before} in term {} and now stores {now:?}",
                         hard.term

@@ -77,7 +77,7 @@ pub enum Fact<'f> {
     Installs(LogIndex),
     /// The node started from the state on its disk.
     Starts,
-    /// The node's disk was rolled back without any sign that the node could detect.
+    /// The node's disk was rolled back in place.
     Reverts,
     /// The node reset its state machine, because it left or joined a lineage.
     Begins,
@@ -121,6 +121,12 @@ impl Scene<'_> {
         images
             .map(|image| (image.hard.member, image))
             .filter(|(member, _)| *member != Member::default())
+    }
+
+    /// Returns what `member` had stored each time before its disk was damaged.
+    pub fn undamaged(&self, member: Member) -> impl Iterator<Item = &Image> {
+        let images = self.chronicle.undamaged.iter();
+        images.filter(move |image| image.hard.member == member)
     }
 
     /// Returns the durable disk image of `member`, or its last image if the disk was lost.
@@ -179,6 +185,11 @@ impl Default for Invariants {
 }
 
 impl Invariants {
+    /// Returns an empty set of invariants.
+    pub const fn none() -> Self {
+        Self { all: Vec::new() }
+    }
+
     /// Checks a fact against every invariant.
     pub fn see(
         &mut self,

@@ -46,7 +46,8 @@ impl Invariant for MonotoneTerms {
             }
             Fact::Reverts => {
                 let member = subject.member;
-                self.stored.retain(|(known, _), _| *known != member);
+                self.stored
+                    .retain(|(known, _), _| known.peer != member.peer);
                 Ok(())
             }
             _ => Ok(()),

@@ -27,7 +27,8 @@ impl Invariant for Transfer {
             return Ok(());
         }
         let ours = subject.written.last().index;
-        match scene.stored(&message.to).map(crate::disk::Image::covers) {
+        let images = scene.undamaged(message.to).chain(scene.stored(&message.to));
+        match images.map(crate::disk::Image::covers).max() {
             Some(theirs) if theirs < ours => Err(format!(
                 "tells {} to campaign with its log at {theirs} instead of {ours}",
                 message.to

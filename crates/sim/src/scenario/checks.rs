@@ -3,7 +3,7 @@
 use {
     super::{pattern::Holes, stage::Stage},
     crate::{chronicle::memberships, finale, invariants::node_name, world::Ended},
-    mosaik_protocol::consensus::{LogIndex, Membership},
+    mosaik_protocol::consensus::{Core, Event, LogIndex, Membership},
 };
 
 /// An assertion: its wording in a scenario, with placeholders, and the function that checks it.
@@ -47,6 +47,20 @@ fn votes(stage: &Stage, node: usize) -> Result<bool, String> {
     let members = membership(stage).ok_or("nobody leads")?;
     let peer = stage.world.nodes[node].config.peer;
     Ok(members.voters().iter().any(|voter| voter.peer == peer))
+}
+
+fn has_told(stage: &Stage, holes: &Holes, wanted: fn(&Event) -> bool) -> bool {
+    let mut told = stage.world.told.iter();
+    told.any(|(node, event)| *node == holes.node(0) && wanted(event))
+}
+
+fn all_cores(stage: &Stage, holes: &Holes, holds: impl Fn(&Core) -> bool) -> Result<(), String> {
+    holes.nodes[0].iter().try_for_each(|node| {
+        let core = stage.world.nodes[*node].core.as_ref();
+        require(core.is_some_and(&holds), || {
+            format!("this is not true of {}", node_name(*node))
+        })
+    })
 }
 
 fn last_ended(stage: &Stage) -> Option<Ended> {
@@ -97,6 +111,46 @@ pub(super) const CHECKS: &[Check] = &[
             })
         });
         require(told, || "no stall cause is reported".to_owned())
+    }),
+    ("{node} reports a conflict", |stage, holes| {
+        let has = has_told(stage, holes, |event| {
+            matches!(event, Event::Conflict { .. })
+        });
+        require(has, || "no conflict is reported".to_owned())
+    }),
+    ("{node} has lost a merge", |stage, holes| {
+        let has = has_told(stage, holes, |event| matches!(event, Event::Merged { .. }));
+        require(has, || "no merge is reported".to_owned())
+    }),
+    ("{nodes} abstain|abstains", |stage, holes| {
+        all_cores(stage, holes, |core| core.abstains_for().is_some())
+    }),
+    ("{nodes} take|takes part", |stage, holes| {
+        all_cores(stage, holes, |core| core.abstains_for().is_none())
+    }),
+    ("{nodes} report|reports a fork", |stage, holes| {
+        all_cores(stage, holes, |core| core.forked_from().is_some())
+    }),
+    ("{nodes} report|reports no fork", |stage, holes| {
+        all_cores(stage, holes, |core| core.forked_from().is_none())
+    }),
+    ("{nodes} report|reports a stuck store", |stage, holes| {
+        all_cores(stage, holes, Core::is_store_stuck)
+    }),
+    (
+        "{nodes} name|names {number} stuck voter|voters",
+        |stage, holes| {
+            all_cores(stage, holes, |core| {
+                core.stuck_voters().len() as u64 == holes.numbers[0]
+            })
+        },
+    ),
+    ("{nodes} can lose {number}", |stage, holes| {
+        all_cores(stage, holes, |core| {
+            core.status()
+                .strength
+                .is_some_and(|it| u64::from(it.spare) == holes.numbers[0])
+        })
     }),
     ("nobody leads", |stage, _| {
         require(leaders(stage).is_empty(), || describe_leaders(stage))

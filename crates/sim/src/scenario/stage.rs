@@ -18,10 +18,10 @@ use {
         run::Options,
         setup::GROUP,
         trace::Trace,
-        world::{Ended, Filter, Habits, World},
+        world::{Ended, Evidence, Filter, Habits, World},
     },
     core::time::Duration,
-    mosaik_protocol::consensus::{Config, Input, Member, MergePolicy, Preference},
+    mosaik_protocol::consensus::{Config, Horizon, Input, Member, MergePolicy, Preference},
 };
 
 /// The timeout, in virtual time, of an assertion that starts with `Soon`.
@@ -165,6 +165,32 @@ const ACTIONS: &[Action] = &[
         each(stage, holes, |world, node| {
             world.wipe(node);
             Ok(())
+        })
+    }),
+    (
+        "{node} finds its last {number} records damaged",
+        |stage, holes| {
+            stage
+                .world
+                .lose_tail(holes.node(0), holes.numbers[0] as usize, Evidence::Remains)
+        },
+    ),
+    (
+        "{node} loses its last {number} records without a trace",
+        |stage, holes| {
+            stage
+                .world
+                .lose_tail(holes.node(0), holes.numbers[0] as usize, Evidence::None)
+        },
+    ),
+    ("{nodes} expect|expects other machines", |stage, holes| {
+        each(stage, holes, |world, node| {
+            world.input(node, Input::Horizon(Horizon::Network))
+        })
+    }),
+    ("{nodes} wait|waits for a seed", |stage, holes| {
+        each(stage, holes, |world, node| {
+            world.input(node, Input::Horizon(Horizon::SilentSeed))
         })
     }),
     ("{nodes} is|are copied", |stage, holes| {

@@ -146,7 +146,8 @@ impl World {
                 for (waiting, at) in waiting.iter().zip(first.0..) {
                     let command = line.and_then(|line| line.commands.get(at as usize - 1));
                     let tag = command.map(|(.., command)| command.tag);
-                    if tag != Some(waiting.tag) {
+                    // The chronicle follows one history, and a silent loss can lead to a second.
+                    if tag != Some(waiting.tag) && !self.applied_since_loss.contains(&waiting.tag) {
                         let facts = format!(
                             "{} reports #{} as command {at} of {lineage}, but that is #{tag:?}",
                             node_name(node),

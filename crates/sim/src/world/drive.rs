@@ -267,7 +267,8 @@ impl World {
         if let Some(vote) = hard.vote {
             self.chronicle
                 .votes
-                .insert((hard.member, hard.lineage, hard.term), vote);
+                .entry((hard.member, hard.lineage, hard.term))
+                .or_insert(vote);
         }
     }
 
@@ -308,6 +309,9 @@ impl World {
     }
 
     fn apply_command(&mut self, node: usize, command: &Command) {
+        if self.has_silent_loss {
+            self.applied_since_loss.insert(command.tag);
+        }
         let state = &mut self.nodes[node];
         let reply = state.machine.apply(command);
         let waiting = state.waiting.values_mut().flatten();
@@ -509,6 +513,15 @@ impl World {
                     return Err(self.failure("members do not stop by themselves", *why));
                 }
             }
+            CoreEvent::Repaired => self.nodes[node].disk.is_suspect = false,
+            CoreEvent::Conflict { index, .. } => {
+                if !self.has_silent_loss {
+                    let facts = format!("{} at {index}", node_name(node));
+                    return Err(self.failure("only lost data causes a conflict", facts));
+                }
+                self.wiped.insert(self.nodes[node].member);
+            }
+            CoreEvent::Reset => self.new_machine(node, Lineage::NONE)?,
             CoreEvent::Violation { peer, what } => {
                 let facts = format!("{} of {peer}: {what}", node_name(node));
                 return Err(self.failure("correct members report no protocol violations", facts));

@@ -96,7 +96,12 @@ impl World {
         let mut outputs = core::mem::take(&mut self.outputs);
         let state = &mut self.nodes[node];
         let shown = state.clock.shown(now);
-        let core = Core::new(state.config.clone(), restored, shown, &mut outputs);
+        let new_core = if state.disk.is_suspect {
+            Core::after_damage
+        } else {
+            Core::new
+        };
+        let core = new_core(state.config.clone(), restored, shown, &mut outputs);
         let core = core.map_err(|error| self.failure("members start", error.to_string()))?;
         self.nodes[node].core = Some(core);
         self.nodes[node].look();
@@ -254,6 +259,14 @@ impl World {
             let mut nodes = self.nodes.iter();
             *voter != member && nodes.any(|other| other.member == *voter && stays(other))
         };
+        // A node that recovers from damage relies on all the others.
+        if self
+            .nodes
+            .iter()
+            .any(|other| other.disk.is_suspect && other.id != node)
+        {
+            return false;
+        }
         // With several lineages (Raft histories), commands may be unmerged, so a loss is unsafe.
         let mut lineages = self
             .nodes

@@ -4,6 +4,7 @@
 
 mod agreement;
 mod clients;
+mod damage;
 mod drive;
 mod events;
 mod faults;
@@ -12,6 +13,7 @@ mod twins;
 
 pub use {
     clients::Ended,
+    damage::Evidence,
     events::{Event, Halt},
     links::Filter,
 };
@@ -113,6 +115,10 @@ pub struct World {
     pub permits: Vec<(usize, Permit, u64)>,
     /// Members whose disks were lost.
     pub wiped: BTreeSet<Member>,
+    /// Whether a disk has lost writes without a trace, after which Raft's invariants do not hold.
+    pub has_silent_loss: bool,
+    /// The tags of the commands that any node has applied since then.
+    applied_since_loss: BTreeSet<u64>,
     /// Rules with which a scripted scenario drops or holds back matching messages.
     pub filters: Vec<Filter>,
     /// The messages that `filters` have held back, as `(sender, receiver, bytes)`.
@@ -154,6 +160,8 @@ impl World {
             told: Vec::new(),
             permits: Vec::new(),
             wiped: BTreeSet::new(),
+            has_silent_loss: false,
+            applied_since_loss: BTreeSet::new(),
             filters: Vec::new(),
             held: Vec::new(),
             invariants: Invariants::default(),

@@ -67,11 +67,11 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    pub(crate) fn new(starts: u64) -> Self {
+    pub(crate) fn new(sequence: u64) -> Self {
         Self {
             pending: VecDeque::new(),
             bytes: 0,
-            next: (starts << SEQUENCES_BITS) + 1,
+            next: sequence + 1,
             sent: 0,
             retry_at: None,
             resend_at: None,

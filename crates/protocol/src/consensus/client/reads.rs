@@ -6,7 +6,6 @@
 
 use {
     crate::consensus::{
-        client::proposals::SEQUENCES_BITS,
         config::limits,
         core::{Core, Role},
         ids::{LogIndex, Member, Term},
@@ -70,11 +69,11 @@ impl Rounds {
 }
 
 impl Reads {
-    /// Creates an empty queue. `starts` counts this member's restarts and forms the high bits of
-    /// request numbers, so that a late response from before a restart cannot match a new request.
-    pub(crate) fn new(starts: u64) -> Self {
+    /// Creates an empty queue. Requests are numbered after `sequence`, which differs for each
+    /// start, so that a late response from before a restart cannot match a new request.
+    pub(crate) fn new(sequence: u64) -> Self {
         Self {
-            seq: starts << SEQUENCES_BITS,
+            seq: sequence,
             ..Self::default()
         }
     }
@@ -199,10 +198,7 @@ impl Core {
 
     /// As follower: requests a read index, and repeats overdue requests.
     pub(crate) fn ask_to_read(&mut self, out: &mut Outputs) {
-        if !matches!(self.role, Role::Follower) {
-            return;
-        }
-        let Some(leader) = self.following.leader else {
+        let Some(leader) = self.leader_to_read_from() else {
             return;
         };
         let retry = self.now + self.config.heartbeat_interval;
@@ -222,6 +218,14 @@ impl Core {
         for seq in questions {
             self.send(leader, Body::ReadIndex { seq }, out);
         }
+    }
+
+    /// Returns this follower's leader, once their logs are known to match. Until then, an index of
+    /// the leader's could refer to other entries here.
+    pub(crate) fn leader_to_read_from(&self) -> Option<Member> {
+        let matches = !self.following.matched.is_zero() || mutant!("loss-reads-unchecked");
+        let leader = self.following.leader;
+        leader.filter(|_| matches && matches!(self.role, Role::Follower))
     }
 
     pub(crate) fn on_read_index(&mut self, from: Member, term: Term, seq: u64, out: &mut Outputs) {

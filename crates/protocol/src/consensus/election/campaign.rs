@@ -250,7 +250,7 @@ impl Core {
     }
 
     fn ask_for_pre_votes(&mut self, out: &mut Outputs) {
-        if !self.is_voter() || self.is_observer() {
+        if !self.is_voter() || self.is_observer() || self.is_in_doubt() {
             if matches!(self.role, Role::Candidate(_)) {
                 // This member is no longer a voter. Become a follower, because a candidate would
                 // keep retrying the election in a busy loop.
@@ -285,14 +285,14 @@ impl Core {
     }
 
     pub(crate) fn campaign(&mut self, transfer: bool, out: &mut Outputs) {
-        if !self.is_voter() || self.is_observer() {
+        if !self.is_voter() || self.is_observer() || self.is_in_doubt() {
             return;
         }
         self.lose_leader(out);
         self.campaigns = self.campaigns.saturating_add(1);
-        let me = self.me();
+        let (me, term) = (self.me(), self.term_to_campaign_in(transfer));
         let hard = self.storing.change();
-        hard.term = hard.term.next();
+        hard.term = term;
         hard.vote = Some(me);
         self.role = Role::Candidate(self.candidate(Standing::Real));
         let last = self.log.last();

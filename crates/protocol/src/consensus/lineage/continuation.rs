@@ -69,7 +69,7 @@ impl Core {
 
     pub(crate) fn grounds(&self) -> Option<Grounds> {
         let (history, membership) = (&self.storing.hard().history, self.log.membership());
-        if membership.is_empty() {
+        if membership.is_empty() || self.is_in_doubt() {
             return None;
         }
         if history.outvotes.is_some() {
@@ -102,6 +102,12 @@ impl Core {
             .leaderless
             .as_ref()
             .is_some_and(|state| state.recovering);
+        if self.abstention.is_some() && !recovering {
+            if let Some(source) = self.better_copy() {
+                self.copy_from(source, out);
+            }
+            return;
+        }
         if self.stopping.is_some() || !recovering && self.hears_of_a_leader() {
             return;
         }

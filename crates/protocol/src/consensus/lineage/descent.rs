@@ -248,11 +248,7 @@ impl Core {
         out: &mut Outputs,
     ) {
         let (from, commands) = (self.lineage(), self.committed_commands());
-        if self.config.merge_fails_proposals {
-            self.proposals
-                .expire(mosaik_primitives::time::Instant::FAR_FUTURE, out);
-        }
-        self.leave_lineage(out);
+        self.join_afresh(into, contact, out);
         out.push(Output::Event(Event::Merged {
             from,
             into,
@@ -260,6 +256,20 @@ impl Core {
             resubmitted,
             dropped,
         }));
+    }
+
+    /// Drops the log, and asks `contact` to admit this node to `into` as a new member.
+    pub(crate) fn join_afresh(
+        &mut self,
+        into: Lineage,
+        contact: Option<Member>,
+        out: &mut Outputs,
+    ) {
+        if self.config.merge_fails_proposals {
+            self.proposals
+                .expire(mosaik_primitives::time::Instant::FAR_FUTURE, out);
+        }
+        self.leave_lineage(out);
         self.role = Role::Fresh(Box::new(match contact {
             Some(contact) => Fresh::joining(self.now, into, contact),
             None => Fresh::new(self.now),

@@ -12,10 +12,11 @@ use {
         election::{Candidate, Following, Standing},
         entry::{Entry, EntryBody, Genesis},
         ids::{Lineage, LogIndex, Member, PeerKey, Term},
-        input::{Event, Output, Outputs},
-        lineage::guarded::Attempt,
+        input::{Event, Horizon, Output, Outputs},
+        lineage::{guarded::Attempt, rank::Age},
         membership::{Membership, Preference},
         message::{Body, Hello},
+        mutants::mutant,
     },
     bytes::Bytes,
     core::time::Duration,
@@ -144,6 +145,9 @@ impl Core {
             .map(|(member, _)| member)
             .find(|member| member.peer == peer)
             .copied();
+        self.saw_restart |= known.is_some_and(|member| {
+            self.log.membership().is_voter(&member) && self.fate(&member).is_none()
+        });
         // Send a hello even to a known member, because it may have restarted as a new incarnation.
         self.say_hello(known.unwrap_or(Member::new(peer, 0)), true, out);
         if let Role::Leader(leader) = &mut self.role {
@@ -270,7 +274,9 @@ impl Core {
                         .get(peer)
                         .is_some_and(|other| circle.contains(&other.member))
             });
-        if all_here {
+        // Meeting other newcomers says nothing about members on other machines.
+        let sees_all = self.survey.horizon == Horizon::Machine || mutant!("newcomers-skip-wait");
+        if all_here && sees_all {
             let settled = *fresh.settled.get_or_insert(now) + self.config.settle_delay;
             fresh.bootstrap_at = fresh.bootstrap_at.min(settled);
         } else {
@@ -351,6 +357,7 @@ impl Core {
         self.log
             .append(entry.clone(), &EntryBody::Genesis(genesis.clone()));
         self.storing.append(entry);
+        self.age = Age::new(Duration::ZERO, self.now);
         self.enter_lineage(out);
     }
 
@@ -360,6 +367,7 @@ impl Core {
         self.rival = None;
         self.attempt = Attempt::default();
         self.learn_ancestry();
+        self.learn_age();
         self.role = Role::Follower;
         self.following = Following {
             heard: self.now,
@@ -378,6 +386,7 @@ impl Core {
         hard.lineage = lineage;
         hard.term = Term::ZERO;
         hard.vote = None;
+        self.age = Age::new(Duration::ZERO, self.now);
         self.enter_lineage(out);
     }
 
@@ -428,7 +437,7 @@ impl Core {
     pub(crate) fn on_hello(
         &mut self,
         from: Member,
-        lineage: Lineage,
+        (lineage, term): (Lineage, Term),
         hello: &Hello,
         out: &mut Outputs,
     ) {
@@ -437,7 +446,7 @@ impl Core {
             return;
         }
         let answer = hello.answer;
-        self.note_hello(from, lineage, hello);
+        self.note_hello(from, (lineage, term), hello);
         self.compare_incarnations(from, lineage, out);
         if matches!(self.role, Role::Fresh(_)) {
             self.on_hello_while_fresh(from, lineage, hello, out);

@@ -117,7 +117,7 @@ impl Core {
             if let Some(state) = &mut self.leaderless {
                 state.look_at = now + interval / 32;
             }
-        } else if !self.follow_successor(out) {
+        } else if self.conflict.is_none() && !self.follow_successor(out) {
             self.continue_if_allowed(out);
         }
         self.track_leader();
@@ -132,9 +132,10 @@ impl Core {
 
     fn report_stall(&mut self, out: &mut Outputs) {
         let (waited, timeout) = (self.leaderless_for(), self.config.stall_timeout());
-        if waited < timeout {
+        if waited < timeout || self.conflict.is_some() {
             return;
         }
+        self.storing.save_commit();
         let voters = self.log.membership().voters();
         let missing: Vec<_> = voters
             .iter()
@@ -143,7 +144,7 @@ impl Core {
             .collect();
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
-        let is_electing = !self.is_cut_off();
+        let is_electing = !self.is_cut_off() && self.abstention.is_none();
         // Do not update an already reported stall while an election or an automatic recovery is
         // in progress, because either may end the stall.
         let needs_permit = self.grounds() == Some(Grounds::Disks);

@@ -1,6 +1,6 @@
 //! Merges two lineages of one group that committed different commands while partitioned.
 //!
-//! Normally the side with more committed commands wins (see `weight`). The losing leader appends a
+//! The `rank` module decides which side wins. The losing leader appends a
 //! seal, after which nothing is committed, so that its members agree on the final log. Each writer
 //! then resubmits the commands after the point where the logs diverge. The commands keep their
 //! operation ids and are therefore applied once. Only then does the member drop its log and join
@@ -20,48 +20,27 @@
 //! resubmission completes, a member of an unsealed lineage becomes a follower again. A writer of a
 //! sealed lineage starts a new lineage from its log, unless another lineage accepts it first.
 
-use {
-    crate::consensus::{
-        ancestry::Prefix,
-        config::{MergePolicy, limits},
-        core::{Core, Role},
-        election::Following,
-        entry::{EntryBody, Seal},
-        ids::{Index, Lineage, LogIndex, Member, Position, Term},
-        input::{Event, Output, Outputs},
-        lineage::{
-            descent::Kinship, formation::Fresh, guarded::Attempt, leaderless::Stall,
-            resubmit::Retired,
-        },
-        message::{Body, Hello, Resubmit},
-        mutants::mutant,
-        replication::{leader::Leader, log::Log},
-        state::{History, SnapshotMeta},
+use crate::consensus::{
+    ancestry::Prefix,
+    config::{MergePolicy, limits},
+    core::{Core, Role},
+    election::Following,
+    entry::{EntryBody, Seal},
+    ids::{Index, Lineage, LogIndex, Member, Position, Term},
+    input::{Event, Output, Outputs},
+    lineage::{
+        descent::Kinship, formation::Fresh, guarded::Attempt, leaderless::Stall, resubmit::Retired,
     },
-    core::cmp::Reverse,
+    message::{Body, Hello, Resubmit},
+    mutants::mutant,
+    replication::{leader::Leader, log::Log},
+    state::{History, SnapshotMeta},
 };
 
 #[derive(Debug)]
 pub(crate) struct Foreign {
     pub(crate) member: Member,
     pub(crate) lineage: Lineage,
-}
-
-/// A lineage's rank in a merge. The greater one wins.
-type Weight = (bool, bool, Index, u32, Reverse<Lineage>);
-
-/// Ranks a lineage for a merge. The loser must resubmit its commands to the winner, which
-/// is impossible for compacted commands. A lineage therefore ranks higher if it has
-/// compacted more than the first `inherited` commands, which both lineages have.
-fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
-    let profile = hello.profile.as_ref();
-    (
-        !hello.sealed,
-        profile.map_or(hello.cut, |profile| profile.compacted > inherited),
-        hello.committed,
-        hello.voters,
-        Reverse(lineage),
-    )
 }
 
 impl Core {
@@ -157,6 +136,7 @@ impl Core {
             return;
         }
         self.note_rival(member, lineage, hello);
+        self.note_fork(member, lineage, hello);
         if let Some(leader) = self.following.leader
             && matches!(self.role, Role::Follower)
         {
@@ -205,8 +185,7 @@ impl Core {
             return self.start_over_in(lineage, Some(member), (0, dropped), out);
         }
         let silence = self.now.since(self.following.heard);
-        let heavier = weight(lineage, hello, inherited)
-            > weight(self.lineage(), &self.hello(false), inherited);
+        let heavier = self.is_outranked(lineage, hello, inherited);
         // Check whether the other lineage is the successor of this one. Older mosaik versions send
         // no ancestry, and only name their parent lineage in `hello.continues`.
         let goes_on = descends && self.is_cut_off()

@@ -3,7 +3,7 @@
 use crate::consensus::{
     core::{Core, Role},
     ids::{Lineage, PeerKey},
-    input::Outputs,
+    input::{Horizon, Outputs},
     lineage::{leaderless::Stall, survey::Report},
     mutants::mutant,
 };
@@ -31,7 +31,8 @@ impl Core {
         let is_recovering = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
         let is_held = self.holders().next().is_some() && !mutant!("found-beside-state")
             || self.silent_holder().is_some();
-        self.refused || is_held && !is_recovering
+        let awaits_seed = self.survey.horizon == Horizon::SilentSeed;
+        self.refused || awaits_seed || is_held && !is_recovering
     }
 
     /// Returns a peer on this machine that holds the group's state but has sent no hello about it.

@@ -17,7 +17,7 @@ use crate::consensus::{
 impl Core {
     /// Handles an operator's request to continue without the lost majority.
     pub(crate) fn recover(&mut self, out: &mut Outputs) {
-        if self.is_observer() {
+        if self.is_observer() || self.conflict.is_some() {
             return;
         }
         if self.lineage().is_none()
@@ -44,6 +44,7 @@ impl Core {
         if self.lineage().is_none() || self.log.last_index().is_zero() {
             return;
         }
+        self.end_abstention();
         let (parent, survivor) = (self.lineage(), self.me());
         let last = self.log.last();
         let nonce = self.rng.next().to_le_bytes();

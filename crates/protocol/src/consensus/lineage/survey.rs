@@ -6,8 +6,8 @@ use {
     crate::consensus::{
         config::limits,
         core::{Core, Role},
-        ids::{Lineage, LogIndex, Member, PeerKey, Position},
-        input::{Output, Outputs},
+        ids::{Lineage, LogIndex, Member, PeerKey, Position, Term},
+        input::{Horizon, Output, Outputs},
         membership::{Membership, Preference, Standing},
         message::Hello,
         mutants::mutant,
@@ -23,7 +23,8 @@ pub(crate) struct Report {
     pub(crate) member: Member,
     pub(crate) lineage: Lineage,
     pub(crate) hello: Hello,
-    heard: Instant,
+    pub(crate) term: Term,
+    pub(crate) heard: Instant,
 }
 
 impl Report {
@@ -63,6 +64,7 @@ pub(crate) struct Survey {
     pub(crate) connecting: bool,
     /// See `Input::LocalHolders`.
     pub(crate) local_holders: Vec<PeerKey>,
+    pub(crate) horizon: Horizon,
 }
 
 impl Core {
@@ -82,7 +84,12 @@ impl Core {
         }
     }
 
-    pub(crate) fn note_hello(&mut self, member: Member, lineage: Lineage, hello: &Hello) {
+    pub(crate) fn note_hello(
+        &mut self,
+        member: Member,
+        (lineage, term): (Lineage, Term),
+        hello: &Hello,
+    ) {
         if !self.links.contains(&member.peer) {
             return;
         }
@@ -94,6 +101,7 @@ impl Core {
             member,
             lineage,
             hello,
+            term,
             heard: self.now,
         };
         self.survey.reports.insert(member.peer, Box::new(report));
@@ -130,6 +138,18 @@ impl Core {
     /// Returns whether a hello has come over the current link to this peer.
     pub fn has_heard(&self, peer: &PeerKey) -> bool {
         self.survey.reports.contains_key(peer)
+    }
+
+    /// Returns this member or a linked writer, if one of them keeps the log on disk.
+    pub fn durable_writer(&self) -> Option<Member> {
+        if self.config.process.is_none() {
+            return Some(self.me());
+        }
+        let mut reports = self.survey.reports.values();
+        let durable = reports.find(|report| {
+            report.votes() && report.trusted().is_some_and(|it| it.process.is_none())
+        });
+        durable.map(|report| report.member)
     }
 
     /// Returns the latest hellos of the reachable peers that share this member's log history.
@@ -185,6 +205,7 @@ impl Core {
             return;
         }
         self.learn_ancestry();
+        self.learn_age();
         // Include the committed membership, because the latest one may still be rolled back.
         let committed = self.log.membership_at(self.commit).into_iter();
         let memberships = committed.chain([self.log.membership()]);

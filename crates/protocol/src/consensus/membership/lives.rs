@@ -92,7 +92,7 @@ impl Core {
 
     /// Gives this member a new incarnation number greater than `before`, and keeps its log.
     /// `before` may be higher than the member's current incarnation.
-    fn renew_incarnation(&mut self, before: u64, out: &mut Outputs) {
+    pub(crate) fn renew_incarnation(&mut self, before: u64, out: &mut Outputs) {
         if matches!(self.role, Role::Leader(_)) {
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);

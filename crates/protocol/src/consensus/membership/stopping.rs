@@ -35,6 +35,7 @@ impl Core {
     }
 
     pub(crate) fn on_stop(&mut self) {
+        self.storing.save_commit();
         let (me, voters) = (self.me(), self.log.membership().voters());
         let durable: Vec<_> = voters
             .iter()

@@ -74,6 +74,9 @@ impl Core {
             violation(from.peer, "sent entries with invalid terms", out);
             return;
         }
+        if let Some(index) = self.first_conflict(prev, &entries) {
+            return self.on_conflict(from, index, out);
+        }
         if !self.meets(prev) {
             let hint = self.meeting_hint(prev);
             self.send(
@@ -104,7 +107,7 @@ impl Core {
         self.commit_to(commit.min(limit), out);
     }
 
-    /// Returns whether the log matches the leader's at `prev`. Committed entries always match.
+    /// Returns whether the log matches the leader's at `prev`, which contradicts no committed entry.
     fn meets(&self, prev: Position) -> bool {
         prev.index <= self.commit
             || self.log.term(prev.index) == Some(prev.term)

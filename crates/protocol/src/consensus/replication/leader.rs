@@ -20,6 +20,7 @@ use {
         },
         state::SnapshotMeta,
     },
+    core::time::Duration,
     mosaik_primitives::time::Instant,
     std::{
         borrow::Cow,
@@ -310,6 +311,9 @@ impl Leader {
             };
             progress.commit_sent = commit.max(progress.commit_sent);
             progress.time_round(self.round, cx.now);
+            if progress.matched < cx.log.last_index() {
+                progress.behind_since.get_or_insert(cx.now);
+            }
             let body = Body::Heartbeat {
                 commit,
                 round: self.round,
@@ -325,7 +329,17 @@ impl Leader {
         }
     }
 
-    /// Computes the group's fault tolerance from the voters heard since the latest liveness check.
+    /// Returns for how long `voter`, which may be this leader, has had entries to store in vain.
+    pub(crate) fn stuck_for(&self, voter: &Member, own: &Storing, now: Instant) -> Duration {
+        match self.peers.get(voter) {
+            _ if mutant!("frozen-disk-counts") => Duration::ZERO,
+            Some(progress) => progress.stuck_for(now),
+            None => own.stuck_for(now),
+        }
+    }
+
+    /// Computes the group's fault tolerance from the voters that store entries, and that were heard
+    /// since the latest liveness check.
     fn strength_now(&self, cx: &Cx<'_>) -> Strength {
         let (me, limit) = (cx.me(), cx.config.death_timeout());
         let membership = cx.log.membership();
@@ -345,7 +359,11 @@ impl Leader {
                     cx.now.since(progress.heard) < timeout.min(cx.config.election_timeout)
                 })
         };
-        let failed = missing - voters.iter().filter(silent).filter(may_be_late).count();
+        let has_failed = |voter: &&Member| {
+            silent(voter) && !may_be_late(voter)
+                || self.stuck_for(voter, cx.storing, cx.now) > cx.config.stall_timeout()
+        };
+        let failed = voters.iter().filter(has_failed).count();
         // A membership change is imminent if a caught-up learner can replace a missing voter.
         let replaced = missing > 0 && self.caught_up(membership, cx).is_some();
         Strength {

@@ -65,6 +65,8 @@ pub(crate) struct Progress {
     /// If the follower has lost entries, the highest index that it acknowledged before the loss.
     /// Such a follower no longer counts towards quorums.
     pub(crate) forgot: Option<LogIndex>,
+    /// Since when the follower has lacked entries without storing any.
+    pub(crate) behind_since: Option<Instant>,
 }
 
 /// A follower's progress at the time when a heartbeat was sent.
@@ -97,6 +99,7 @@ impl Progress {
             commit_sent: LogIndex::ZERO,
             quiesced: false,
             forgot: None,
+            behind_since: None,
         }
     }
 
@@ -131,6 +134,11 @@ impl Progress {
         }
     }
 
+    /// Returns for how long the follower has stored none of the entries that it lacks.
+    pub(crate) fn stuck_for(&self, now: Instant) -> Duration {
+        now.since(self.behind_since.unwrap_or(now))
+    }
+
     pub(crate) fn is_full(&self, config: &Config) -> bool {
         self.inflight.len() >= config.inflight_appends
             || self.inflight_bytes >= config.inflight_bytes
@@ -150,6 +158,7 @@ impl Progress {
         }
         let is_new = matched > self.matched;
         self.matched = self.matched.max(matched);
+        self.behind_since.take_if(|_| is_new);
         match self.mode {
             Mode::Probe { .. } if is_new || matched.next() >= self.next => self.replicate(),
             Mode::Snapshot { last, .. } if matched >= last => self.replicate(),

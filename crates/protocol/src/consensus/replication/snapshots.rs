@@ -83,6 +83,8 @@ impl Core {
             || last.index.0.max(meta.commands.0) > u64::MAX / 4
         {
             violation(from.peer, "offered an invalid snapshot", out);
+        } else if self.following.leader == Some(from) && self.contradicts_commit(last) {
+            self.on_conflict(from, last.index, out);
         } else if stale || self.log.term(last.index) == Some(last.term) {
             // This member's log already has every entry that the snapshot covers. Commit those
             // entries instead of fetching the snapshot.

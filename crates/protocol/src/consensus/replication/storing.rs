@@ -14,6 +14,8 @@ use {
         mutants::mutant,
         state::HardState,
     },
+    core::time::Duration,
+    mosaik_primitives::time::Instant,
     std::collections::VecDeque,
 };
 
@@ -33,6 +35,10 @@ pub(crate) struct Storing {
     held: VecDeque<(Token, Message)>,
     /// Commit index when the hard state was last written.
     commit_stored: LogIndex,
+    /// Whether to store the commit index even if nothing else is written.
+    saves_commit: bool,
+    /// Since when writes have been pending without any being confirmed.
+    waiting_since: Option<Instant>,
 }
 
 /// How many entries the stored commit index may lag behind the current one. Once the lag is
@@ -66,6 +72,12 @@ impl Storing {
         self.hard.commit = commit;
     }
 
+    /// Stores the commit index now, without holding messages back. After a restart, the member can
+    /// then tell if a leader contradicts its latest commits.
+    pub(crate) fn save_commit(&mut self) {
+        self.saves_commit = true;
+    }
+
     pub(crate) fn hard_stored(&self) -> bool {
         !self.hard_dirty && self.hard_token <= self.confirmed
     }
@@ -78,6 +90,18 @@ impl Storing {
     /// Returns whether any writes are queued or unconfirmed.
     pub(crate) fn is_busy(&self) -> bool {
         self.confirmed < self.issued || !self.writes.is_empty() || self.hard_dirty
+    }
+
+    /// Starts to time the pending writes, unless they are being timed.
+    pub(crate) fn time_writes(&mut self, now: Instant) {
+        if self.is_busy() {
+            self.waiting_since.get_or_insert(now);
+        }
+    }
+
+    /// Returns for how long the store has confirmed none of the pending writes.
+    pub(crate) fn stuck_for(&self, now: Instant) -> Duration {
+        now.since(self.waiting_since.unwrap_or(now))
     }
 
     pub(crate) fn appends_waiting(&self) -> usize {
@@ -197,8 +221,9 @@ impl Storing {
         // Cap the stored commit index at `durable`. Otherwise, a crash that loses the pending
         // writes could leave stale entries marked as committed.
         let commit = self.hard.commit.min(self.durable);
-        let lags = commit.distance(self.commit_stored) >= COMMIT_HINT_EVERY;
-        if self.writes.is_empty() && !self.hard_dirty {
+        let is_wanted = std::mem::take(&mut self.saves_commit) && commit > self.commit_stored;
+        let lags = is_wanted || commit.distance(self.commit_stored) >= COMMIT_HINT_EVERY;
+        if self.writes.is_empty() && !self.hard_dirty && !is_wanted {
             return;
         }
         self.issued = self.issued.next();
@@ -229,6 +254,7 @@ impl Storing {
             return false;
         }
         self.confirmed = token;
+        self.waiting_since = None;
         while let Some((_, last)) = self.appends.pop_front_if(|(at, _)| *at <= token) {
             self.durable = self.durable.max(last);
         }

@@ -253,7 +253,8 @@ pub struct Strength {
 pub struct Hello {
     /// The sender's group. Hellos from other groups are ignored.
     pub group: GroupKeyId,
-    /// The sender's uptime in milliseconds.
+    /// The sender's uptime in milliseconds. If bit 48 is set, the lower bits are the age of the
+    /// sender's lineage instead.
     pub age_ms: u64,
     /// The role that the sender asks for.
     pub preference: Preference,
