@@ -70,6 +70,7 @@ struct Inner {
     own_ticket: OnceLock<Arc<OwnTicket>>,
     held: HeldCounts,
     ticket_version: TicketVersion,
+    reaches_other_machines: bool,
 }
 
 impl Discovery {
@@ -166,7 +167,11 @@ impl Discovery {
         if !config.no_dht_bootstrap && dht_access.is_used(preset) {
             dht::start(links, &introducer, dht_access, &dht);
         }
+        let mut addresses = endpoint.bound_sockets().into_iter();
+        let reaches_other_machines =
+            !preset.is_loopback() || addresses.any(|address| !address.ip().is_loopback());
         Ok(Self(Arc::new(Inner {
+            reaches_other_machines,
             config,
             state,
             introducer,
@@ -188,6 +193,17 @@ impl Discovery {
         Holders::start(transport, state, validators);
         let start = || OwnTicket::start(transport.links(), state, validators);
         self.0.own_ticket.get_or_init(start);
+    }
+
+    /// Returns whether peers could be on other machines, directly or through a relay.
+    pub(crate) fn reaches_other_machines(&self) -> bool {
+        self.0.reaches_other_machines || self.me().address().relay_urls().next().is_some()
+    }
+
+    /// Returns a configured bootstrap peer that is not in the catalog.
+    pub(crate) fn silent_seed(&self) -> Option<PeerId> {
+        let mut seeds = self.0.config.bootstrap_peers.iter().map(|seed| seed.id);
+        seeds.find(|seed| *seed != self.links().local_id() && self.entry(seed).is_none())
     }
 
     /// Returns whether this node fails its own network-wide ticket requirement. That can be

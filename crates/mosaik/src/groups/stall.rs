@@ -1,6 +1,7 @@
 //! [`Stall`]: why a group cannot continue.
 
 use {
+    super::status::Role,
     crate::util::{GroupId, NetworkId, PeerId},
     core::fmt,
     mosaik_primitives::ShortFmtExt,
@@ -40,6 +41,10 @@ pub struct Stall {
     pub lacks_ticket: bool,
     /// Whether the group is in a trust zone, where only the owner can recover it.
     pub(crate) is_guarded: bool,
+    /// What this member was doing when the stall was found.
+    pub(crate) role: Role,
+    /// Whether this node abstains because the end of its journal was damaged.
+    pub(crate) is_damaged: bool,
 }
 
 impl fmt::Display for Stall {
@@ -71,8 +76,8 @@ impl fmt::Display for Stall {
             return write!(
                 f,
                 "process {process} on this machine holds its state but does not answer. If it requires \
-                 tickets, give this node a valid one and do nothing else. If it is suspended, resume it with `kill -CONT {process}`. To give that state up, end it with \
-                 `kill -9 {process}`. To work until it answers, and merge then, {remedy}"
+                 tickets, give this node a valid one. It may only be busy, so this node waits for it. \
+                 If `ps {process}` shows that it is suspended, send it SIGCONT"
             );
         }
         if let Some((restored, earlier)) = self.restore_conflict.as_deref() {
@@ -96,12 +101,43 @@ impl fmt::Display for Stall {
                  backup and move their data to `set-aside/`"
             );
         }
+        // Recovering a group whose members are only slow would fork it. A zone needs its owner's
+        // order even if all members are there.
+        if !self.is_guarded
+            && !self.is_damaged
+            && self.missing.is_empty()
+            && self.writers_needed == 0
+        {
+            let cause = match self.role {
+                Role::Merging => "it is merging into another side, which has not answered yet",
+                Role::Joining => "the members that have its state know no leader yet",
+                _ => "no voter is missing, but they have not elected a leader yet",
+            };
+            write!(
+                f,
+                "{cause}. Members may only be busy, so check their load and disks, and \
+                 `mosaik group status -n {network}`"
+            )?;
+            if self.role == Role::Joining {
+                write!(
+                    f,
+                    ". Only if it shows that a majority is gone for good, {remedy}"
+                )?;
+            }
+            return Ok(());
+        }
         if self.is_guarded && self.voters == 0 {
             return write!(
                 f,
                 "no reachable member has its state, and the zone does not permit it to start empty. \
                  Start or reconnect its members. If they are gone for good, {remedy}"
             );
+        }
+        if self.is_damaged {
+            f.write_str(
+                "the end of this node's journal was damaged, so it does not vote until it has the \
+                 other voters' log: ",
+            )?;
         }
         if self.missing.is_empty() {
             f.write_str("too few voters are reachable")?;

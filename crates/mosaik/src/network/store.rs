@@ -19,8 +19,9 @@ use {
 /// [`Halted::Storage`](crate::groups::Halted::Storage), the other groups continue, and the next
 /// start reports the damage.
 ///
-/// An incomplete commit left by a crash does not count as damage: it was never acknowledged, and is
-/// discarded. A disk that fails to read or write does not count either; it always causes
+/// Damage to the last commits does not count, because a power failure looks the same. They are
+/// discarded, and the node does not vote until it has compared its logs with the other voters'.
+/// A disk that fails to read or write does not count either; it always causes
 /// [`Error::DataDir`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -60,6 +61,8 @@ pub(super) async fn open(
         || metrics::histogram!("mosaik.groups.store.sync.seconds", "network" => network),
     );
     let observer: SyncObserver = Arc::new(move |took| syncs.record(took));
+    #[cfg(test)]
+    let observer = tests::freezable(directory.clone(), observer);
     let opening = tokio::task::spawn_blocking(move || open_now(directory, damaged, &observer));
     let opened = opening.await.map_err(io::Error::other);
     opened.map_err(Error::DataDir)?
@@ -115,8 +118,90 @@ fn open_now(
 fn checked(directory: &Path, observer: &SyncObserver) -> Result<DiskStore, OpenError> {
     let mut store = DiskStore::open_observed(directory, observer)?;
     store.claim()?;
+    if let Some(damage) = store.damaged_tail() {
+        tracing::warn!(
+            %damage,
+            "dropped the end of the journal. After a power failure, it held nothing that was \
+             acknowledged; otherwise check the disk. Groups fetch what is missing from their other \
+             members before this node votes again"
+        );
+    }
     for group in store.groups()? {
         store.load(group)?;
     }
     Ok(store)
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            Digest, Network,
+            collections::{CollectionConfig, Map},
+            network::Preset,
+        },
+        core::time::Duration,
+        testkit::{TempDir, seconds},
+    };
+
+    const POLL: Duration = Duration::from_millis(20);
+
+    /// Makes each fsync hang while `directory` has a file named `frozen`.
+    pub(super) fn freezable(directory: PathBuf, observer: SyncObserver) -> SyncObserver {
+        Arc::new(move |took| {
+            while directory.join("frozen").exists() {
+                std::thread::sleep(POLL);
+            }
+            observer(took);
+        })
+    }
+
+    async fn until(what: &str, condition: impl Fn() -> bool) {
+        let wait = async {
+            while !condition() {
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        tokio::time::timeout(seconds(60), wait).await.expect(what);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_voter_counts_only_while_its_disk_completes_writes() {
+        let (id, mut nodes) = (Digest::random(), Vec::<Network>::new());
+        let directories = [(); 3].map(|()| TempDir::new("frozen"));
+        for directory in &directories {
+            let builder = Network::builder(id).with_preset(Preset::Isolated);
+            let node = Box::pin(builder.with_data_dir(directory.path()).build())
+                .await
+                .expect("starts");
+            for other in &nodes {
+                node.discovery().dial(other.local().addr()).await;
+            }
+            nodes.push(node);
+        }
+        let config = CollectionConfig::default().with_voters(3, 3);
+        let open = |node| Map::<u8, u8>::writer_with_config(node, "map", config.clone());
+        let maps: Vec<_> = nodes.iter().map(open).collect();
+        let can_lose = |count| maps.iter().all(|map| map.status().can_lose == Some(count));
+        let has = |at: usize, kind| maps[at].status().problems.iter().any(|it| it.kind == kind);
+        until("a spare voter", || can_lose(1)).await;
+        let leads = |node: &Network| maps[0].status().leader == Some(node.local().id());
+        let leader = nodes.iter().position(leads).expect("a leader");
+        let frozen = (leader + 1) % 3;
+
+        std::fs::write(directories[frozen].file("frozen"), "").expect("written");
+        maps[leader].insert(1, 1).await.expect("two voters store");
+        until("the reports", || {
+            has(frozen, "stalled disk") && has(leader, "voter not storing")
+        })
+        .await;
+        until("no spare voter", || can_lose(0)).await;
+
+        std::fs::remove_file(directories[frozen].file("frozen")).expect("removed");
+        until("health", || {
+            can_lose(1) && maps.iter().all(|map| map.status().problems.is_empty())
+        })
+        .await;
+    }
 }

@@ -6,6 +6,7 @@ mod endings;
 mod hostile;
 mod machines;
 mod meeting;
+mod problems;
 mod results;
 mod sync;
 mod together;

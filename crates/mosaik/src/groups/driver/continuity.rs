@@ -34,6 +34,8 @@ impl Member {
             needed_bytes: None,
             lacks_ticket: io.discovery.lacks_ticket(),
             is_guarded: io.warden.is_some(),
+            role: self.core.status().role.into(),
+            is_damaged: self.core.abstains_for().is_some(),
         });
         // A guest that has not joined its zone yet logs what it is waiting for by itself.
         let is_joining = io
@@ -67,7 +69,9 @@ impl Member {
                 silent_process: None,
                 needed_bytes: Some(low.shortage.needed_bytes),
                 lacks_ticket: false,
+                is_damaged: false,
                 is_guarded: io.warden.is_some(),
+                role: self.core.status().role.into(),
             }),
         };
         if std::mem::replace(&mut self.shared.status.lock().stall, stall.clone()) == stall {
@@ -110,7 +114,7 @@ impl Member {
         Event::Continued { from, into }
     }
 
-    /// Backs up the node's store, before a fork that was restored from a backup replaces this
+    /// Backs up the node's store, before a restored backup or a conflicting log replaces this
     /// member's data.
     pub(super) fn set_aside(&self, io: &Io) {
         let disk = io
@@ -135,6 +139,10 @@ impl Member {
 
     pub(super) fn on_set_aside(&mut self, result: Result<PathBuf, String>) {
         match result {
+            Ok(path) if self.health.conflict.is_some() => {
+                self.report_conflict(Some(&path));
+                self.inputs.push_back(Input::SetAside);
+            }
             Ok(path) => {
                 tracing::warn!(
                     group = ?self.config.group_id(), path = %path.display(),
@@ -143,8 +151,9 @@ impl Member {
                 self.inputs.push_back(Input::SetAside);
             }
             Err(error) => {
-                let why =
-                    format!("the group was restored, and later data cannot be set aside: {error}");
+                let why = format!(
+                    "the group has gone on without this node's data, which cannot be set aside: {error}"
+                );
                 self.halt(Halted::Storage(why.into()));
             }
         }

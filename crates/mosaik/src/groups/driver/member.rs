@@ -7,6 +7,7 @@ use {
         catalog::Listed,
         compaction::Compaction,
         disposal::{Disposal, Leaving},
+        health::Health,
         holders::holds_state,
         inbox::{Action, ErasedQuery, Propose, Reply, Slot},
         io::{Io, peer_key, wall_clock},
@@ -36,8 +37,8 @@ use {
     core::time::Duration,
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{
-        self, Core, Entry, Input, Lineage, LogIndex, NotDone, Outcome, Outputs, PeerKey, Proposal,
-        Restored, RoleName, Standing, StartError, Status, Token,
+        self, Core, Entry, Horizon, Input, Lineage, LogIndex, NotDone, Outcome, Outputs, PeerKey,
+        Proposal, Restored, RoleName, Standing, StartError, Status, Token,
     },
     mosaik_storage::StoreError,
     slab::Slab,
@@ -118,6 +119,9 @@ pub(super) struct Member {
     pub(super) pacing: Pacing,
     /// The stall that the consensus core has reported.
     pub(super) stall: Option<Stall>,
+    pub(super) health: Health,
+    /// What the consensus core was last told about undiscovered members.
+    pub(super) horizon: Horizon,
     pub(super) low_space: Option<LowSpace>,
     /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
@@ -161,7 +165,11 @@ impl Member {
         join.core.merge_fails_proposals = carrier.is_some_and(|carrier| carrier.has_leases());
         let observes = join.core.preference == consensus::Preference::Observer;
         let mut outputs = Outputs::new();
-        let core = match Core::new(join.core.clone(), restored, io.now, &mut outputs) {
+        let new_core = match &store {
+            Store::Disk(log) if log.is_suspect => Core::after_damage,
+            _ => Core::new,
+        };
+        let core = match new_core(join.core.clone(), restored, io.now, &mut outputs) {
             Ok(core) => core,
             Err(error) => return Err(NotStarted { join, error }),
         };
@@ -206,6 +214,8 @@ impl Member {
             probing: Probing::default(),
             pacing: Pacing::new(io.now),
             stall: None,
+            health: Health::default(),
+            horizon: Horizon::default(),
             low_space: None,
             stateless: false,
             settled,
@@ -388,6 +398,7 @@ impl Member {
         if self.compaction.is_frozen() {
             return self.over.is_none();
         }
+        self.review_horizon(io);
         self.update_clock(io);
         self.review_holders(io);
         let applied = if self.stateless {
@@ -420,7 +431,8 @@ impl Member {
             io.gathering.push(self.slot);
         }
         let held = self.linger.until().filter(|_| !self.batch.is_empty());
-        let next = self.core.next_deadline().into_iter().chain(held).min();
+        let next = [self.core.next_deadline(), held, self.health.deadline()];
+        let next = next.into_iter().flatten().min();
         io.timers.set(Timer::Core(self.slot), &mut self.timer, next);
         self.over.is_none()
     }
@@ -512,6 +524,7 @@ impl Member {
         }
         // Update the status first, so that woken tasks see it.
         self.publish_status(&status, leader);
+        self.review_health(&status, io.now);
         self.shared.leadership.send_if_modified(|shown| {
             // Stay online while the leader is unchanged, even if this member lags briefly.
             let stays = !self.stateless

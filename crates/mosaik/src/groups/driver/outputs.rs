@@ -281,6 +281,7 @@ impl Member {
                 dropped,
             } => {
                 self.finish_handover((from, into), commands.0, resubmitted, dropped);
+                self.report_merge(resubmitted, dropped, io.now);
                 self.shared.metrics.merges.increment(1);
                 self.start_over();
                 Event::Merged {
@@ -294,9 +295,9 @@ impl Member {
             CoreEvent::Reborn { was, now } => {
                 tracing::warn!(
                     group = ?self.config.group_id(), was = was.incarnation, now = now.incarnation,
-                    "this node's data looks like a backup or a copy, and may lack commands that the \
-                     node has acknowledged: it rejoins as a new member, and counts as a voter again \
-                     once it has caught up with the others",
+                    "this node's data looks like a backup or a copy, or was damaged, and may lack \
+                     commands that the node has acknowledged: it rejoins as a new member, and \
+                     counts as a voter again once it has caught up with the others",
                 );
                 return;
             }
@@ -314,6 +315,9 @@ impl Member {
                 );
                 return;
             }
+            CoreEvent::Conflict { leader, index } => return self.on_conflict(leader, index),
+            CoreEvent::Reset => return self.start_over(),
+            CoreEvent::Repaired => return self.on_repaired(io),
             CoreEvent::Apart(lineage) => Event::Apart(digest(lineage)),
             CoreEvent::Removed => Event::Removed,
             CoreEvent::Left => {

@@ -333,6 +333,7 @@ impl Driver {
             let (id, fresh) = (*join.config.group_id(), join.core.incarnation);
             let opened = reader.inner().place().and_then(|place| {
                 let mut opened = store::open(&mut reader, id, fresh)?;
+                opened.log.is_suspect = reader.inner().is_suspect(id)?;
                 opened.restored.place = place;
                 opened.restored.backup = reader.inner().copy_id();
                 // The core detects a copied store when the saved location fingerprint,

@@ -237,6 +237,8 @@ pub(crate) struct DiskLog {
     incarnation: Incarnation,
     /// The latest hard state, kept so that it can be written again when the log is reset.
     hard_state: Option<Bytes>,
+    /// Whether the store had dropped a damaged tail when the log was opened.
+    pub(crate) is_suspect: bool,
 }
 
 /// The stored state that a member resumes from.
@@ -283,6 +285,7 @@ pub(crate) fn open(
         group,
         incarnation: state.incarnation,
         hard_state: state.hard_state,
+        is_suspect: false,
     };
     let restored = Restored {
         backup: 0,

@@ -23,6 +23,7 @@ fn log() -> DiskLog {
         group: Digest::hash(b"group"),
         incarnation: Incarnation(7),
         hard_state: None,
+        is_suspect: false,
     }
 }
 

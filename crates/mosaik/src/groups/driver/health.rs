@@ -1,0 +1,201 @@
+//! Finds and words the problems of a group that may well be committing.
+
+use {
+    super::member::Member,
+    crate::util::inspection::report::Problem,
+    core::time::Duration,
+    mosaik_primitives::{Digest, ShortFmtExt, time::Instant},
+    mosaik_protocol::consensus::{self, LogIndex, RoleName, Status},
+    std::path::PathBuf,
+};
+
+/// How long a merge is reported, so that periodic health checks see it.
+const MERGE_SHOWN: Duration = Duration::from_mins(10);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    /// This member abstains until these members have answered.
+    Damaged(Vec<consensus::Member>),
+    Conflict {
+        leader: consensus::Member,
+        index: LogIndex,
+        kept: Option<PathBuf>,
+    },
+    /// The leaders of both sides, in an order that both sides share.
+    Forked([consensus::Member; 2]),
+    Merged {
+        resubmitted: u64,
+        dropped: u64,
+    },
+    StuckStore,
+    StuckVoters(Vec<consensus::Member>),
+    /// The last writer with a data directory is gone.
+    Volatile(consensus::Member),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    shown: Vec<Finding>,
+    /// The last merge, and when it stops being reported.
+    merged: Option<(Finding, Instant)>,
+    /// The last known writer with a data directory.
+    durable: Option<consensus::Member>,
+    /// The leader and the index of a conflict, while the store is being set aside.
+    pub(super) conflict: Option<(consensus::Member, LogIndex)>,
+}
+
+impl Health {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.merged.as_ref().map(|(_, until)| *until)
+    }
+}
+
+impl Member {
+    pub(super) fn review_health(&mut self, status: &Status, now: Instant) {
+        let (core, health) = (&self.core, &mut self.health);
+        health.merged.take_if(|(_, until)| now >= *until);
+        let durable = core.durable_writer();
+        health.durable = durable.or(health.durable);
+        let is_volatile = durable.is_none() && status.role == RoleName::Leader;
+        let stuck = core.stuck_voters();
+        let leaders = core.forked_from().zip(status.leader);
+        let found = [
+            core.abstains_for().map(Finding::Damaged),
+            leaders.map(|(one, other)| Finding::Forked([one.min(other), one.max(other)])),
+            health.merged.as_ref().map(|(merged, _)| merged.clone()),
+            // A full disk is reported as a stall, with its own remedy.
+            (core.is_store_stuck() && self.low_space.is_none()).then_some(Finding::StuckStore),
+            (!stuck.is_empty()).then_some(Finding::StuckVoters(stuck)),
+            health
+                .durable
+                .filter(|_| is_volatile)
+                .map(Finding::Volatile),
+        ];
+        let found: Vec<_> = found.into_iter().flatten().collect();
+        if found == health.shown {
+            return;
+        }
+        for old in std::mem::take(&mut health.shown) {
+            if found.iter().all(|new| new.kind() != old.kind()) {
+                self.shared.withdraw(old.kind());
+            }
+        }
+        for finding in &found {
+            self.report(finding);
+        }
+        self.health.shown = found;
+    }
+
+    /// Reports a merge that this member's side has lost, if that side had accepted commands.
+    pub(super) fn report_merge(&mut self, resubmitted: u64, dropped: u64, now: Instant) {
+        if resubmitted > 0 || dropped > 0 {
+            let merged = Finding::Merged {
+                resubmitted,
+                dropped,
+            };
+            self.health.merged = Some((merged, now + MERGE_SHOWN));
+        }
+    }
+
+    pub(super) fn report(&self, finding: &Finding) {
+        let (detail, remedy) = finding.describe();
+        self.shared.raise(Problem {
+            is_error: !matches!(finding, Finding::StuckVoters(_)),
+            kind: finding.kind().to_owned(),
+            subject: self.config.subject(),
+            peers: finding.peers().iter().map(node).collect(),
+            detail,
+            remedy,
+        });
+    }
+}
+
+fn node(member: &consensus::Member) -> Digest {
+    Digest::from_bytes(member.peer.0)
+}
+
+impl Finding {
+    const fn kind(&self) -> &'static str {
+        match self {
+            Self::Damaged(_) => "damaged log",
+            Self::Conflict { .. } => "conflicting log",
+            Self::Forked(_) => "forked group",
+            Self::Merged { .. } => "merged fork",
+            Self::StuckStore => "stalled disk",
+            Self::StuckVoters(_) => "voter not storing",
+            Self::Volatile(_) => "no durable voter",
+        }
+    }
+
+    fn peers(&self) -> &[consensus::Member] {
+        match self {
+            Self::Damaged(peers) | Self::StuckVoters(peers) => peers,
+            Self::Forked(leaders) => leaders,
+            Self::Conflict { leader: peer, .. } | Self::Volatile(peer) => {
+                core::slice::from_ref(peer)
+            }
+            Self::Merged { .. } | Self::StuckStore => &[],
+        }
+    }
+
+    /// Returns the facts and the remedy.
+    fn describe(&self) -> (String, String) {
+        let names = self
+            .peers()
+            .iter()
+            .map(|peer| node(peer).short().to_string());
+        let names = names.collect::<Vec<_>>().join(", ");
+        match self {
+            Self::Damaged(unheard) if unheard.is_empty() => (
+                "this node dropped a damaged end of its journal, and abstains until it has caught up".into(),
+                "Check this node's disk, unless the power failed.".into(),
+            ),
+            Self::Damaged(_) => (
+                format!(
+                    "this node dropped a damaged end of its journal, and abstains until it has \
+                     heard from {names}"
+                ),
+                "Start or reconnect those members, which may hold acknowledged writes.".into(),
+            ),
+            Self::Conflict { index, kept, .. } => (
+                format!(
+                    "this node had committed log entry {index}, which the leader {names} lacks: \
+                     the leader or one of its voters has lost acknowledged writes"
+                ),
+                format!(
+                    "This node now follows the leader. Its earlier data {}. Check the other \
+                     voters' disks, repeat the lost writes, and restart this node to clear the error.",
+                    kept.as_ref().map_or("was only in memory".into(), |path| {
+                        format!("is set aside in {}", path.display())
+                    })
+                ),
+            ),
+            Self::Forked(_) => (
+                format!("two sides accept writes and do not merge; their leaders are {names}"),
+                "Choose the side to give up; `mosaik group status` shows each node's leader. Copy \
+                 the data that you need from that side, stop all of its nodes, and restart them \
+                 with empty data directories or with `MergePolicy::Discard`.".into(),
+            ),
+            Self::Merged { resubmitted, dropped } => (
+                format!(
+                    "the group had two histories, and this node's gave way: {resubmitted} commands \
+                     were carried over and {dropped} dropped"
+                ),
+                "Check for displaced writes, and for locks or jobs that both sides held. This \
+                 error ends after 10 minutes.".into(),
+            ),
+            Self::StuckStore => (
+                "this node's disk has stopped completing writes".into(),
+                "Check the volume of its data directory. Stop no other voter meanwhile.".into(),
+            ),
+            Self::StuckVoters(_) => (
+                format!("connected, but storing no entries: {names}"),
+                "Check the disk and load of these nodes. Stop no other voter meanwhile.".into(),
+            ),
+            Self::Volatile(_) => (
+                format!("writes are kept only in memory since {names}, which had a disk, is gone"),
+                "Start a voting writer with a data directory.".into(),
+            ),
+        }
+    }
+}
