@@ -52,7 +52,7 @@ pub(crate) mod version;
 pub(crate) use bootstrap::rendezvous::control_directories;
 #[cfg(unix)]
 #[doc(hidden)]
-pub use bootstrap::rendezvous::runtime_directories;
+pub use bootstrap::rendezvous::{RemovedFile, runtime_directories};
 
 pub use {
     crate::peer::{Error, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry},

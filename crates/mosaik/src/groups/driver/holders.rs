@@ -26,6 +26,8 @@ pub(super) struct Holders {
     holdings: Option<Holdings>,
     others: HashMap<GroupId, Vec<(PeerId, u32)>>,
     scan_at: Instant,
+    /// Whether a member that may bootstrap has asked. Only these need the slow search for removed lists.
+    is_thorough: bool,
 }
 
 impl Io {
@@ -41,6 +43,11 @@ impl Io {
     fn holders_of(&mut self, group: &GroupId) -> Vec<(PeerId, u32)> {
         if self.now >= self.holders.scan_at {
             self.holders.scan_at = self.now + SCAN_INTERVAL;
+            if self.holders.is_thorough
+                && let Some(own) = self.holdings()
+            {
+                own.find_removed();
+            }
             self.holders.others = self
                 .holdings()
                 .map(|own| own.of_others())
@@ -72,6 +79,9 @@ impl Member {
     pub(super) fn review_holders(&mut self, io: &mut Io) {
         if self.holding.is_some() {
             return;
+        }
+        if !self.observes && !io.holders.is_thorough {
+            (io.holders.is_thorough, io.holders.scan_at) = (true, io.now);
         }
         let mut holders = io.holders_of(self.config.group_id());
         // A peer that refuses this node, or is refused by it, will never send a hello. The

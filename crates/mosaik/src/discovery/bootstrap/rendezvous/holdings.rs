@@ -8,10 +8,14 @@
 //! ```
 //!
 //! The file is an array of group ids, with zeros in unused places. It counts only while it is
-//! locked, and the kernel releases the lock when the process exits.
+//! locked, and the kernel releases the lock when the process exits. It still counts if a cleaner of
+//! temporary directories has [removed](RemovedFile) it.
 
 use {
-    super::directory::{Directory, Location},
+    super::{
+        RemovedFile,
+        directory::{Directory, Location, runtime_directories},
+    },
     crate::util::{GroupId, NetworkId, PeerId},
     mosaik_primitives::ShortFmtExt,
     rustix::fs::{self, AtFlags, OFlags},
@@ -21,6 +25,7 @@ use {
         fs::{File, TryLockError},
         io::{self, Read},
         os::unix::fs::FileExt,
+        time::SystemTime,
     },
 };
 
@@ -38,6 +43,9 @@ pub(crate) struct Holdings {
     /// This node's file in each usable runtime directory.
     files: Vec<(Directory, File)>,
     places: Slab<()>,
+    removed: Vec<RemovedFile>,
+    /// The directories' modification times when `removed` was found.
+    modified: Vec<Option<SystemTime>>,
 }
 
 impl Holdings {
@@ -47,7 +55,12 @@ impl Holdings {
         let name = format!("{network}.{local}.{process}.{}", random.short());
         let create = |directory: Directory| {
             for name in directory.names().unwrap_or_default() {
-                if matches!(open_if_locked(&directory, &name), Ok(None)) {
+                if matches!(
+                    directory
+                        .open_file(&name, OFlags::empty())
+                        .and_then(if_locked),
+                    Ok(None)
+                ) {
                     remove(&directory, &name);
                 }
             }
@@ -66,6 +79,8 @@ impl Holdings {
             name,
             files,
             places: Slab::new(),
+            removed: Vec::new(),
+            modified: Vec::new(),
         }
     }
 
@@ -92,30 +107,55 @@ impl Holdings {
     /// Returns the other running nodes of this network, and their process ids, by the groups whose
     /// state they hold.
     pub(crate) fn of_others(&self) -> HashMap<GroupId, Vec<(PeerId, u32)>> {
+        let ours = self.network.to_string();
+        let read = |name: &str, open: &dyn Fn() -> Option<File>| {
+            let (_, peer, process) = parse(name).filter(|(network, ..)| *network == ours)?;
+            let peer: PeerId = peer.parse().ok()?;
+            // A node that has just exited may have removed its file.
+            let file = if_locked(open()?).ok()??;
+            let mut ids = Vec::new();
+            file.take(MAX_FILE_BYTES).read_to_end(&mut ids).ok()?;
+            (peer != self.local).then_some(((peer, process), ids))
+        };
+        let removed = self.removed.iter();
+        let mut lists: Vec<_> = removed
+            .filter_map(|it| read(&it.name, &|| it.open()))
+            .collect();
+        // The directories may have been replaced since this node created its files.
+        for directory in Location::open_shared(DIRECTORY) {
+            for name in directory.names().unwrap_or_default() {
+                lists.extend(read(&name, &|| {
+                    directory.open_file(&name, OFlags::empty()).ok()
+                }));
+            }
+        }
         let mut holders: HashMap<_, Vec<_>> = HashMap::new();
-        let prefix = format!("{}.", self.network);
-        for (directory, _) in &self.files {
-            let read = |name: &String| {
-                let mut parts = name.strip_prefix(&prefix)?.split('.');
-                let holder: (PeerId, u32) =
-                    (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-                // A node that has just exited may have removed its file.
-                let file = open_if_locked(directory, name).ok()??;
-                let mut ids = Vec::new();
-                file.take(MAX_FILE_BYTES).read_to_end(&mut ids).ok()?;
-                (holder.0 != self.local).then_some((holder, ids))
-            };
-            let names = directory.names().unwrap_or_default();
-            for (holder, ids) in names.iter().filter_map(read) {
-                for id in ids.as_chunks().0 {
-                    let known = holders.entry(GroupId::from_bytes(*id)).or_default();
-                    if !known.contains(&holder) {
-                        known.push(holder);
-                    }
+        for (holder, ids) in lists {
+            for id in ids.as_chunks().0 {
+                let known = holders.entry(GroupId::from_bytes(*id)).or_default();
+                if !known.contains(&holder) {
+                    known.push(holder);
                 }
             }
         }
         holders
+    }
+
+    /// Lets [`Self::of_others`] include removed lists. Searches only if a directory has changed.
+    pub(crate) fn find_removed(&mut self) {
+        let paths = runtime_directories(DIRECTORY).into_iter().flatten();
+        let paths: Vec<_> = paths.flat_map(std::fs::canonicalize).collect();
+        let modified = paths.iter().map(|it| it.metadata().ok()?.modified().ok());
+        let modified: Vec<_> = modified.collect();
+        if modified != self.modified {
+            self.modified = modified;
+            // Searching the processes that still have a list would take quadratic time when many
+            // start together.
+            let names =
+                Location::open_shared(DIRECTORY).flat_map(|it| it.names().unwrap_or_default());
+            let listed = names.filter_map(|name| Some(parse(&name)?.2)).collect();
+            self.removed = RemovedFile::find(&paths, &listed);
+        }
     }
 }
 
@@ -127,9 +167,14 @@ impl Drop for Holdings {
     }
 }
 
-/// Opens a node's list. Returns `None` if that node has exited.
-fn open_if_locked(directory: &Directory, name: &str) -> io::Result<Option<File>> {
-    let file = directory.open_file(name, OFlags::empty())?;
+/// Returns the network, the node and the process that a file's name stands for.
+fn parse(name: &str) -> Option<(&str, &str, u32)> {
+    let mut parts = name.split('.');
+    Some((parts.next()?, parts.next()?, parts.next()?.parse().ok()?))
+}
+
+/// Returns a node's list, or `None` if that node has exited.
+fn if_locked(file: File) -> io::Result<Option<File>> {
     if file.metadata()?.len() == 0 {
         return Ok(Some(file));
     }

@@ -23,6 +23,8 @@ mod note;
 #[cfg(unix)]
 mod presence;
 #[cfg(unix)]
+mod removed;
+#[cfg(unix)]
 mod watch;
 
 #[cfg(unix)]
@@ -39,6 +41,8 @@ pub(crate) use holdings::Holdings;
 pub(in crate::discovery) use note::fuzz as fuzz_note;
 #[cfg(unix)]
 pub(crate) use presence::Presence;
+#[cfg(unix)]
+pub use removed::RemovedFile;
 #[cfg(unix)]
 pub(in crate::discovery) use watch::{Rendezvous, start};
 
@@ -82,6 +86,8 @@ impl Holdings {
     }
 
     pub(crate) fn remove(&mut self, _: usize) {}
+
+    pub(crate) fn find_removed(&mut self) {}
 
     pub(crate) fn of_others(&self) -> HashMap<GroupId, Vec<(PeerId, u32)>> {
         HashMap::new()
