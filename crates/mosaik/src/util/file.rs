@@ -9,16 +9,39 @@ use {
     },
 };
 
-/// Replaces a file atomically, and blocks until that is durable.
+/// Replaces a file atomically, and blocks until that is durable. Only its owner can read it.
 pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let staged = path.with_extension("new");
-    let mut file = File::create(&staged)?;
+    // A leftover file would keep its permissions.
+    match fs::remove_file(&staged) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.write(true).create_new(true).open(&staged)?;
     file.write_all(content)?;
     sync_file(&file)?;
     fs::rename(staged, &path)?;
     match path.parent() {
         Some(directory) if cfg!(unix) => sync_file(&File::open(directory)?),
         _ => Ok(()),
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use {super::*, std::os::unix::fs::PermissionsExt};
+
+    #[test]
+    fn a_replaced_file_is_for_its_owner_only_whatever_was_left_behind() {
+        let directory = testkit::TempDir::new("file");
+        let (path, staged) = (directory.file("floor"), directory.file("floor.new"));
+        fs::write(&staged, "old").unwrap();
+        fs::set_permissions(&staged, fs::Permissions::from_mode(0o666)).unwrap();
+        replace_file(&path, b"new").unwrap();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 }

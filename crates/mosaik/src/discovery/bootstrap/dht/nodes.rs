@@ -30,9 +30,8 @@ pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
 
 pub(super) fn save(data_dir: &Path, nodes: &[String]) {
     let lines = nodes.iter().take(MAX_NODES).map(|node| format!("{node}\n"));
-    let new = data_dir.join(format!("{FILE}.new"));
-    let written = fs::write(&new, lines.collect::<String>());
-    if let Err(error) = written.and_then(|()| fs::rename(&new, data_dir.join(FILE))) {
+    let text: String = lines.collect();
+    if let Err(error) = crate::util::replace_file(&data_dir.join(FILE), text.as_bytes()) {
         tracing::debug!(%error, "failed to save the known DHT nodes");
     }
 }
