@@ -14,6 +14,24 @@
 //! `near-intents demo` runs all roles locally, with a simulated chain.
 //! `near-intents load 20000` measures the auctioneers' throughput.
 
+/// Unlike the standard macro, this does not panic if the output is closed or its disk is full.
+macro_rules! println {
+    ($($format:tt)*) => {{
+        let line = format!($($format)*) + "\n";
+        // A node does not depend on anyone reading its messages.
+        let _ = std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes());
+    }};
+}
+
+/// Unlike the standard macro, this does not panic if the output is closed or its disk is full.
+macro_rules! eprintln {
+    ($($format:tt)*) => {{
+        let line = format!($($format)*) + "\n";
+        // A node does not depend on anyone reading its messages.
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+    }};
+}
+
 mod admission;
 mod auctioneer;
 mod config;
@@ -131,7 +149,9 @@ async fn main() -> ExitCode {
     let Arguments { attended, role } = Arguments::parse();
     // The library's warnings explain why a group has no leader or a peer is refused.
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| "mosaik=warn".into());
-    let logger = tracing_subscriber::fmt().with_env_filter(filter);
+    let logger = tracing_subscriber::fmt()
+        .log_internal_errors(false)
+        .with_env_filter(filter);
     logger.with_writer(std::io::stderr).with_ansi(false).init();
     // `demo` and `load` only spawn nodes, and have no network of their own to shut down.
     let is_node = !matches!(role, Role::Demo { .. } | Role::Load { .. });

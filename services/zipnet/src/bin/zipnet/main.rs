@@ -1,5 +1,14 @@
 //! The command-line tool `zipnet`, which runs every role from a configuration file.
 
+/// Unlike the standard macro, this does not panic if the output is closed or its disk is full.
+macro_rules! eprintln {
+    ($($format:tt)*) => {{
+        let line = format!($($format)*) + "\n";
+        // A node does not depend on anyone reading its messages.
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+    }};
+}
+
 mod bench;
 mod demo;
 mod file;
@@ -100,6 +109,7 @@ fn start_logging() {
         event.target() != "iroh::socket::transports::relay" || *event.level() != LevelFilter::ERROR
     });
     tracing_subscriber::fmt()
+        .log_internal_errors(false)
         .with_env_filter(EnvFilter::builder().parse_lossy(filter))
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
