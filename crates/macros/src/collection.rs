@@ -19,16 +19,25 @@ const WRITER: Side = 1;
 const GRAMMAR: Grammar = Grammar {
     what: "collection",
     sides: ["reader", "writer"],
-    keys: &[(
-        "require_ticket",
-        Rule::Both {
-            unnamed: "require_ticket",
-            named: [
-                Err("writers also read: omit `reader` to require the ticket of both sides"),
-                Ok("require_writer_ticket"),
-            ],
-        },
-    )],
+    keys: &[
+        (
+            "require_ticket",
+            Rule::Both {
+                unnamed: "require_ticket",
+                named: [
+                    Err("writers also read: omit `reader` to require the ticket of both sides"),
+                    Ok("require_writer_ticket"),
+                ],
+            },
+        ),
+        (
+            "secret",
+            Rule::Both {
+                unnamed: "with_secret",
+                named: [Err("readers and writers share one secret: omit the prefix"); 2],
+            },
+        ),
+    ],
 };
 
 fn parse(input: ParseStream<'_>) -> syn::Result<Declaration<Type>> {

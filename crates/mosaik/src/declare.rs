@@ -117,8 +117,9 @@ macro_rules! function {
 /// ```
 ///
 /// Grammar: `[#[attr]]* vis [reader|writer] Name[<generics>] = Collection, "id" | id_expr
-/// [, [writer] require_ticket: validator]*`. Each validator must accept one of a node's tickets.
-/// With the `writer` prefix, the requirement applies only to writers.
+/// [, [writer] require_ticket: validator]* [, secret: expr]`. Each validator must accept one of a
+/// node's tickets. With the `writer` prefix, the requirement applies only to writers. The
+/// [secret](crate::collections::CollectionConfig::with_secret) is evaluated whenever a handle is opened.
 ///
 /// The type implements [`CollectionReader`](crate::collections::CollectionReader) and
 /// [`CollectionWriter`](crate::collections::CollectionWriter). With `reader` or `writer` before the

@@ -2,12 +2,17 @@
 
 use {
     crate::{
-        groups::{ConsensusConfig, LogReplaySync, StateMachine},
+        groups::{ConsensusConfig, LogReplaySync, StateMachine, secrets::GroupSecret},
+        network::{Network, Preset, Secret},
+        primitives::Digest,
         tickets::TicketValidator,
     },
     core::{fmt, num::NonZero, time::Duration},
     parking_lot::Mutex,
-    std::{collections::BTreeSet, sync::Arc},
+    std::{
+        collections::BTreeSet,
+        sync::{Arc, Once},
+    },
 };
 
 /// Settings of a collection. Nodes share a collection only if they open it with the same
@@ -18,6 +23,7 @@ pub struct CollectionConfig {
     pub(super) consensus: ConsensusConfig,
     pub(super) tickets: Vec<Arc<dyn TicketValidator>>,
     pub(super) writer_tickets: Vec<Arc<dyn TicketValidator>>,
+    pub(super) secret: GroupSecret,
     pub(super) is_without_vote: bool,
 }
 
@@ -58,13 +64,32 @@ impl CollectionConfig {
         self
     }
 
+    /// Admits only nodes that have `secret`, as readers and as writers.
+    ///
+    /// **Without a secret or tickets, any node that knows the names of the network and of the
+    /// collection can read and write it.** [Reports](crate::inspect) show those names. The secret
+    /// is never sent, stored or shown, but peers can test guesses against the group's id, so use a
+    /// random one. This call takes some milliseconds; clone the result for further collections.
+    ///
+    /// Another secret, or none, opens another collection. If a voter in the catalog or this node's
+    /// data directory has such a collection, the log and the reports show the problem
+    /// `different secret`. With an empty secret the collection never comes online, and writes fail
+    /// with [`Error::Halted`](super::Error::Halted).
+    #[must_use]
+    pub fn with_secret(mut self, secret: impl Into<Secret>) -> Self {
+        let salt = Digest::hash(b"mosaik.collections.secret");
+        let key = secret.into().stretch(&salt);
+        self.secret = key.map_or(GroupSecret::Empty, GroupSecret::Some);
+        self
+    }
+
     /// Admits only nodes with a ticket that `validator` accepts, as readers and as writers. If there
     /// are several validators, each of them must accept a ticket of the node.
     ///
     /// While the members refuse a node, its writes and strong reads fail with
     /// [`Error::NotAllowed`](super::Error::NotAllowed).
     ///
-    /// Without a validator, any node that knows the collection's id can read and write it.
+    /// Without a validator or a secret, any node that knows the collection's id can read and write it.
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.tickets.push(Arc::new(validator));
@@ -84,6 +109,31 @@ impl CollectionConfig {
     pub fn require_writer_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.writer_tickets.push(Arc::new(validator));
         self
+    }
+
+    const fn has_secret(&self) -> bool {
+        !matches!(self.secret, GroupSecret::None)
+    }
+
+    /// Warns, once per process, if names are all that a stranger on the internet needs to write.
+    /// A passing client leaves that to the nodes that keep the collection.
+    pub(super) fn warn_if_open_to_internet(&self, network: &Network) {
+        static WARNED: Once = Once::new();
+        let is_protected = self.has_secret()
+            || !self.tickets.is_empty()
+            || !self.writer_tickets.is_empty()
+            || network.discovery().links().is_restricted();
+        if network.preset() == Preset::Internet && !is_protected && !self.is_without_vote {
+            WARNED.call_once(|| {
+                tracing::warn!(
+                    target: "mosaik::collections",
+                    "anyone on the internet who knows or guesses the names of this network and of \
+                     a collection can read and write it: give it a secret \
+                     (`CollectionConfig::with_secret`, --collection-secret-file), require tickets, \
+                     or use the preset `local`"
+                );
+            });
+        }
     }
 }
 
@@ -110,6 +160,7 @@ impl fmt::Debug for CollectionConfig {
             .field("consensus", &self.consensus)
             .field("tickets", &self.tickets.len())
             .field("writer_tickets", &self.writer_tickets.len())
+            .field("has_secret", &self.has_secret())
             .field("is_without_vote", &self.is_without_vote)
             .finish()
     }

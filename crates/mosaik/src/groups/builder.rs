@@ -11,6 +11,7 @@ use {
         machine::{NoOp, StateMachine},
         registry::Groups,
         replica::MachineFactory,
+        secrets::GroupSecret,
     },
     crate::tickets::TicketValidator,
     core::fmt,
@@ -26,6 +27,7 @@ pub(crate) type View = Arc<dyn Carrier>;
 pub struct GroupBuilder<'g, S = (), M = ()> {
     groups: &'g Groups,
     key: GroupKey,
+    secret: GroupSecret,
     consensus: ConsensusConfig,
     auth: Vec<Arc<dyn TicketValidator>>,
     writers: Vec<Arc<dyn TicketValidator>>,
@@ -52,6 +54,7 @@ impl<'g> GroupBuilder<'g> {
         Self {
             groups,
             key,
+            secret: GroupSecret::None,
             consensus: ConsensusConfig::default(),
             auth: Vec::new(),
             writers: Vec::new(),
@@ -73,6 +76,7 @@ impl<'g> GroupBuilder<'g> {
         GroupBuilder {
             groups: self.groups,
             key: self.key,
+            secret: self.secret,
             consensus: self.consensus,
             auth: self.auth,
             writers: self.writers,
@@ -126,6 +130,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
         GroupBuilder {
             groups: self.groups,
             key: self.key,
+            secret: self.secret,
             consensus: self.consensus,
             auth: self.auth,
             writers: self.writers,
@@ -174,6 +179,12 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
+    /// Adds a collection's secret to the key, which is only its name.
+    pub(crate) const fn with_secret(mut self, secret: GroupSecret) -> Self {
+        self.secret = secret;
+        self
+    }
+
     /// Tells reports which collection the group holds, and its key and value types.
     pub(crate) fn with_kind(mut self, kind: &str, types: [String; 2]) -> Self {
         self.kind = Some(kind.into());
@@ -203,6 +214,7 @@ where
     pub fn join(self) -> Group<M> {
         let config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
             .with_writers(self.writers)
+            .with_secret(self.secret)
             .with_labels(self.name, self.kind)
             .with_types(self.types);
         self.groups

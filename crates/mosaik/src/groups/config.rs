@@ -1,7 +1,13 @@
 //! Node-wide and per-group configuration.
 
 use {
-    super::{consensus::ConsensusConfig, key::GroupKey, machine::StateMachine, sync::StateSync},
+    super::{
+        consensus::ConsensusConfig,
+        key::GroupKey,
+        machine::StateMachine,
+        secrets::{self, GroupSecret},
+        sync::StateSync,
+    },
     crate::{
         peer::{Membership, SignedPeerEntry},
         tickets::{Expiration, InvalidTicket, TicketValidator},
@@ -99,6 +105,9 @@ pub enum Durability {
 #[derive(Clone)]
 pub struct GroupConfig {
     key: GroupKey,
+    /// The secret that is folded into `key`, and the key without it.
+    secret: GroupSecret,
+    plain_key: GroupKey,
     id: GroupId,
     consensus: ConsensusConfig,
     machine: UniqueId,
@@ -133,6 +142,8 @@ impl GroupConfig {
         let mut config = Self {
             id: Digest::zero(),
             key,
+            secret: GroupSecret::None,
+            plain_key: key,
             consensus,
             machine,
             sync,
@@ -177,21 +188,47 @@ impl GroupConfig {
 
     /// Returns the id that the group would have if its consensus settings were `consensus`.
     pub(crate) fn id_with(&self, consensus: &ConsensusConfig) -> GroupId {
-        let id = self
-            .key
-            .fingerprint()
-            .derive(consensus.digest())
-            .derive(self.machine)
-            .derive(self.sync);
-        self.signatures.iter().fold(id, |id, one| id.derive(one))
+        let id_of = |key: &GroupKey| {
+            let id = key
+                .fingerprint()
+                .derive(consensus.digest())
+                .derive(self.machine)
+                .derive(self.sync);
+            self.signatures.iter().fold(id, |id, one| id.derive(one))
+        };
+        if self.has_secret() {
+            secrets::combine(&id_of(&self.key), &id_of(&self.plain_key))
+        } else {
+            id_of(&self.key)
+        }
+    }
+
+    /// Folds `secret` into the key.
+    pub(crate) fn with_secret(mut self, secret: GroupSecret) -> Self {
+        self.key = match secret {
+            GroupSecret::None => return self,
+            GroupSecret::Empty => GroupKey::random(),
+            GroupSecret::Some(secret) => GroupKey::new(secret.derive(self.plain_key.secret())),
+        };
+        self.secret = secret;
+        self.id = self.id_with(&self.consensus);
+        self
+    }
+
+    pub(super) const fn has_secret(&self) -> bool {
+        !matches!(self.secret, GroupSecret::None)
+    }
+
+    pub(super) const fn has_empty_secret(&self) -> bool {
+        matches!(self.secret, GroupSecret::Empty)
     }
 
     /// Restricts writes to peers that have a valid ticket for each validator.
     pub(crate) fn with_writers(mut self, writers: Vec<Arc<dyn TicketValidator>>) -> Self {
         for validator in &writers {
             let signature = Digest::hash(b"mosaik.groups.writers").derive(validator.signature());
-            self.id = self.id.derive(signature);
             self.signatures.push(signature);
+            self.id = self.id_with(&self.consensus);
             self.auth_signature = self.auth_signature.derive(signature);
         }
         self.writers = writers;

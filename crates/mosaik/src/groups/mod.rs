@@ -43,6 +43,7 @@ mod query;
 mod registry;
 mod replica;
 mod results;
+pub(crate) mod secrets;
 mod setup;
 mod stall;
 mod status;
@@ -55,7 +56,6 @@ mod watcher;
 mod when;
 
 pub(crate) use {
-    blocked::Hint,
     carrier::{Carrier, Handover},
     registry::Overview,
     status::is_forming,

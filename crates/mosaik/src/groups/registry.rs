@@ -16,6 +16,7 @@ use {
         managed::Managed,
         metrics::Metrics,
         replica::{MachineFactory, Outlet, Replica},
+        secrets,
         setup::{Join, Shared, SharedGuard},
         status::is_forming,
         store::NodeStore,
@@ -55,6 +56,7 @@ const CACHE_BYTES: usize = 24 << 20;
 /// The older process may be about to exit, as in a rolling restart.
 const DUPLICATE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
+const EMPTY_SECRET: &str = "the collection's secret is empty";
 const OTHER_MACHINE: &str = "this node has joined the group with a state machine of another type";
 
 fn core_config<M: StateMachine>(
@@ -217,6 +219,7 @@ impl Groups {
         let durable = store.is_some();
         let data_dir = store.as_ref().map(|store| store.inner().directory());
         let token_floor = data_dir.and_then(TokenFloor::open).map(Arc::new);
+        let disk = store.as_ref().map(|store| store.inner().clone());
         let inbox = Arc::<Inbox>::default();
         let slots = Arc::<AtomicU32>::default();
         let driver = Driver::new(
@@ -234,7 +237,7 @@ impl Groups {
             discovery.start_order(),
             Arc::clone(&inbox),
         ));
-        Self(Arc::new(Inner {
+        let groups = Self(Arc::new(Inner {
             links: links.clone(),
             discovery: discovery.clone(),
             inbox,
@@ -245,7 +248,9 @@ impl Groups {
             token_floor,
             joined: Mutex::default(),
             joins: watch::Sender::new(false),
-        }))
+        }));
+        secrets::start(groups.clone(), discovery.clone(), disk);
+        groups
     }
 
     /// Returns a builder for joining the group of nodes that hold this key.
@@ -328,6 +333,7 @@ impl Groups {
         let id = *config.group_id();
         let mut joined = self.0.joined.lock();
         let refusal = match joined.get(&id).and_then(Joined::live) {
+            _ if config.has_empty_secret() => Some(Halted::Other(EMPTY_SECRET.into())),
             None => None,
             Some(existing) => match existing.downcast::<GroupInner<M>>() {
                 Ok(existing) => {

@@ -146,6 +146,8 @@ impl Network {
         let closer = Closer::new(endpoint.clone());
         let listing = Listing::new(endpoint.addr());
         let tasks = Tasks::default();
+        // The caller may drop this future before there is a `Network` to stop the tasks.
+        let unowned = tasks.cancel_on_drop();
         #[cfg(feature = "tdx")]
         super::host::Host::register(&config, &tasks);
         let links = Links::start(
@@ -214,6 +216,7 @@ impl Network {
         });
         tasks.spawn(inspect::gauges::export(Arc::clone(&inspector)));
         super::control::start(&links, &inspector, opened);
+        unowned.disarm();
         let running = Running {
             runtime: Handle::current(),
             links,
@@ -244,7 +247,6 @@ impl Network {
         &self.inherited
     }
 
-    #[cfg(feature = "tee")]
     pub(crate) fn preset(&self) -> crate::transport::Preset {
         self.inherited.preset
     }
@@ -366,6 +368,7 @@ impl Running {
         let drain = self.streams.close();
         let leave = async {
             self.streams.opened().await;
+            self.tasks.finish_cleanups().await;
             self.groups.close().await;
             self.discovery.leave().await;
             // This comes last because calls keep arriving until callers know of the departure, and

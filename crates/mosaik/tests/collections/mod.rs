@@ -2,6 +2,7 @@
 
 mod apart;
 mod content;
+mod dead_letters;
 mod durable;
 mod expiry;
 #[cfg(target_os = "linux")]
@@ -20,6 +21,7 @@ mod processes;
 mod queues;
 mod refusals;
 mod released;
+mod secrets;
 mod transactions;
 mod types;
 mod versions;

@@ -22,12 +22,27 @@ const STRETCH_ROUNDS: u32 = 1 << 16;
 /// its own tickets on a derived network without removing this one.
 const TICKET_CLASS: TicketClass = TicketClass::from_bytes(*b"mosaik.derived.member-ticket.v01");
 
-/// The secret of a [derived network](crate::Network::derive).
+/// The secret of a [derived network](crate::Network::derive) or of a
+/// [collection](crate::collections::CollectionConfig::with_secret).
 ///
 /// Text is used without its byte order mark and surrounding whitespace, so it can come straight
 /// from a file. 64 hexadecimal digits are the same secret as the 32 bytes that they spell.
 #[derive(Clone)]
 pub struct Secret(Digest);
+
+impl Secret {
+    /// Derives a key, which takes some milliseconds. Returns `None` if the secret is empty.
+    pub(crate) fn stretch(&self, salt: &Digest) -> Option<Digest> {
+        if self.0 == of_text("") {
+            return None;
+        }
+        let mut key = *self.0.as_bytes();
+        for _ in 0..STRETCH_ROUNDS {
+            key = *blake3::keyed_hash(&key, salt.as_bytes()).as_bytes();
+        }
+        Some(Digest::from_bytes(key))
+    }
+}
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -76,14 +91,8 @@ pub(super) enum Purpose {
 impl Key {
     /// Takes some milliseconds.
     pub(super) fn new(secret: &Secret, network: &NetworkId) -> Result<Self, DeriveError> {
-        if secret.0 == of_text("") {
-            return Err(DeriveError::EmptySecret);
-        }
-        let mut key = *secret.0.as_bytes();
-        for _ in 0..STRETCH_ROUNDS {
-            key = *blake3::keyed_hash(&key, network.as_bytes()).as_bytes();
-        }
-        Ok(Self(key))
+        let key = secret.stretch(network).ok_or(DeriveError::EmptySecret)?;
+        Ok(Self(*key.as_bytes()))
     }
 
     fn hash(&self, purpose: Purpose, data: &[u8]) -> blake3::Hash {

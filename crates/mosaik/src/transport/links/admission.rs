@@ -31,6 +31,11 @@ impl Links {
         assert!(is_first, "the links are restricted only once");
     }
 
+    /// Returns whether the whole network requires a ticket.
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.0.admits.get().is_some()
+    }
+
     /// Checks that `protocol` may be used on `link`. The error is the protocol's own reason.
     pub(super) async fn admit(&self, link: &LinkUse, protocol: Protocol) -> Result<(), Reason> {
         let refusal = match protocol {
