@@ -30,6 +30,9 @@ fn main() -> ExitCode {
     let cli = Cli::from_arg_matches(&matches);
     let cli = cli.unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
     session::remember_command(&matches);
+    if cli.command.may_run_unattended() {
+        io::stderr::never_block();
+    }
     session::start_logging(cli.command.draws(), cli.quiet);
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,

@@ -87,7 +87,7 @@ fn parse(text: &str) -> Result<Rule, Failure> {
 }
 
 fn apply(validator: Jwt, name: &str, value: Option<&str>) -> Result<Jwt, String> {
-    let invalid = |why| format!("`{name}`: {why}");
+    let invalid = |why: &str| format!("`{name}`: {why}");
     let time = |text| {
         let time = parse_time(text).map_err(invalid)?;
         Ok::<_, String>(ChronoDuration::from_std(time).unwrap_or(ChronoDuration::MAX))
@@ -99,7 +99,7 @@ fn apply(validator: Jwt, name: &str, value: Option<&str>) -> Result<Jwt, String>
         ("subject", Some(subject)) => validator.require_subject(subject),
         ("peer-claim", Some(claim)) => validator.with_peer_claim(claim),
         ("claim", Some(claim)) => {
-            let (claim, value) = parse_claim(claim).map_err(invalid)?;
+            let (claim, value) = parse_claim(claim).map_err(|why| invalid(&why))?;
             validator.require_claim(claim, value)
         }
         ("max-lifetime", Some(text)) => validator.max_lifetime(time(text)?),

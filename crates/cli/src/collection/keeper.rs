@@ -97,8 +97,7 @@ pub(crate) async fn keep<C: Collection>(
             if C::KIND == Kind::Lock { "lock" } else { "job" }
         );
     }
-    let stop = or_unread(succeed_on_signal());
-    node.run(stop, async |collection: &C, _| {
+    node.run(succeed_on_signal(), async |collection: &C, _| {
         let (when, noun) = (collection.when(), C::NOUN);
         loop {
             say!("the {noun} can be used");

@@ -4,6 +4,7 @@ use {
     crate::{
         args::NetworkArgs,
         failure::Failure,
+        io::output,
         names,
         session::{self, interrupted, report_peers, say},
     },
@@ -14,7 +15,6 @@ use {
     },
     std::{
         collections::BTreeSet,
-        io::{self, Write},
         net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     },
 };
@@ -62,12 +62,7 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     }
     let network = session::start(builder).await?;
     names::announce(&network, args.tags.iter().map(String::as_str));
-    // Keep running if a script reads only the first lines and closes the pipe.
-    if let Err(error) = print_own(&network, &args)
-        && error.kind() != io::ErrorKind::BrokenPipe
-    {
-        return Err(error.into());
-    }
+    output::announce(describe(&network, &args));
     if matches!(preset, Preset::Isolated | Preset::Local) {
         say!("only local processes can join; use --preset lan or internet for other machines");
     }
@@ -101,7 +96,7 @@ fn addresses(args: &BeaconArgs, preset: Preset) -> BTreeSet<SocketAddr> {
     addresses
 }
 
-fn print_own(network: &Network, args: &BeaconArgs) -> io::Result<()> {
+fn describe(network: &Network, args: &BeaconArgs) -> String {
     let id = network.local().id();
     let addr = network.local().addr();
     let list = |items: Vec<String>| {
@@ -114,16 +109,18 @@ fn print_own(network: &Network, args: &BeaconArgs) -> io::Result<()> {
     let peers = args.network.peers.iter().map(|peer| peer.id.to_string());
     let ips = addr.ip_addrs().map(ToString::to_string);
     let relays = addr.relay_urls().map(ToString::to_string);
-    let mut out = io::stdout().lock();
     let name = &args.network.network;
-    writeln!(out, "network  {name} ({})", network.network_id())?;
-    writeln!(out, "peer id  {id}")?;
-    writeln!(out, "tags     {}", list(args.tags.clone()))?;
-    writeln!(out, "peers    {}", list(peers.collect()))?;
-    writeln!(out, "ips      {}", list(ips.collect()))?;
-    writeln!(out, "relays   {}", list(relays.collect()))?;
-    for address in addr.ip_addrs() {
-        writeln!(out, "join with --peer {id}@{address}")?;
-    }
-    out.flush()
+    let mut lines = vec![
+        format!("network  {name} ({})", network.network_id()),
+        format!("peer id  {id}"),
+        format!("tags     {}", list(args.tags.clone())),
+        format!("peers    {}", list(peers.collect())),
+        format!("ips      {}", list(ips.collect())),
+        format!("relays   {}", list(relays.collect())),
+    ];
+    lines.extend(
+        addr.ip_addrs()
+            .map(|address| format!("join with --peer {id}@{address}")),
+    );
+    lines.join("\n") + "\n"
 }

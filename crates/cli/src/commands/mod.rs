@@ -128,6 +128,27 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Returns whether the command can run indefinitely, with nobody reading its messages.
+    pub(crate) const fn may_run_unattended(&self) -> bool {
+        match self {
+            #[cfg(feature = "relay")]
+            Self::Relay(_) => true,
+            Self::Beacon(_)
+            | Self::Dashboard(_)
+            | Self::Demo(_)
+            | Self::Dht(_)
+            | Self::Lock(_)
+            | Self::Map(_)
+            | Self::Peers(_)
+            | Self::Pub(_)
+            | Self::Queue(_)
+            | Self::Serve(_)
+            | Self::Sub(_)
+            | Self::Top(_) => true,
+            _ => false,
+        }
+    }
+
     /// Returns whether the command shows a full-screen view.
     pub(crate) fn draws(&self) -> bool {
         matches!(self, Self::Top(_)) || matches!(self, Self::Demo(args) if args.draws())

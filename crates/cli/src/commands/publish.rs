@@ -9,6 +9,7 @@ use {
             input::{self, Framing},
             item::{self, Frame, Line, LineOrValue},
             json::{self, TypeArgs},
+            numbers,
             opaque::Announcer,
             units,
         },
@@ -171,15 +172,15 @@ fn value_of<I: Datum>(
     }
     let is_definite = |shape: &&Arc<Shape>| shape.nodes()[0] != Node::Any;
     if let Some(shape) = producer.shape().filter(is_definite) {
-        return json::parse(line, shape, is_strict)
-            .map(Some)
-            .map_err(|why| why.to_string());
+        return json::parse(line, shape, is_strict).map(Some);
     }
+    json::warn_if_fenced(line);
     let value = Value::from_json(line).map_err(|why| why.to_string())?;
     // The stream has no type, but a program that subscribed later must still be able to read it.
     let Some(shape) = producer.consumer_shape().borrow().clone() else {
-        return Ok(Some(value));
+        return numbers::check(line, |_| true).map(|()| Some(value));
     };
+    numbers::check(line, |probe| shape.fit(probe).is_ok())?;
     let bytes = shape.encode_value(&value).map_err(|why| why.to_string())?;
     shape
         .decode(&bytes)

@@ -4,6 +4,7 @@ use {
     crate::{
         commands::ticket::Trust,
         failure::Failure,
+        io::output,
         session::{interrupted, say},
     },
     clap::{Args, ValueHint},
@@ -11,7 +12,6 @@ use {
     mosaik::{NetworkId, tickets::Jwt},
     mosaik_relay::{Access, Config, Limits, Relay, TlsFiles},
     std::{
-        io::{self, Write},
         net::{Ipv4Addr, Ipv6Addr, SocketAddr},
         path::PathBuf,
     },
@@ -134,13 +134,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
     let relay = Relay::start(config).await;
     let relay = relay.map_err(|error| Failure::new(error.to_string()))?;
     let address = relay.address();
-    let listens = writeln!(io::stdout(), "listening at {scheme}://{address}");
-    // Keep running if the output pipe has been closed.
-    if let Err(error) = listens
-        && error.kind() != io::ErrorKind::BrokenPipe
-    {
-        return Err(error.into());
-    }
+    output::announce(format!("listening at {scheme}://{address}\n"));
     tokio::select! {
         () = renew(tickets.as_ref()) => {}
         () = interrupted() => {}

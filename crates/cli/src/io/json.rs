@@ -1,6 +1,8 @@
 //! JSON input for the typed streams and functions of programs.
 
 use {
+    super::numbers,
+    crate::session::say,
     clap::Args,
     mosaik::dynamic::{Node, Shape, ShapeError, Value, ValueError},
     std::sync::Arc,
@@ -37,7 +39,30 @@ pub(crate) fn takes_text(shape: &Shape) -> bool {
 
 /// Parses JSON and fits it to `shape`. Unless `is_strict` is set, a string may lack its quotes, as
 /// the name of a variant or an id usually does in a shell.
-pub(crate) fn parse(input: &str, shape: &Shape, is_strict: bool) -> Result<Value, ValueError> {
+pub(crate) fn parse(input: &str, shape: &Shape, is_strict: bool) -> Result<Value, String> {
+    warn_if_fenced(input);
+    let value = fit(input, shape, is_strict).map_err(|why| why.to_string())?;
+    if shape.nodes().contains(&Node::Any) && !matches!(value, Value::Text(_)) {
+        numbers::check(input, |probe| shape.fit(probe).is_ok())?;
+    }
+    Ok(value)
+}
+
+/// Warns if `input` starts a Markdown code block of JSON, as copied from a page or a chat.
+pub(crate) fn warn_if_fenced(input: &str) {
+    let input = mosaik::primitives::text::strip_bom(input).trim_start();
+    let inside = input.trim_start_matches(['`', '~']).trim_start();
+    let is_labelled = inside
+        .get(..4)
+        .is_some_and(|it| it.eq_ignore_ascii_case("json"));
+    if (input.starts_with("```") || input.starts_with("~~~"))
+        && (is_labelled || inside.starts_with(['{', '[', '"']))
+    {
+        say!("warning: JSON in a Markdown fence is not read as JSON; remove the fence");
+    }
+}
+
+fn fit(input: &str, shape: &Shape, is_strict: bool) -> Result<Value, ValueError> {
     let fitted = Value::from_json(input).and_then(|value| shape.fit(&value));
     let word = input.trim();
     if is_strict || word.starts_with(['{', '[', '"']) {

@@ -3,6 +3,7 @@
 pub(crate) mod input;
 pub(crate) mod item;
 pub(crate) mod json;
+pub(crate) mod numbers;
 pub(crate) mod opaque;
 pub(crate) mod output;
 pub(crate) mod shown;

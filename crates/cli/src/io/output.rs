@@ -1,6 +1,7 @@
 //! Writes to standard output on its own thread, so that a slow pipe cannot block the runtime.
 
 use {
+    crate::session::complain,
     bytes::Bytes,
     std::{
         io::{self, BufWriter, Write},
@@ -39,6 +40,17 @@ pub(crate) async fn reader_left() {
 #[cfg(not(unix))]
 pub(crate) async fn reader_left() {
     std::future::pending::<()>().await;
+}
+
+/// Prints what a server has to say when it starts. The server goes on whether or not anyone reads it.
+pub(crate) fn announce(text: String) {
+    std::thread::spawn(move || {
+        if let Err(error) = io::stdout().write_all(text.as_bytes())
+            && error.kind() != io::ErrorKind::BrokenPipe
+        {
+            complain(format_args!("warning: standard output: {error}"));
+        }
+    });
 }
 
 const BATCHES: usize = 2;

@@ -1,7 +1,7 @@
 //! Writes messages and logs to standard error.
 //!
-//! A write normally blocks while the reader is slow. A process that must renew a lease, or stop a
-//! command in time, cannot afford that, and calls [`never_block`].
+//! A write normally blocks while the reader is slow. A process that must answer its peers, or renew
+//! a lease in time, cannot afford that, and calls [`never_block`].
 
 use {
     core::time::Duration,
@@ -9,6 +9,7 @@ use {
         io::{self, Write},
         sync::{
             OnceLock,
+            atomic::{AtomicUsize, Ordering},
             mpsc::{self, SyncSender},
         },
     },
@@ -19,6 +20,8 @@ const QUEUED_MESSAGES: usize = 1_024;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 static QUEUE: OnceLock<SyncSender<Queued>> = OnceLock::new();
+/// The number of dropped messages that have not been reported yet.
+static DROPPED: AtomicUsize = AtomicUsize::new(0);
 
 enum Queued {
     Message(Vec<u8>),
@@ -33,7 +36,11 @@ impl Write for Stderr {
     /// Writes all of `bytes` at once, so that other threads' messages do not interleave.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match QUEUE.get() {
-            Some(queue) => drop(queue.try_send(Queued::Message(bytes.to_vec()))),
+            Some(queue) => {
+                if queue.try_send(Queued::Message(bytes.to_vec())).is_err() {
+                    DROPPED.fetch_add(1, Ordering::Relaxed);
+                }
+            }
             None => drop(io::stderr().write_all(bytes)),
         }
         Ok(bytes.len())
@@ -50,6 +57,11 @@ pub(crate) fn never_block() {
         let (queue, queued) = mpsc::sync_channel(QUEUED_MESSAGES);
         std::thread::spawn(move || {
             for next in queued {
+                if let count @ 1.. = DROPPED.swap(0, Ordering::Relaxed) {
+                    let text =
+                        format!("mosaik: standard error was full; messages dropped: {count}\n");
+                    drop(io::stderr().write_all(text.as_bytes()));
+                }
                 match next {
                     Queued::Message(bytes) => drop(io::stderr().write_all(&bytes)),
                     Queued::Flush(done) => drop(done),

@@ -26,11 +26,16 @@ mod proxy;
 mod queue;
 #[cfg(feature = "relay")]
 mod relay;
+mod secrets;
+#[cfg(target_os = "linux")]
+mod signals;
 mod suspended;
 mod tickets;
 mod tool;
 mod top;
 mod typed;
 mod typed_map;
+#[cfg(target_os = "linux")]
+mod unread;
 #[cfg(feature = "attest")]
 mod zones;

@@ -447,3 +447,29 @@ fn values_come_from_standard_input_and_listings_load_back() {
     let all = shell.output("map ls MAP");
     assert_eq!(all, [expected[0], expected[1], "other\t\"{a: 1}\""]);
 }
+
+#[test]
+fn numbers_are_kept_exactly_or_refused_and_a_markdown_fence_gets_a_warning() {
+    let shell = Shell(Place::new());
+    let _keeper = shell.keeper("MAP");
+    shell.output("map set MAP k 9007199254740993");
+    for line in [
+        r#"map set MAP k {"wei":25000000000000000001}"#,
+        "map set MAP k 0 --if-value [25000000000000000999]",
+        "map rm MAP k --if-value 1.000000000000000001",
+        "map add MAP k 1.000000000000000001",
+        "ticket issue --claim n=[25000000000000000001]",
+    ] {
+        shell.fails(line, 2, "kept exactly");
+    }
+    says(
+        &shell.feed("map load MAP", "k\t[1e-400]", 2),
+        "kept exactly",
+    );
+    shell.fails("map add MAP k 0.5", 1, "would round");
+    assert_eq!(shell.output("map get MAP k"), ["9007199254740993"]);
+    says(
+        &shell.feed("map set MAP k", "```json\r\n{}\r\n```\r\n", 0),
+        "Markdown fence",
+    );
+}

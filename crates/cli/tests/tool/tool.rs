@@ -34,6 +34,7 @@ impl Place {
             .env("MOSAIK_RUNTIME_DIR", self.0.file("run"))
             .env_remove("MOSAIK_PRESET")
             .env_remove("MOSAIK_RELAY_CA")
+            .env_remove("MOSAIK_COLLECTION_SECRET_FILE")
             .env_remove("MOSAIK_IDENTITY")
             .env_remove("MOSAIK_IDENTITY_FILE")
             .env_remove("MOSAIK_TICKET_FILE")
@@ -47,6 +48,21 @@ impl Place {
     pub(crate) fn run(&self, args: &[&str]) -> Process {
         Process::start(&mut self.command(args))
     }
+}
+
+/// Starts `tool` through a `launcher` such as `env`, which takes a command as its last arguments.
+pub(crate) fn launch(launcher: &mut Command, tool: &Command) -> Process {
+    launcher.arg(tool.get_program()).args(tool.get_args());
+    for (name, value) in tool.get_envs() {
+        match value {
+            Some(value) => launcher.env(name, value),
+            None => launcher.env_remove(name),
+        };
+    }
+    if let Some(directory) = tool.get_current_dir() {
+        launcher.current_dir(directory);
+    }
+    Process::start(piped(launcher))
 }
 
 /// Waits until `mosaik pub` or `mosaik sub` has printed its peer id, and returns the id.

@@ -43,15 +43,13 @@ impl Turn {
         let name = id
             .derive(StoreId::from(args.lock.name.as_str()))
             .to_string();
-        let directories = is_local.then(directories).unwrap_or_default();
-        let paths: Vec<_> = directories.iter().map(|it| it.join(&name)).collect();
-        if paths.is_empty() {
+        if !is_local || directories().is_empty() {
             return Ok(Self::default());
         }
         node.search.settled().await;
         let attempt = || -> Result<_, Failure> {
             let is_host = !has_keeper(node);
-            let turn = Self::try_take(&paths, is_host);
+            let turn = Self::try_take(&name, is_host);
             let turn = turn.map_err(|why| Failure::new(format!("cannot lock a file: {why}")))?;
             Ok(turn.map(|turn| (turn, is_host)))
         };
@@ -73,10 +71,47 @@ impl Turn {
         Ok(turn)
     }
 
-    fn try_take(paths: &[PathBuf], is_exclusive: bool) -> io::Result<Option<Self>> {
+    fn try_take(name: &str, is_exclusive: bool) -> io::Result<Option<Self>> {
+        // A cleaner of temporary directories may have removed these since the last attempt.
+        let directories = directories();
+        if directories.is_empty() {
+            return Err(io::Error::other("no runtime directory is usable"));
+        }
+        let open = |it: &PathBuf| {
+            File::options()
+                .create(true)
+                .append(true)
+                .open(it.join(name))
+        };
+        let Some(turn) = Self::lock_all(directories.iter().map(open), is_exclusive)? else {
+            return Ok(None);
+        };
+        // It may also have removed a file that another process has locked. Each process locks before
+        // it searches, so the later of two finds the other's file.
+        #[cfg(unix)]
+        {
+            let removed = mosaik::discovery::RemovedFile::find(&directories, &[].into());
+            for file in removed.iter().filter(|it| it.name == name) {
+                if Self::lock_all(file.open().map(Ok), is_exclusive)?.is_none() {
+                    return Ok(None);
+                }
+            }
+            for file in &turn.0 {
+                if std::os::unix::fs::MetadataExt::nlink(&file.metadata()?) == 0 {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(turn))
+    }
+
+    fn lock_all(
+        files: impl IntoIterator<Item = io::Result<File>>,
+        is_exclusive: bool,
+    ) -> io::Result<Option<Self>> {
         let mut turn = Self::default();
-        for path in paths {
-            let file = File::options().create(true).append(true).open(path)?;
+        for file in files {
+            let file = file?;
             let locked = if is_exclusive {
                 file.try_lock()
             } else {
@@ -114,7 +149,10 @@ fn has_keeper(node: &Node<'_, Lock>) -> bool {
         let of = found.collection_type.as_ref();
         of.is_none_or(|of| of.kind() == Some(Kind::Lock))
     });
-    let mut nodes = locks.flat_map(|found| found.voters.iter().chain(&found.observers));
+    let nodes = locks.flat_map(|found| found.voters.iter().chain(&found.observers));
+    // A command with the wrong secret must not host a second lock.
+    let others = node.search.voters_with_other_secret();
+    let mut nodes = nodes.chain(&others);
     let host = Tag::from(HOST_TAG);
     nodes.any(|id| catalog.get(id).is_some_and(|it| !it.tags().contains(&host)))
 }

@@ -1,8 +1,13 @@
 //! [`Job`]: a running command, together with the processes that it starts.
 
+#[cfg(unix)]
 use {
-    super::watchdog::Watchdog,
-    crate::{admission::PRIVATE_VARIABLES, failure::Failure, io::stderr, session::complain},
+    super::tree::Tree, crate::session::meanwhile, rustix::process::Signal,
+    std::os::unix::process::ExitStatusExt,
+};
+use {
+    super::watchdog::{self, Watchdog},
+    crate::{admission::PRIVATE_VARIABLES, failure::Failure, session::complain},
     core::time::Duration,
     std::{
         collections::BTreeSet,
@@ -10,7 +15,7 @@ use {
         fs::File,
         io,
         process::{ExitStatus, Output, Stdio},
-        sync::{Mutex, MutexGuard, PoisonError},
+        sync::{Mutex, MutexGuard, Once, PoisonError},
     },
     tokio::{
         io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
@@ -62,9 +67,19 @@ pub(crate) struct Job {
     child: Child,
     id: u32,
     watchdog: Option<Watchdog>,
-    /// The processes that were asked to exit. Once the command has exited, they cannot be traced.
     #[cfg(unix)]
-    signalled: system::Tree,
+    tree: Tree,
+    #[cfg(unix)]
+    signalled: Signalled,
+}
+
+/// Which of a job's processes have got a signal.
+#[cfg(unix)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Signalled {
+    None,
+    Command,
+    All,
 }
 
 impl Job {
@@ -72,56 +87,76 @@ impl Job {
     pub(super) fn start(command: &mut Command) -> io::Result<Self> {
         detach(command);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        Self::spawn(command.stderr(Stdio::piped()))
+        Self::spawn(command.stderr(Stdio::piped()), None, None)
     }
 
-    /// Starts a command that must not outlive this process. If this process dies, the locked file
-    /// `held` stays locked until the command is dead too.
-    pub(crate) fn start_watched(
+    /// Starts a command that may run only while this process renews a `lease`. If this process dies,
+    /// the locked file `held` stays locked until the command is dead too.
+    pub(crate) fn start_leased(
         command: &mut Command,
+        lease: Duration,
         held: Option<&File>,
     ) -> Result<Self, Failure> {
-        // The command shares standard error, and may fill it while its lease needs attention.
-        stderr::never_block();
-        let watchdog = cfg!(unix)
-            .then(|| Watchdog::start(command, held))
-            .transpose();
-        let mut job = Self::spawn(command).map_err(|error| {
+        Self::spawn(command, Some(grace(lease)), held).map_err(|error| {
             let program = command.as_std().get_program().display();
             Failure::new(format!("cannot run {program}: {error}"))
-        })?;
-        let watch = |mut watchdog: Watchdog| watchdog.watch(job.id).map(|()| watchdog);
-        match watchdog.and_then(|watchdog| watchdog.map(watch).transpose()) {
-            Ok(watchdog) => job.watchdog = watchdog,
-            Err(error) => complain(format_args!(
-                "warning: the command will go on running if this process is killed: /bin/sh: {error}"
-            )),
-        }
-        Ok(job)
+        })
     }
 
-    fn spawn(command: &mut Command) -> io::Result<Self> {
+    fn spawn(
+        command: &mut Command,
+        grace: Option<Duration>,
+        held: Option<&File>,
+    ) -> io::Result<Self> {
+        let mark = watchdog::mark(command);
+        let watchdog = cfg!(unix).then(|| Watchdog::start(&mark, grace, held));
         // Lock first, so that `kill_all` cannot miss a job that has just started.
         let mut running = running();
         let child = command.kill_on_drop(true).spawn()?;
         let id = child.id().expect("the child has not been waited for");
         running.insert(id);
-        Ok(Self {
+        let mut job = Self {
             child,
             id,
-            watchdog: None,
+            watchdog: watchdog.and_then(|it| it.inspect_err(warn_unwatched).ok()),
             #[cfg(unix)]
-            signalled: system::Tree::default(),
-        })
+            tree: Tree::new(id, Some(mark)),
+            #[cfg(unix)]
+            signalled: Signalled::None,
+        };
+        job.watch(&[id]);
+        Ok(job)
     }
 
-    /// Waits until the command has exited, and with it all processes that [`Job::signal_all`] has
-    /// reached. A shell exits at once on a signal, while its children may still be cleaning up.
+    fn watch(&mut self, processes: &[u32]) {
+        if let Some(Err(error)) = self.watchdog.as_mut().map(|it| it.watch(processes)) {
+            warn_unwatched(&error);
+            self.watchdog = None;
+        }
+    }
+
+    /// Waits until the command has exited. If it has got a signal, also ends its descendants and
+    /// waits for them, because a shell exits at once and leaves its current step running.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await?;
         #[cfg(unix)]
-        while self.signalled.is_running() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        {
+            self.tree.forget_command();
+            match (status.signal().map(Signal::from_named_raw), self.signalled) {
+                (None, Signalled::None) => return Ok(status),
+                // A terminal sends these two to the descendants as well.
+                (Some(Some(Signal::INT | Signal::QUIT)), _) | (_, Signalled::All) => {
+                    self.expect_exit()
+                }
+                _ => self.signal_all(Signal::TERM),
+            }
+            let exited = async {
+                while !self.tree.ids().is_empty() {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    self.expect_exit();
+                }
+            };
+            meanwhile(exited, "waiting for the processes that the command started").await;
         }
         Ok(status)
     }
@@ -138,30 +173,43 @@ impl Job {
 
     /// Sends a signal to the command alone.
     #[cfg(unix)]
-    pub(crate) fn signal(&self, signal: rustix::process::Signal) {
-        system::Tree::alone(self.id).signal(signal);
+    pub(crate) fn signal(&mut self, signal: Signal) {
+        // If the signal ends the command, its children can no longer be traced to it.
+        self.tree.refresh();
+        self.signalled = self.signalled.max(Signalled::Command);
+        self.tree.signal_command(signal);
     }
 
     /// Sends a signal to the command and its descendants.
     #[cfg(unix)]
-    pub(crate) fn signal_all(&mut self, signal: rustix::process::Signal) {
-        self.signalled.add(system::Tree::of(self.id));
-        self.signalled.signal(signal);
+    pub(crate) fn signal_all(&mut self, signal: Signal) {
+        self.expect_exit();
+        self.tree.signal(signal);
+    }
+
+    /// Notes that the command and its descendants are being asked to exit.
+    #[cfg(unix)]
+    pub(crate) fn expect_exit(&mut self) {
+        self.signalled = Signalled::All;
+        self.tree.refresh();
+        if self.has_exited() {
+            self.watch(&self.tree.ids());
+        }
+    }
+
+    /// Returns whether the command itself has exited and has been waited for.
+    pub(crate) fn has_exited(&self) -> bool {
+        self.child.id().is_none()
     }
 
     /// Asks the command and its descendants to exit, and kills them after `grace`.
-    #[cfg_attr(not(unix), allow(unused_mut))]
+    #[cfg_attr(not(unix), allow(unused_mut, unused_variables))]
     pub(crate) async fn stop(mut self, grace: Duration) {
         #[cfg(unix)]
         {
-            self.signal_all(rustix::process::Signal::TERM);
-            let tree = std::mem::take(&mut self.signalled);
+            self.signal_all(Signal::TERM);
             tokio::time::sleep(grace).await;
-            drop(self);
-            tree.signal(rustix::process::Signal::KILL);
         }
-        #[cfg(not(unix))]
-        drop((self, grace));
     }
 
     /// Writes `input` to the command, and waits until it has closed its output and exited.
@@ -186,7 +234,12 @@ impl Job {
 
 impl Drop for Job {
     fn drop(&mut self) {
-        if self.child.id().is_some() {
+        #[cfg(unix)]
+        if !self.has_exited() || !self.tree.ids().is_empty() {
+            self.tree.kill();
+        }
+        #[cfg(not(unix))]
+        if !self.has_exited() {
             system::kill(self.id);
         }
         running().remove(&self.id);
@@ -202,6 +255,15 @@ pub(crate) fn kill_all() {
     running.iter().copied().for_each(system::kill);
     // Keep the lock, so that no job starts between now and the exit.
     std::mem::forget(running);
+}
+
+fn warn_unwatched(error: &io::Error) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        complain(format_args!(
+            "warning: the command will go on running if this process is killed: /bin/sh: {error}"
+        ));
+    });
 }
 
 fn running() -> MutexGuard<'static, BTreeSet<u32>> {
@@ -225,127 +287,14 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
 
 #[cfg(unix)]
 mod system {
-    use {
-        crate::session::complain,
-        rustix::{
-            io::Errno,
-            process::{Pid, Signal, getpgid, kill_process, kill_process_group},
-        },
-        std::{collections::BTreeSet, fs},
-        tokio::process::Command,
-    };
+    use super::{Command, Tree};
 
     pub(super) fn detach(command: &mut Command) {
         command.process_group(0);
     }
 
     pub(super) fn kill(leader: u32) {
-        Tree::of(leader).signal(Signal::KILL);
-    }
-
-    struct Process {
-        id: u32,
-        parent: u32,
-        group: u32,
-        is_zombie: bool,
-    }
-
-    /// A command and its descendants.
-    #[derive(Default)]
-    pub(super) struct Tree {
-        /// The process groups that they lead, as the command does if it is detached, and as
-        /// `timeout(1)` and `setsid(1)` do.
-        groups: BTreeSet<u32>,
-        /// Those that are in none of `groups`.
-        others: BTreeSet<u32>,
-    }
-
-    impl Tree {
-        pub(super) fn alone(command: u32) -> Self {
-            Self {
-                groups: BTreeSet::new(),
-                others: BTreeSet::from([command]),
-            }
-        }
-
-        pub(super) fn of(command: u32) -> Self {
-            let processes = processes();
-            let (mut groups, mut members) = (BTreeSet::from([command]), BTreeSet::from([command]));
-            loop {
-                let before = (groups.len(), members.len());
-                for process in &processes {
-                    if groups.contains(&process.group) || members.contains(&process.parent) {
-                        members.insert(process.id);
-                        if process.group == process.id {
-                            groups.insert(process.group);
-                        }
-                    }
-                }
-                if before == (groups.len(), members.len()) {
-                    break;
-                }
-            }
-            // Each process must get a signal only once.
-            members.retain(|id| {
-                let group = getpgid(Pid::from_raw(id.cast_signed()));
-                group.is_ok_and(|group| !groups.contains(&group.as_raw_pid().cast_unsigned()))
-            });
-            Self {
-                groups,
-                others: members,
-            }
-        }
-
-        pub(super) fn add(&mut self, mut other: Self) {
-            self.groups.append(&mut other.groups);
-            self.others.append(&mut other.others);
-        }
-
-        pub(super) fn is_running(&self) -> bool {
-            let is_member =
-                |it: &Process| self.groups.contains(&it.group) || self.others.contains(&it.id);
-            !self.groups.is_empty() && processes().iter().any(|it| !it.is_zombie && is_member(it))
-        }
-
-        pub(super) fn signal(&self, signal: Signal) {
-            let pid = |id: &u32| Pid::from_raw(id.cast_signed());
-            let groups = self.groups.iter().filter_map(pid);
-            let groups = groups.map(|id| (id, kill_process_group(id, signal)));
-            let others = self.others.iter().filter_map(pid);
-            for (id, sent) in groups.chain(others.map(|id| (id, kill_process(id, signal)))) {
-                match sent {
-                    Ok(()) | Err(Errno::SRCH) => {}
-                    // macOS reports this for a group whose processes have all exited.
-                    Err(Errno::PERM) if cfg!(target_vendor = "apple") => {}
-                    Err(error) => complain(format_args!(
-                        "cannot signal process {} of a command: {error}",
-                        id.as_raw_pid()
-                    )),
-                }
-            }
-        }
-    }
-
-    /// Lists the processes in `/proc`. The list is empty on systems without it.
-    fn processes() -> Vec<Process> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let read = |entry: fs::DirEntry| {
-            let id = entry.file_name().to_str()?.parse().ok()?;
-            let stat = fs::read(entry.path().join("stat")).ok()?;
-            // The format is `id (name) state parent group`, and the name may contain anything.
-            let stat = String::from_utf8_lossy(&stat);
-            let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-            let is_zombie = fields.next()? == "Z";
-            let mut number = || fields.next()?.parse().ok();
-            let (parent, group) = (number()?, number()?);
-            Some(Process {
-                id,
-                parent,
-                group,
-                is_zombie,
-            })
-        };
-        entries.filter_map(read).collect()
+        Tree::new(leader, None).kill();
     }
 }
 

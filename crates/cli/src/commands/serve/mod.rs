@@ -2,6 +2,8 @@
 
 pub(crate) mod job;
 pub(crate) mod program;
+#[cfg(unix)]
+mod tree;
 mod watchdog;
 
 pub(crate) use job::kill_all;

@@ -1,7 +1,7 @@
 //! The arguments of `mosaik ticket`.
 
 use {
-    crate::args::parse_time,
+    crate::{args::parse_time, io::numbers},
     clap::{Args, Subcommand, ValueHint},
     core::time::Duration,
     mosaik::PeerId,
@@ -129,8 +129,11 @@ fn parse_lifetime(text: &str) -> Result<Lifetime, &'static str> {
     }
 }
 
-pub(crate) fn parse_claim(text: &str) -> Result<(String, Value), &'static str> {
+pub(crate) fn parse_claim(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-    let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
+    let value = match serde_json::from_str(value) {
+        Ok(parsed) => numbers::check_64(value).map(|()| parsed)?,
+        Err(_) => value.into(),
+    };
     Ok((name.into(), value))
 }
