@@ -103,3 +103,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, kind: hung_handler }
             exp_annotations: { summary: "a reports hung_handler. Run `mosaik inspect`." }
+
+  - name: an error of a group fires until it is withdrawn
+    interval: 1m
+    input_series:
+      - { series: 'mosaik_groups_errors{instance="a",group="forked"}', values: 0 1 1 0 }
+      - { series: 'mosaik_groups_errors{instance="a",group="brief"}', values: 0 0 1 0 }
+    alert_rule_test:
+      - alertname: MosaikGroupError
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, group: forked }
+            exp_annotations: { summary: "Group forked has an error on a. Run `mosaik group status` there." }
+      - { alertname: MosaikGroupError, eval_time: 3m }

@@ -27,6 +27,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} commands behind in group {{ $labels.group }}."
 
+      # These errors put acknowledged writes at risk, although the group may be committing.
+      - alert: MosaikGroupError
+        expr: mosaik_groups_errors > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.group }} has an error on {{ $labels.instance }}. Run `mosaik group status` there."
+
       # A divergence does not heal, so this fires until the node restarts.
       - alert: MosaikStateDiverged
         expr: mosaik_groups_divergences > 0

@@ -73,6 +73,15 @@ impl Failure {
         }
     }
 
+    /// Adds the cause and the remedy to a general failure that happened during a stall.
+    pub(crate) fn during(mut self, stall: Option<mosaik::groups::Stall>) -> Self {
+        let stall = stall.map(|stall| stall.to_string()).unwrap_or_default();
+        if self.code == 1 && !self.message.is_empty() && !self.message.contains(&stall) {
+            self.message = format!("{}; {stall}", self.message);
+        }
+        self
+    }
+
     /// Prints the message, if there is one, and returns the code.
     pub(crate) fn report(&self) -> ExitCode {
         if !self.message.is_empty() {

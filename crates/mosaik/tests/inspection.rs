@@ -2,9 +2,10 @@
 
 use {
     crate::support::{
-        groups::{Counter, POISON, join_with, together},
+        data_dirs,
+        groups::{Counter, POISON, formed, join_with, roles, together},
         isolated, lossless_producer, named_consumer, named_producer, network_id, node_knowing,
-        reading_little, start_node, succeeds, two_nodes, until, within,
+        nodes_on_disk, on_disk, reading_little, start_node, succeeds, two_nodes, until, within,
     },
     futures::SinkExt,
     mosaik::{
@@ -12,6 +13,7 @@ use {
         StreamId, StreamProducer, UniqueId,
         collections::{CollectionConfig, Map},
         inspect::{InspectError, Problem, Remote, Report, Subject},
+        network::RelayMode,
         tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder},
     },
 };
@@ -285,4 +287,84 @@ async fn a_peer_cannot_report_as_another_node() {
     until("the forger is known", || !remote.peers().is_empty()).await;
     let error = remote.report(forger.local().id()).await.unwrap_err();
     assert_eq!(error.to_string(), "the report names another node");
+}
+
+/// Most of these problems take ten seconds to appear, so they share a test.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_reports_what_it_waits_for_in_vain() {
+    let mut config = mosaik_relay::Config::default();
+    config.access = mosaik_relay::Access::Networks(vec![network_id()]);
+    let relay = succeeds("a relay", mosaik_relay::Relay::start(config)).await;
+    let url = format!("http://{}", relay.address()).parse().unwrap();
+    let refused =
+        start_node(isolated(network_id()).with_relay_mode(RelayMode::custom([url]))).await;
+    let (node, other) = two_nodes().await;
+    let _waiting = (Readings::consumer(&node), Half::caller(&node));
+    let _groups = (
+        join_with(&node, together(2)),
+        join_with(&other, together(3)),
+    );
+    let group = core::any::type_name::<Counter>();
+    for (node, kind, subject, is_error) in [
+        (&node, "settings mismatch", group, false),
+        (&node, "no producers", "readings", false),
+        (&node, "no handlers", "half", false),
+        (&node, "no leader", group, true),
+        (&refused, "no relay", "", false),
+    ] {
+        assert_eq!(
+            problem(node, kind, subject).await.is_error,
+            is_error,
+            "{kind}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_reports_a_missing_voter() {
+    let directories = data_dirs::<3>();
+    let mut nodes = nodes_on_disk(network_id(), &directories).await;
+    let groups = formed(&nodes).await;
+    let follower = nodes.remove(roles(&groups).1);
+    let gone = follower.inspect().node.id;
+    follower.close().await;
+    until("the voter is missed", || {
+        let mut problems = nodes.iter().flat_map(|node| node.inspect().problems);
+        problems.any(|it| it.kind == "missing voter" && !it.is_error && it.peers == [gone])
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failing_writes_are_reported_until_one_succeeds() {
+    let node = start_node(isolated(network_id())).await;
+    let group = join_with(&node, together(1));
+    within("online", group.when().online()).await;
+    for _ in 0..2 {
+        assert!(group.execute_many(vec![1; 1 << 21]).await.is_err());
+    }
+    let failing = problem(&node, "failing writes", core::any::type_name::<Counter>()).await;
+    assert!(failing.detail.contains("too large"), "{failing:?}");
+    succeeds("a write", group.execute(1)).await;
+    let report = node.inspect();
+    assert_eq!(
+        (report.groups[0].failed_writes, report.problems),
+        (2, vec![])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_under_other_settings_is_stranded_until_it_is_opened() {
+    let (id, [directory]) = (network_id(), data_dirs());
+    let node = on_disk(id, directory.path(), None).await;
+    let group = join_with(&node, together(1));
+    within("online", group.when().online()).await;
+    succeeds("a write", group.execute(1)).await;
+    node.close().await;
+    let node = on_disk(id, directory.path(), None).await;
+    let changed = join_with(&node, together(2));
+    let stranded = problem(&node, "stranded data", core::any::type_name::<Counter>()).await;
+    assert!(stranded.detail.contains("min_voters = 1"), "{stranded:?}");
+    let _stored = join_with(&node, together(1));
+    until("it is in use", || changed.status().problems.is_empty()).await;
 }

@@ -5,6 +5,7 @@ use {
         failure::Failure,
         inspection::{
             Overview, SourceArgs, Watcher,
+            expected::{self, Expected},
             overview::{NodeState, Severity},
             text::{Section, Table, problems, sections, summary},
         },
@@ -22,6 +23,7 @@ Examples:
   mosaik inspect streams          one section in full, with nothing clipped
   mosaik inspect --json | jq .problems
   mosaik inspect -n shop --check  a health check: exits with 1 if something is wrong
+  mosaik inspect --check --expect till,stock   also fails unless these two nodes answer
 
 The command takes about a second, because it measures rates. --check gives a node that does not
 answer three more seconds.
@@ -54,6 +56,10 @@ pub(crate) struct InspectArgs {
     /// Make --check fail on warnings too.
     #[arg(long, requires = "check")]
     strict: bool,
+    /// Report an error unless these nodes answer. Each is a name, six or more digits of an id, or a
+    /// number of nodes. Repeat a name to expect several nodes that have it.
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    expect: Vec<Expected>,
 }
 
 pub(crate) async fn run(args: InspectArgs) -> Result<(), Failure> {
@@ -71,13 +77,13 @@ pub(crate) async fn run(args: InspectArgs) -> Result<(), Failure> {
 async fn report(watcher: &mut Watcher, args: &InspectArgs) -> Result<(), Failure> {
     // The first overview has no rates.
     watcher.next().await;
-    let mut overview = watcher.next().await;
+    let mut overview = next(watcher, args).await;
     if args.check {
         for _ in 0..SILENCE_GRACE {
             if !overview.nodes.iter().any(|n| n.state == NodeState::Silent) {
                 break;
             }
-            overview = watcher.next().await;
+            overview = next(watcher, args).await;
         }
         let printed = print(&overview, args);
         verdict(&overview, args.strict)?;
@@ -89,11 +95,17 @@ async fn report(watcher: &mut Watcher, args: &InspectArgs) -> Result<(), Failure
     print(&overview, args)?;
     if args.watch {
         loop {
-            overview = watcher.next().await;
+            overview = next(watcher, args).await;
             print(&overview, args)?;
         }
     }
     Ok(())
+}
+
+async fn next(watcher: &mut Watcher, args: &InspectArgs) -> Overview {
+    let mut overview = watcher.next().await;
+    expected::check(&args.expect, &mut overview);
+    overview
 }
 
 fn print(overview: &Overview, args: &InspectArgs) -> io::Result<()> {

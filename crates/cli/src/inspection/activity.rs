@@ -2,7 +2,7 @@
 
 use {
     super::{
-        overview::{Flow, Function, Group, Member, Stream},
+        overview::{Flow, Function, Group, Locks, Member, Stream},
         roster::{Roster, clean_name, natural},
     },
     mosaik::{
@@ -292,7 +292,11 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
             }
         }));
         members.sort_by_cached_key(|it| (it.standing != "voter", natural(&it.node)));
-        // A node of an earlier version does not know the kind.
+        // A node of an earlier version reports neither the content nor the kind.
+        let views = parts.iter().map(|part| part.now[0]);
+        let content = views
+            .filter(|it| it.queue.is_some() || it.locks.is_some())
+            .max_by_key(|it| rank(it));
         let kinds = parts.iter().map(|part| &part.now[0].kind);
         Some(Group {
             name: roster.subject(&view.group),
@@ -308,6 +312,12 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
                 .filter(|_| !part.before.is_empty()),
             lag: members.iter().filter_map(|it| it.lag).max().unwrap_or(0),
             members,
+            failed_writes: total(parts.iter().map(|part| part.now[0].failed_writes)),
+            queue: content.and_then(|it| it.queue.clone()),
+            locks: content.and_then(|it| it.locks.as_ref()).map(|locks| Locks {
+                held: locks.held,
+                holders: locks.holders.iter().map(|id| roster.node(id)).collect(),
+            }),
         })
     });
     let mut groups: Vec<_> = groups.collect();

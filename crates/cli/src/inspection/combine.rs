@@ -19,6 +19,11 @@ use {
     },
 };
 
+/// The note of a remote node that fell silent. Nothing shows whether its process has ended.
+pub(super) const VANISHED: &str = "it fell silent, and discovery has dropped it";
+const STILL_RUNNING: &str =
+    "The missing voters are running, but are busy or suspended. Wait for them, or resume them.";
+
 /// What the watcher knows about a node.
 pub(super) struct Seen<'w> {
     /// Empty for a node of an earlier version.
@@ -114,10 +119,15 @@ fn problem_of_node(node: &Node) -> Option<Problem> {
             "unresponsive node",
             "Its process may be suspended, overloaded, cut off, or blocking its runtime's threads.",
         ),
+        NodeState::Silent if node.note.as_ref()? == VANISHED => (
+            Severity::Warning,
+            "unresponsive node",
+            "Check its machine: its process may have ended, or be suspended or cut off.",
+        ),
         NodeState::Dead => (
             Severity::Warning,
             "dead node",
-            "Look at its log, and restart it.",
+            "Look at its log, and restart it. If it is gone for good, move any data directory away.",
         ),
         _ => return None,
     };
@@ -171,6 +181,8 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
             .max_by_key(|it| it.detail.len());
         let telling = longest.filter(|_| worst.kind == "type mismatch");
         let telling = telling.filter(|it| it.detail.len() > worst.detail.len());
+        let is_only_slow = ["lost majority", "missing voter"].contains(&&*worst.kind)
+            && worst.peers.iter().all(|peer| roster.is_unresponsive(peer));
         Problem {
             severity: if worst.is_error {
                 Severity::Error
@@ -181,7 +193,11 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
             subject: roster.subject(&worst.subject),
             nodes,
             detail: roster.text(&telling.unwrap_or(worst).detail),
-            remedy: roster.text(&worst.remedy),
+            remedy: roster.text(if is_only_slow {
+                STILL_RUNNING
+            } else {
+                &worst.remedy
+            }),
         }
     });
     merged.collect()

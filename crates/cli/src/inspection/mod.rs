@@ -6,6 +6,7 @@
 
 mod activity;
 mod combine;
+pub(crate) mod expected;
 pub(crate) mod overview;
 mod roster;
 mod source;

@@ -4,7 +4,7 @@
 //! from peers. Control characters are already escaped, but markup is not. A rate is `None` until a
 //! node has answered twice. Every list has a stable order, so that rows do not jump between frames.
 
-use serde::Serialize;
+use {mosaik::inspect::QueueReport, serde::Serialize};
 
 /// The state of all inspected nodes at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -60,6 +60,8 @@ pub(crate) enum NodeState {
     Silent,
     /// The node's process has ended without closing its network.
     Dead,
+    /// The node has shut down. It is listed while other nodes mention it.
+    Stopped,
     /// Only its peers report this node, because it is remote or runs an earlier version.
     Uninspected,
 }
@@ -162,6 +164,16 @@ pub(crate) struct Group {
     pub(crate) lag: u64,
     /// Voters first.
     pub(crate) members: Vec<Member>,
+    /// The writes that have failed on the inspected members, in total.
+    pub(crate) failed_writes: u64,
+    pub(crate) queue: Option<QueueReport>,
+    pub(crate) locks: Option<Locks>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct Locks {
+    pub(crate) held: u64,
+    pub(crate) holders: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -7,7 +7,7 @@ use {
     },
     mosaik::{
         Digest,
-        inspect::{LocalNode, Report, Subject},
+        inspect::{LocalNode, MemberReport, Report, Subject},
     },
     std::collections::{BTreeMap, HashMap},
 };
@@ -81,6 +81,32 @@ fn mentioned(report: &Report) -> impl Iterator<Item = (&Digest, bool)> {
     peers.chain(flows).map(|id| (id, false)).chain(members)
 }
 
+/// Describes the groups that a dead node kept on disk, and that no node which answers does.
+fn unkept(seen: &Seen<'_>, reports: &[&Report]) -> Option<String> {
+    let dead = seen.local.filter(|_| seen.state == NodeState::Dead)?;
+    let mut kept = dead.kept()?;
+    for report in reports
+        .iter()
+        .filter(|it| dead.is_in(&it.network.id) == Some(true))
+    {
+        let is_own_vote = |it: &MemberReport| it.node == report.node.id && it.standing == "voter";
+        for group in &report.groups {
+            if group.is_durable && group.members.iter().any(is_own_vote) {
+                kept.groups.retain(|id| *id != group.group.id);
+            }
+        }
+    }
+    let groups = match kept.groups.as_slice() {
+        [] => return None,
+        [group] => format!("group {}", short(group)),
+        groups => format!("{} groups", groups.len()),
+    };
+    let directory = kept.directory.display();
+    Some(format!(
+        "no other durable voter answers for {groups} in {directory}"
+    ))
+}
+
 impl Roster {
     /// `reports` are those of the nodes that are up. `own` is the short id of the tool's own node.
     pub(super) fn new(seen: &[Seen<'_>], reports: &[&Report], own: Option<&str>) -> Self {
@@ -110,10 +136,11 @@ impl Roster {
         for seen in ranked {
             let key = seen.key();
             let is_missing = others.get(&key).map(|(_, (_, is_missing))| *is_missing);
-            if !seen.is_history || is_missing.is_some() {
+            let unkept = unkept(seen, reports);
+            if !seen.is_history || is_missing.is_some() || unkept.is_some() {
                 let mut node = roster.describe(seen);
-                if seen.is_history && is_missing == Some(true) {
-                    node.state = NodeState::Dead;
+                if let (Some(note), Some(unkept)) = (&mut node.note, unkept) {
+                    *note = format!("{note}, and {}", clean(&unkept, MAX_TEXT_CHARS));
                 }
                 roster.nodes.entry(key).or_insert(node);
             }
@@ -199,6 +226,12 @@ impl Roster {
     /// Returns a node's name, unless the overview does not list the node.
     pub(super) fn listed(&self, id: &Digest) -> Option<&str> {
         self.nodes.get(&short(id)).map(|node| &*node.name)
+    }
+
+    /// Returns whether a node's process is known to be running, although it does not answer.
+    pub(super) fn is_unresponsive(&self, id: &Digest) -> bool {
+        let node = self.nodes.get(&short(id));
+        node.is_some_and(|node| node.is_local && node.state == NodeState::Silent)
     }
 
     pub(super) fn node(&self, id: &Digest) -> String {

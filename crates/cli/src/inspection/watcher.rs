@@ -6,7 +6,7 @@
 use {
     super::{
         Overview,
-        combine::{Combiner, Seen},
+        combine::{Combiner, Seen, VANISHED},
         overview::NodeState,
     },
     core::time::Duration,
@@ -141,7 +141,10 @@ impl Tracked {
                 let why = "it ended without closing its network";
                 (NodeState::Dead, Some(why.to_owned()))
             }
-            Some((error @ (InspectError::NotAllowed | InspectError::Stopped), _)) => {
+            Some((error @ InspectError::Stopped, _)) => {
+                (NodeState::Stopped, Some(error.to_string()))
+            }
+            Some((error @ InspectError::NotAllowed, _)) => {
                 (NodeState::Uninspected, Some(error.to_string()))
             }
             _ if waited.is_some_and(|waited| waited >= silence) => {
@@ -218,11 +221,11 @@ impl Nodes {
             if sources.contains(source) {
                 return true;
             }
-            // Discovery drops a peer that has died, whereas one that leaves says so first.
+            // Discovery drops a peer that is silent, whereas one that leaves says so first.
             let is_peer = matches!(source, Source::Peer(_));
             node.fail(match node.state(source.silence()).0 {
                 NodeState::Dead => InspectError::Dead,
-                NodeState::Silent if is_peer => InspectError::Dead,
+                NodeState::Silent if is_peer => InspectError::Failed(VANISHED.to_owned()),
                 _ => InspectError::Stopped,
             });
             node.asked = None;
@@ -277,7 +280,16 @@ impl Nodes {
         match report {
             Ok(report) => {
                 node.failure = None;
+                let ids = |report: &Report| (report.network.id, report.node.id);
+                let (running, is_new) = (Some(ids(&report)), node.latest.is_none());
                 node.previous = node.latest.replace(report);
+                // How an earlier run of the node ended no longer matters.
+                if is_new {
+                    self.tracked.retain(|_, it| {
+                        let is_dead = matches!(it.failure, Some((InspectError::Dead, _)));
+                        !is_dead || it.latest.as_ref().map(ids) != running
+                    });
+                }
             }
             Err(error) => node.fail(error),
         }
@@ -303,13 +315,13 @@ impl Nodes {
                     .failure
                     .as_ref()
                     .is_some_and(|(_, at)| at.elapsed() < KEEP_DEAD);
-            let has_stopped = matches!(node.failure, Some((InspectError::Stopped, _)));
+            let is_gone = state == NodeState::Dead || note.as_deref() == Some(VANISHED);
             Some(Seen {
                 short_id,
                 local,
                 state,
                 note,
-                is_history: has_stopped || state == NodeState::Dead && !has_just_died,
+                is_history: state == NodeState::Stopped || is_gone && !has_just_died,
                 failing: node
                     .failure
                     .as_ref()

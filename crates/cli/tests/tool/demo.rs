@@ -54,7 +54,8 @@ fn demo_with_a_dashboard_shows_the_killed_leader_and_runs_until_interrupted() {
     let args = ["demo", "--dashboard", "--nodes", "4", "--rate", "20"];
     let mut demo = Dashboard::start(&place, &args);
     let killed = demo.wait_for(|overview| {
-        let dead = row(overview, "nodes", "state", "dead")["name"].as_str()?;
+        // The demo ends a node by stopping its runtime, and the process lives on.
+        let dead = row(overview, "nodes", "state", "stopped")["name"].as_str()?;
         let group = row(overview, "groups", "name", "demo.counts");
         let is_missing = row(group, "members", "node", dead)["is_missing"] == true;
         (is_missing && group["leader"].as_str()? != dead).then(|| dead.to_owned())

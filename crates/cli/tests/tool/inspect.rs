@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        map::{Shell, says, stop},
         planted::{HOSTILE, NETWORK, PAYLOAD, PROBLEMS, Planted},
         tool::Place,
     },
@@ -173,4 +174,105 @@ fn nodes_elsewhere_answer_only_to_the_right_ticket() {
         note.as_str().is_some_and(|note| note.contains("tickets"))
     });
     assert!(!stranger.lines().concat().contains("\"open\""));
+}
+
+fn keeper(shell: &Shell, line: &str) -> Process {
+    let keeper = shell.start(line);
+    says(&keeper, "can be used");
+    keeper
+}
+
+/// Runs a strict check that must exit with `code`, and print `text`.
+#[track_caller]
+fn assert_strict(shell: &Shell, options: &str, code: i32, text: &str) {
+    let mut check = shell.start(format!("inspect --check --strict {options}").trim());
+    let (status, output) = (check.wait(seconds(30)), check.lines().join("\n"));
+    assert!(
+        status.code() == Some(code) && output.contains(text),
+        "{status}: {output}"
+    );
+}
+
+#[test]
+fn a_killed_durable_keeper_fails_the_check_whatever_else_runs_and_a_stopped_one_only_if_expected() {
+    const KEEP: &str = "map keep MAP --data-dir data";
+    let shell = Shell(Place::new());
+    let assert_missed = || assert_strict(&shell, "", 1, "no other durable voter answers");
+    drop(keeper(&shell, KEEP));
+    assert_missed();
+    let _unrelated = keeper(&shell, "map keep -n other prices --data-dir other");
+    assert_missed();
+    let in_memory = keeper(&shell, "map keep MAP");
+    let reader = shell.start("map watch MAP");
+    assert_missed();
+    drop((in_memory, reader));
+    stop(keeper(&shell, KEEP));
+    assert_strict(&shell, "--expect 1", 0, "ok");
+    assert_strict(&shell, "--expect 2", 1, "missing node");
+    drop(keeper(&shell, KEEP));
+    std::fs::rename(shell.0.file("data"), shell.0.file("retired")).expect("moved");
+    assert_strict(&shell, "", 0, "ok");
+}
+
+#[test]
+fn a_suspended_or_stopped_keeper_is_not_called_dead() {
+    let shell = Shell(Place::new());
+    let keeper = keeper(&shell, "map keep MAP --data-dir data");
+    shell.output("map set MAP apple 45");
+    let reader = shell.start("map watch MAP");
+    reader.wait_lines(1);
+    let watch = watch(&shell.0, &[]);
+    let remedy_while = |state| {
+        let overview = wait_for(&watch, |overview| {
+            !row(overview, "nodes", "state", state).is_null()
+                && !row(overview, "problems", "kind", "lost majority").is_null()
+        });
+        row(&overview, "problems", "kind", "lost majority")["remedy"].to_string()
+    };
+    watch.wait_lines(1);
+    keeper.signal("STOP");
+    let remedy = remedy_while("silent");
+    assert!(!remedy.contains("recover"), "{remedy}");
+    keeper.signal("CONT");
+    stop(keeper);
+    remedy_while("stopped");
+    assert!(!watch.lines().concat().contains("dead node"));
+}
+
+#[test]
+fn jobs_and_holders_are_shown_and_jobs_under_other_settings_are_an_error() {
+    const KEEP: &str = "queue keep -n shop jobs --data-dir data";
+    let shell = Shell(Place::new());
+    let _holder = shell.start("lock -n shop backup -- sleep 300");
+    let first = keeper(&shell, KEEP);
+    shell.output("queue push -n shop jobs bad");
+    shell.output("queue work -n shop jobs --until-empty --max-attempts 1 -- false");
+    shell.output(&format!("queue push -n shop jobs {PAYLOAD} {PAYLOAD}"));
+    let watch = watch(&shell.0, &[]);
+    let overview = wait_for(&watch, |overview| {
+        let mut groups = overview["groups"].as_array().into_iter().flatten();
+        groups.any(|group| group["locks"]["holders"][0] == "mosaik lock")
+            && row(overview, "groups", "name", "jobs")["queue"]["oldest_ms"].as_u64() > Some(500)
+    });
+    assert!(!overview.to_string().contains(PAYLOAD));
+    let shows = |line: &str, texts: &[&str]| {
+        let output = shell.output(line).join("\n");
+        assert!(texts.iter().all(|text| output.contains(text)), "{output}");
+    };
+    shows("inspect", &["DEPTH", "OLDEST", "DEAD", "HELD BY"]);
+    shows(
+        "group status",
+        &[
+            "depth 2  claimed 0  dead letters 1  oldest",
+            "1 lock held by",
+        ],
+    );
+
+    stop(first);
+    let _second = shell.start(&format!("{KEEP} --min-keepers 2"));
+    wait_for(&watch, |overview| {
+        row(overview, "problems", "kind", "stranded data")["severity"] == "error"
+    });
+    shows("group status data", &["error: stranded data"]);
+    shows("group status --json data", &[r#""kind":"stranded data""#]);
 }

@@ -3,7 +3,7 @@
 use {
     super::{Unreadable, state::Schema},
     crate::{
-        groups::{CommandError, Halted, Hint, QueryError, StateMachine},
+        groups::{CommandError, Halted, QueryError, StateMachine},
         primitives::encoding::EncodeError,
         util::PeerId,
     },
@@ -20,10 +20,9 @@ use {
 pub enum Error<T> {
     /// No leader accepted the write in time. It will never be applied.
     ///
-    /// If the collection is stalled, the error message names the missing voters and the remedy,
-    /// provided that it is formatted within 5 s on the thread that received the error.
-    /// [`GroupStatus::stall`](crate::groups::GroupStatus::stall) provides the same details.
-    #[error("Offline{}", Hint)]
+    /// If the collection is stalled, [`GroupStatus::stall`](crate::groups::GroupStatus::stall) and
+    /// the log name the cause and the remedy.
+    #[error("Offline")]
     Offline(T),
     /// A key or value cannot be encoded, or cannot be decoded from its own encoding.
     #[error("Encoding: {1}")]
@@ -248,6 +247,19 @@ pub(super) enum Refusal {
 }
 
 impl Refusal {
+    /// Returns the cause in words that quote none of the program's data.
+    pub(super) const fn cause(&self) -> &'static str {
+        match self {
+            Self::Encoding(_) => "it could not be encoded",
+            Self::TooLarge { .. } => "it was too large",
+            Self::OtherType(_) => "the collection has values of another type",
+            Self::NotAllowed => "this node has no ticket to write",
+            Self::Unreadable(_) | Self::UnknownFields(_) => {
+                "it would have erased what this program cannot read"
+            }
+        }
+    }
+
     pub(super) fn error<T>(self, item: T) -> Error<T> {
         match self {
             Self::Encoding(error) => Error::Encoding(item, error),

@@ -1,7 +1,7 @@
 //! Errors of groups, their commands and their queries.
 
 use {
-    super::{blocked::Hint, cursor::Cursor, index::Index, link::Link, machine::StateMachine},
+    super::{cursor::Cursor, index::Index, link::Link, machine::StateMachine},
     crate::{discovery, primitives::encoding::EncodeError, transport::LinkError},
     core::fmt,
     std::sync::Arc,
@@ -87,7 +87,8 @@ pub enum Halted {
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {
     /// No leader accepted the commands in time. They were not and will not be executed.
-    #[error("Group is temporarily offline and cannot process commands{}", Hint)]
+    /// If the group is stalled, [`GroupStatus::stall`](super::GroupStatus::stall) says why.
+    #[error("Group is temporarily offline and cannot process commands")]
     Offline(Vec<M::Command>),
     /// The list of commands was empty.
     #[error("No commands provided")]
@@ -204,7 +205,8 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
 #[non_exhaustive]
 pub enum QueryError<M: StateMachine> {
     /// No leader confirmed the read in time, or this member is installing a snapshot.
-    #[error("Group is temporarily offline and cannot answer queries{}", Hint)]
+    /// If the group is stalled, [`GroupStatus::stall`](super::GroupStatus::stall) says why.
+    #[error("Group is temporarily offline and cannot answer queries")]
     Offline(M::Query),
     /// This node has left the group, or the network is closed.
     #[error("Group is terminated")]

@@ -3,7 +3,6 @@
 use {
     super::{
         applier::{Answer, Applier, PendingQuery},
-        blocked::Hint,
         bond::Bonds,
         builder::View,
         config::GroupConfig,
@@ -22,7 +21,7 @@ use {
     },
     crate::{
         primitives::Datum,
-        util::{GroupId, PeerId},
+        util::{GroupId, PeerId, inspection::report::GroupReport},
     },
     bytes::{Bytes, BytesMut},
     core::{fmt, future::Future, panic::AssertUnwindSafe},
@@ -136,6 +135,19 @@ impl<M: StateMachine> Group<M> {
             .shared
             .can_discard
             .get_or_init(|| Box::new(can_discard));
+    }
+
+    /// Lets `describe` add to the group's part of this node's reports.
+    pub(crate) fn describe_with(
+        &self,
+        describe: impl Fn(&mut GroupReport) + Send + Sync + 'static,
+    ) {
+        self.0.shared.describe.get_or_init(|| Box::new(describe));
+    }
+
+    /// Counts a write that was refused before it reached the group.
+    pub(crate) fn count_failed_write(&self, why: &'static str) {
+        self.0.shared.writes.failed(why);
     }
 
     /// If a peer has the same group key but a different state machine, returns the name of the
@@ -255,10 +267,6 @@ impl<M: StateMachine> Group<M> {
             match answer.await.unwrap_or(Err(QueryError::GroupTerminated)) {
                 Err(QueryError::Offline(query)) if shared.is_refused() => {
                     Err(QueryError::NotAllowed(query))
-                }
-                Err(QueryError::Offline(query)) => {
-                    Hint::set(shared.status.lock().stall.clone());
-                    Err(QueryError::Offline(query))
                 }
                 answer => answer,
             }
@@ -383,17 +391,18 @@ impl<M: StateMachine> Group<M> {
         async move {
             let settled = match sent {
                 Ok(settled) => settled.await.ok(),
-                Err(not_sent) => return Err(not_sent.error(commands)),
+                Err(not_sent) => return Err(counted(not_sent.error(commands), &shared)),
             };
             match settled {
                 Some(Settled {
                     outcome: Outcome::Accepted { first, .. } | Outcome::Committed { first },
                     ..
                 }) => {
+                    shared.writes.succeeded();
                     let first = Index::from(first);
                     Ok(first..=Index::from(u64::from(first) + count - 1))
                 }
-                Some(settled) => Err(not_done(settled, commands, &shared)),
+                Some(settled) => Err(counted(not_done(settled, commands, &shared), &shared)),
                 None => Err(CommandError::GroupTerminated),
             }
         }
@@ -485,6 +494,23 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
     Ok((encoded, bytes))
 }
 
+/// Counts `error` among the failed writes that reports show.
+fn counted<M: StateMachine>(error: CommandError<M>, shared: &Shared) -> CommandError<M> {
+    shared.writes.failed(match &error {
+        CommandError::Offline(_) => "no leader accepted it",
+        CommandError::Unknown { .. } => "it was not confirmed in time",
+        CommandError::Overloaded(_) => "too many writes were waiting",
+        CommandError::NotAllowed(_) => "this node has no valid ticket",
+        CommandError::Halted(..) => "the group has stopped on this node",
+        CommandError::TooLarge { .. } | CommandError::TooMany { .. } => "it was too large",
+        CommandError::Encoding(..) | CommandError::Unreadable(..) => "it could not be encoded",
+        CommandError::NoCommands | CommandError::GroupTerminated | CommandError::NoResult(_) => {
+            return error;
+        }
+    });
+    error
+}
+
 /// Builds the error to return when commands failed or their outcome is unknown.
 fn not_done<M: StateMachine>(
     settled: Settled,
@@ -495,10 +521,7 @@ fn not_done<M: StateMachine>(
         Outcome::NotDone(NotDone::Offline) if shared.is_refused() => {
             CommandError::NotAllowed(commands)
         }
-        Outcome::NotDone(NotDone::Offline) => {
-            Hint::set(shared.status.lock().stall.clone());
-            CommandError::Offline(commands)
-        }
+        Outcome::NotDone(NotDone::Offline) => CommandError::Offline(commands),
         Outcome::NotDone(NotDone::Overloaded) => CommandError::Overloaded(commands),
         Outcome::NotDone(NotDone::Size) => CommandError::TooLarge {
             commands,

@@ -17,7 +17,14 @@ use {
         store::{NodeStore, Saved},
         when::{Leadership, Progress},
     },
-    crate::{discovery::TicketVersion, transport::close::Cancelled, util::PeerId},
+    crate::{
+        discovery::TicketVersion,
+        transport::close::Cancelled,
+        util::{
+            PeerId,
+            inspection::{FailedWrites, report::GroupReport},
+        },
+    },
     bytes::Bytes,
     core::{fmt, ops::Deref},
     mosaik_primitives::Digest,
@@ -26,7 +33,10 @@ use {
     },
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock},
-    tokio::sync::{broadcast, watch},
+    tokio::{
+        sync::{broadcast, watch},
+        time::Instant,
+    },
 };
 
 /// Events kept for a receiver that lags.
@@ -147,6 +157,8 @@ pub(crate) struct StoredState {
     pub(crate) last: LogIndex,
 }
 
+type Describe = dyn Fn(&mut GroupReport) + Send + Sync;
+
 /// State that the driver and the applier publish to a group's handles.
 pub(crate) struct Shared {
     pub(crate) leadership: watch::Sender<Leadership>,
@@ -162,6 +174,11 @@ pub(crate) struct Shared {
     pub(crate) other_machine: Mutex<Option<String>>,
     /// Decides whether the stored group may be erased when it stops. See `Group::dispose_if`.
     pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
+    /// Adds a collection's jobs or lock holders to its report.
+    pub(crate) describe: OnceLock<Box<Describe>>,
+    pub(crate) writes: FailedWrites,
+    /// When this member last gave up its side of a fork, and began to join the other.
+    pub(crate) merged_at: Mutex<Option<Instant>>,
     /// Set when the group has ended on this node.
     pub(crate) ended: watch::Sender<bool>,
 }
@@ -178,6 +195,9 @@ impl Shared {
             metrics,
             other_machine: Mutex::default(),
             can_discard: OnceLock::new(),
+            describe: OnceLock::new(),
+            writes: FailedWrites::default(),
+            merged_at: Mutex::default(),
             ended: watch::Sender::new(false),
         }
     }
@@ -215,6 +235,7 @@ impl Shared {
             Event::Stalled(stall) => self
                 .blocked
                 .send_modify(|now| now.stall = Some(stall.clone())),
+            Event::Merged { .. } => *self.merged_at.lock() = Some(Instant::now()),
             Event::Resumed => self.blocked.send_modify(|now| now.stall = None),
             _ => {}
         }

@@ -60,7 +60,9 @@ async fn a_keeper_serves_reads_names_the_space_and_resumes() {
         }
     };
     assert!(matches!(refusal, Error::Offline(_)), "{refusal}");
-    assert!(refusal.to_string().contains("MiB are freed"), "{refusal}");
+    let stall = map.status().stall.expect("the cause is known");
+    assert!(stall.to_string().contains("MiB are freed"), "{stall}");
+    assert_eq!(node.inspect().problems[0].kind, "full disk");
     succeeds("a strong read", map.refreshed()).await;
     assert!(matches!(map.recover().await, Err(ManageError::NotStalled)));
     drop(map);

@@ -139,8 +139,14 @@ async fn a_stall_is_reported_to_all_handles_until_recovery() {
     };
     let error = map.insert(2, 'b').await.expect_err("no majority");
     assert!(matches!(error, Error::Offline((2, 'b'))), "{error:?}");
-    explains(error.to_string());
-    explains(map.refreshed().await.expect_err("no majority").to_string());
+    assert_eq!(
+        error.to_string(),
+        "Offline",
+        "the text depends only on the value"
+    );
+    assert!(matches!(map.refreshed().await, Err(Error::Offline(()))));
+    explains(map.status().stall.expect("the writer knows").to_string());
+    assert_eq!(guest.inspect().groups[0].failed_writes, 1);
     explains(maps[0].leave().await.expect_err("no majority").to_string());
 
     assert_eq!(map.recover().await, Err(ManageError::CannotVote));

@@ -48,6 +48,7 @@ async fn a_writer_without_a_ticket_is_not_allowed_and_joins_once_it_has_one() {
     ));
     assert!(matches!(map.refreshed().await, Err(Error::NotAllowed(()))));
     assert_eq!(map.status().refused_by, Some(keeper.local().id()));
+    assert_eq!(guest.inspect().problems[0].kind, "not admitted");
     assert_eq!(map.status().lineage, None, "it has founded nothing");
 
     let mut events = map.events();

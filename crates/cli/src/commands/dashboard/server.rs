@@ -18,7 +18,7 @@ use {
     },
     hyper_util::rt::{TokioIo, TokioTimer},
     std::{
-        io::{self, Write},
+        io,
         net::{Ipv4Addr, SocketAddr},
     },
     tokio::{
@@ -106,7 +106,7 @@ impl Server {
     pub(crate) fn print_url(&self) -> Result<(), Failure> {
         let address = self.listener.local_addr()?;
         say!("open this URL in a browser; press Ctrl-C to stop");
-        writeln!(io::stdout(), "http://{address}/?{}", self.token.query())?;
+        crate::io::output::announce(format!("http://{address}/?{}\n", self.token.query()));
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use {
     members::Member,
     mosaik::{
         Digest,
+        inspect::Problem,
         network::control::{self, BackUp, GroupOverview, MemberOverview, NodeOverview, Refused},
         primitives::ShortFmtExt,
     },
@@ -289,6 +290,18 @@ fn as_text(node: &NodeOverview) -> String {
         for member in &group.members {
             let _ = writeln!(text, "  {}", member_text(member, group));
         }
+        if let Some(content) = content_text(group) {
+            let _ = writeln!(text, "  {content}");
+        }
+        for problem in &group.problems {
+            let Problem {
+                kind,
+                detail,
+                remedy,
+                ..
+            } = problem;
+            let _ = writeln!(text, "  {}: {kind}: {detail}. {remedy}", severity(problem));
+        }
         if let Some(stall) = &group.stall {
             let _ = writeln!(text, "  {}", stall.message);
         }
@@ -300,6 +313,31 @@ fn as_text(node: &NodeOverview) -> String {
         }
     }
     text
+}
+
+const fn severity(problem: &Problem) -> &'static str {
+    if problem.is_error { "error" } else { "warning" }
+}
+
+/// Describes a queue's jobs, or the holders of locks.
+fn content_text(group: &GroupOverview) -> Option<String> {
+    if let Some(queue) = &group.queue {
+        let [depth, claimed, dead] =
+            [queue.depth, queue.claimed, queue.dead_letters].map(units::count);
+        let oldest = queue.oldest_ms.map(Duration::from_millis).map(units::span);
+        let oldest = oldest.map_or_else(String::new, |age| format!("  oldest {age}"));
+        return Some(format!(
+            "depth {depth}  claimed {claimed}  dead letters {dead}{oldest}"
+        ));
+    }
+    let locks = group.locks.as_ref().filter(|locks| locks.held > 0)?;
+    let holders: Vec<_> = locks
+        .holders
+        .iter()
+        .map(|id| id.short().to_string())
+        .collect();
+    let held = units::counted(locks.held as usize, "lock");
+    Some(format!("{held} held by {}", holders.join(", ")))
 }
 
 fn group_text(group: &GroupOverview) -> String {
@@ -317,6 +355,10 @@ fn group_text(group: &GroupOverview) -> String {
         ("committed", group.committed),
         ("applied", group.applied),
         ("last", group.last),
+        (
+            "failed writes",
+            Some(group.failed_writes).filter(|n| *n > 0),
+        ),
     ];
     let counts = counts.into_iter();
     let counts =
@@ -358,6 +400,16 @@ fn as_json(node: &NodeOverview) -> Value {
             "is_lost": member.is_lost,
         })
     };
+    let ids = |ids: &[Digest]| ids.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let problem = |problem: &Problem| {
+        json!({
+            "severity": severity(problem),
+            "kind": problem.kind,
+            "peers": ids(&problem.peers),
+            "detail": problem.detail,
+            "remedy": problem.remedy,
+        })
+    };
     let group = |group: &GroupOverview| {
         json!({
             "id": group.id.to_string(),
@@ -373,10 +425,17 @@ fn as_json(node: &NodeOverview) -> Value {
             "log_entries": group.log_entries,
             "snapshot": group.snapshot,
             "members": group.members.iter().map(member).collect::<Vec<_>>(),
-            "outdated": group.outdated.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            "outdated": ids(&group.outdated),
             "halted": group.halted,
+            "problems": group.problems.iter().map(problem).collect::<Vec<_>>(),
+            "failed_writes": group.failed_writes,
+            "queue": group.queue,
+            "locks": group.locks.as_ref().map(|locks| json!({
+                "held": locks.held,
+                "holders": ids(&locks.holders),
+            })),
             "stall": group.stall.as_ref().map(|stall| json!({
-                "missing": stall.missing.iter().map(ToString::to_string).collect::<Vec<_>>(),
+                "missing": ids(&stall.missing),
                 "voters": stall.voters,
                 "writers_needed": stall.writers_needed,
                 "message": stall.message,

@@ -117,6 +117,9 @@ pub(crate) fn overview(count: usize) -> Overview {
             commits_per_s: Some(0.0),
             lag: 0,
             members: (1..4).map(member).collect(),
+            failed_writes: 0,
+            queue: None,
+            locks: None,
         }],
         tickets: vec![Ticket {
             node: name(2),

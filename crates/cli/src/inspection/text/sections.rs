@@ -10,6 +10,7 @@ use {
         io::units,
     },
     core::time::Duration,
+    mosaik::inspect::QueueReport,
     ratatui::{
         style::{Style, Stylize},
         text::Span,
@@ -189,12 +190,39 @@ fn groups(overview: &Overview) -> Table {
             }
         })
         .number("CAN LOSE", |g| known(g.can_lose, |count| count.to_string()))
+        .number("FAILED", |g| match g.failed_writes {
+            0 => Span::default(),
+            count => faults(count),
+        })
+        .number("DEPTH", |g| of_queue(g, |q| units::count(q.depth).into()))
+        .number("OLDEST", |g| {
+            of_queue(g, |q| known(q.oldest_ms, |ms| span(ms / 1000)).into())
+        })
+        .number("DEAD", |g| of_queue(g, |q| faults(q.dead_letters)))
+        .text("HELD BY", |g| {
+            g.locks
+                .as_ref()
+                .map_or_else(String::new, |it| names(&it.holders))
+        })
         .number("COMMITS/S", |g| known(g.commits_per_s, units::scaled))
         .number("LAG", |g| units::count(g.lag))
         .number("COMMITTED", |g| units::count(g.committed))
         .text("ID", |g| format!("{:.10}", g.id))
+        .detail("CLAIMED", |g| {
+            of_queue(g, |q| units::count(q.claimed).into())
+        })
+        .detail("LOCKS HELD", |g| {
+            g.locks
+                .as_ref()
+                .map_or_else(String::new, |it| units::count(it.held))
+        })
         .detail("FULL ID", |g| &g.id)
         .build()
+}
+
+/// Returns an empty cell for other groups, so that the column is omitted if there is no queue.
+fn of_queue(group: &Group, cell: impl Fn(&QueueReport) -> Span<'static>) -> Span<'static> {
+    group.queue.as_ref().map(cell).unwrap_or_default()
 }
 
 pub(crate) fn members(groups: &[Group]) -> Table {
@@ -253,6 +281,7 @@ pub(super) fn state(state: NodeState) -> Span<'static> {
         NodeState::Up => "up".into(),
         NodeState::Silent => "silent".yellow(),
         NodeState::Dead => "dead".red(),
+        NodeState::Stopped => "stopped".yellow(),
         NodeState::Uninspected => "uninspected".dim(),
     }
 }

@@ -26,7 +26,12 @@ pub(crate) fn headline(overview: &Overview) -> Line<'static> {
     let mut line = problem_counts(overview);
     let nodes = units::counted(overview.nodes.len(), "node");
     line.push_span(format!("; {nodes}"));
-    let states = [NodeState::Dead, NodeState::Silent, NodeState::Uninspected];
+    let states = [
+        NodeState::Dead,
+        NodeState::Silent,
+        NodeState::Stopped,
+        NodeState::Uninspected,
+    ];
     let states = states.into_iter().filter_map(|state| {
         let count = overview.nodes.iter().filter(|n| n.state == state).count();
         (count > 0).then(|| format!("{count} {}", sections::state(state)))

@@ -180,6 +180,11 @@ fn a_new_keeper_waits_for_a_suspended_copy(world: &World, verb: &str) {
     let is_told = |tool| has_said(tool, "holds its state but does not answer");
     let are_told = holds_within(promised(10.0), || is_told(&keeper) && is_told(&get));
     assert!(are_told && !is_ready(&keeper));
+    assert!(!has_said(&keeper, ADVICE) && !has_said(&keeper, "kill"));
+    let mut check = world.tool(0, &["inspect", "problems"]);
+    check.succeed(seconds(60));
+    let problems = check.lines().concat();
+    assert!(problems.contains("stalled group"), "{problems}");
     holder.signal("CONT");
     assert_eq!(get.wait_lines(1), ["1"]);
     until("the new keeper is online", || is_ready(&keeper));
@@ -504,7 +509,9 @@ fn readers_are_told_that_the_keepers_are_gone(world: &World, signal: &str) {
     let rejected = script
         .ask::<bool>(&insert("k", 2))
         .expect_err("no keeper runs");
-    for text in [error.text, rejected.text] {
+    for (error, status) in [(error, reader.status()), (rejected, script.status())] {
+        assert_eq!(error.text, "Offline(Offline)");
+        let text = status.stall.expect("a stall");
         assert!(
             text.contains("1 of 1 voters missing") && text.contains(ADVICE),
             "{text}"

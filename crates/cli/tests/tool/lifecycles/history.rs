@@ -215,7 +215,10 @@ impl<'w> History<'w> {
     fn is_excused(&mut self, member: usize) -> bool {
         let status = self.client(member).status();
         match status.stall {
-            Some(stall) => stall.contains(ADVICE) && has_said(&self.client(member).process, ADVICE),
+            // Members that may only be slow must be looked at, not recovered.
+            Some(stall) => [ADVICE, "may only be busy"].into_iter().any(|advice| {
+                stall.contains(advice) && has_said(&self.client(member).process, advice)
+            }),
             // A reader that never joined the group knows no voters, so it cannot report a stall.
             None => status.lineage.is_none() && !self.roles[&member].votes,
         }

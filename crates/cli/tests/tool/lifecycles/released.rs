@@ -96,6 +96,9 @@ fn old_keeper_joins_after_a_merge(world: &World, old: &str) {
         let status = world.group(0, &["status"]).concat();
         status.contains("until it is upgraded")
     });
+    let mut check = world.tool(0, &["inspect", "problems"]);
+    check.succeed(seconds(60));
+    assert!(check.lines().concat().contains("outdated member"));
     world.shell("set", &["c", "3"]);
     assert!(!is_ready(&outdated));
     world.end(outdated, "TERM");

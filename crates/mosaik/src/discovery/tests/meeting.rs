@@ -371,6 +371,7 @@ async fn timed_duplicate_nodes_are_both_notified_and_peers_keep_the_first() {
         let reported = tokio::time::timeout(seconds(30), reported).await;
         let reported = reported.expect("a notification").unwrap().clone().unwrap();
         assert_eq!(reported.address, other.local().addr());
+        assert_eq!(node.inspect().problems[0].kind, "duplicate identity");
         assert_eq!(reported.was_first, reported.address == first.local().addr());
     }
     let address = first.local().addr();

@@ -6,8 +6,11 @@
 //! another, `<process id>-<random>`, which earlier versions of the tool know too.
 
 use {
-    super::{listed::Listed, socket::Socket},
-    crate::discovery::control_directories,
+    super::{Kept, listed::Listed, socket::Socket},
+    crate::{
+        discovery::control_directories,
+        util::{NetworkId, PeerId},
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     rustix::{
         io::Errno,
@@ -68,9 +71,15 @@ pub(super) async fn sweep() {
     remove(orphans(false)).await;
 }
 
-/// Removes the inspection sockets of killed processes, if there are many.
-pub(super) async fn sweep_inspected() {
-    let orphans = orphans(true);
+/// Removes the inspection sockets of this node's earlier runs. Also removes those of other killed
+/// processes if there are many, unless they kept groups on disk.
+pub(super) async fn sweep_inspected(network: &NetworkId, node: &PeerId, own: &str) {
+    let (network, node) = (network.short().to_string(), node.fmt_short().to_string());
+    let is_earlier =
+        |one: &Listed| one.network == network && one.node == node && !one.socket.ends_with(own);
+    remove(all().filter(is_earlier).collect()).await;
+    let mut orphans = orphans(true);
+    orphans.retain(|one| Kept::read(&one.socket).is_none());
     if orphans.len() > MAX_DEAD {
         remove(orphans).await;
     }
@@ -82,6 +91,7 @@ async fn remove(orphans: Vec<Listed>) {
         // socket only if connecting to it is refused.
         let connected = Socket::connect(&socket).await;
         if connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+            Kept::remove(&socket);
             // Another node may have removed the socket already.
             let _ = fs::remove_file(socket);
         }

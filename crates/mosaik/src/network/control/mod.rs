@@ -8,6 +8,7 @@
 
 mod backup;
 mod client;
+mod kept;
 mod listed;
 #[cfg(unix)]
 mod local;
@@ -30,6 +31,7 @@ pub use {
     super::identity::stored_id,
     backup::BackUp,
     client::{Target, back_up, recover, restore, running, status},
+    kept::Kept,
     overview::{GroupOverview, MemberOverview, NodeOverview, StallOverview},
     settings::OtherSettings,
 };
@@ -53,7 +55,7 @@ impl Refused {
 pub(super) fn start(links: &Links, inspector: &Arc<Inspector>, disk: Option<Opened>) {
     let (tasks, groups) = (links.tasks(), &inspector.groups);
     if let Some(disk) = &disk {
-        tasks.spawn(settings::warn_of_other_settings(
+        tasks.spawn(settings::report_other_settings(
             groups.clone(),
             disk.store.clone(),
             tasks.clone(),

@@ -4,7 +4,10 @@ use {
     super::OtherSettings,
     crate::{
         groups::{GroupMember, GroupStatus, Overview, Role, Standing, Stored},
-        util::{GroupId, NetworkId, PeerId},
+        util::{
+            GroupId, NetworkId, PeerId,
+            inspection::report::{GroupReport, LocksReport, Problem, QueueReport},
+        },
     },
     core::time::Duration,
     mosaik_primitives::Digest,
@@ -87,6 +90,18 @@ pub struct GroupOverview {
     /// The group's `min_voters`, or zero if the program has not joined the group.
     #[serde(default)]
     pub min_voters: u32,
+    /// See [`GroupStatus::problems`].
+    #[serde(default)]
+    pub problems: Vec<Problem>,
+    /// See [`GroupReport::failed_writes`].
+    #[serde(default)]
+    pub failed_writes: u64,
+    /// See [`GroupReport::queue`].
+    #[serde(default)]
+    pub queue: Option<QueueReport>,
+    /// See [`GroupReport::locks`].
+    #[serde(default)]
+    pub locks: Option<LocksReport>,
 }
 
 /// See [`Stall`](crate::groups::Stall).
@@ -192,6 +207,10 @@ impl GroupOverview {
             other_settings: Vec::new(),
             outdated: status.outdated.iter().map(digest).collect(),
             min_voters: 0,
+            problems: status.problems.clone(),
+            failed_writes: 0,
+            queue: None,
+            locks: None,
         }
     }
 
@@ -211,7 +230,14 @@ impl GroupOverview {
                 ..MemberOverview::of(member)
             }
         };
+        let mut content = GroupReport::default();
+        if let Some(describe) = group.shared.describe.get() {
+            describe(&mut content);
+        }
         let mut shown = Self {
+            failed_writes: group.shared.writes.total(),
+            queue: content.queue,
+            locks: content.locks,
             joined: true,
             min_voters: group.config.consensus().min_voters,
             is_observer: group.is_observer,

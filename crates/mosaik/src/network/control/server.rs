@@ -4,7 +4,7 @@ use {
     super::{
         Refused,
         backup::{self, BackUp},
-        blocking,
+        blocking, kept,
         listed::Listed,
         local,
         message::{self, Arrived, Kind, Request},
@@ -68,20 +68,31 @@ pub(super) fn serve(control: Control, tasks: &Tasks) {
 /// Listens in the runtime directories: at once for inspection, and for `mosaik group` once the node
 /// has joined a group.
 async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
-    let listen = |name: String| {
-        let listening = local::listen(&name).into_iter();
+    let serve = |listening: Vec<_>| {
+        let listening = listening.into_iter();
         let spawned = listening.map(|listening| spawn(listening, &control, &tasks));
         spawned.reduce(Result::or).and_then(Result::err)
     };
-    let name = &control.inspector.name;
-    if let Some(error) = listen(Listed::file_name(&control.network, &control.local, name)) {
+    let name = Listed::file_name(&control.network, &control.local, &control.inspector.name);
+    let listening = local::listen(&name);
+    if let Some(Opened { directory, .. }) = &control.disk {
+        for (socket, _) in listening.iter().flatten() {
+            let groups = control.groups.clone();
+            tasks.spawn(kept::maintain(
+                socket.path.clone(),
+                directory.clone(),
+                groups,
+            ));
+        }
+    }
+    if let Some(error) = serve(listening) {
         tracing::info!(%error, "cannot create a control socket, so `mosaik inspect` misses this node");
     }
-    local::sweep_inspected().await;
+    local::sweep_inspected(&control.network, &control.local, &name).await;
     if control.groups.joins().wait_for(|any| *any).await.is_err() {
         return;
     }
-    if let Some(error) = listen(local::file_name()) {
+    if let Some(error) = serve(local::listen(&local::file_name())) {
         tracing::warn!(
             %error,
             "cannot create a control socket in the runtime directory: `mosaik group` finds this node \
@@ -154,7 +165,12 @@ impl Control {
             .map(|group| GroupOverview::joined(group, &self.local));
         let mut groups: BTreeMap<_, _> = shown.map(|group| (group.id, group)).collect();
         let mut bytes = 0;
-        if let Some(disk) = &self.disk {
+        let is_stalled =
+            |group: &GroupOverview| group.problems.iter().any(|it| it.kind == "stalled disk");
+        // Reading a stalled disk could hold up the answer that reports it.
+        if let Some(disk) = &self.disk
+            && !groups.values().any(is_stalled)
+        {
             let (mut store, directory) = (disk.store.clone(), disk.directory.clone());
             let read = blocking(tasks, move || {
                 let mut unused = BTreeSet::from_iter(store.groups().map_err(Refused::new)?);

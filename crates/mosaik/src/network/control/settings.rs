@@ -7,19 +7,20 @@
 use {
     super::{Refused, blocking},
     crate::{
-        groups::{self, ConsensusConfig, GroupConfig, Groups, PanicPolicy},
+        groups::{self, ConsensusConfig, GroupConfig, Groups, Overview, PanicPolicy},
         transport::tasks::Tasks,
-        util::GroupId,
+        util::{GroupId, inspection::report::Problem},
     },
     core::fmt,
     mosaik_primitives::ShortFmtExt,
     mosaik_storage::{DiskStore, LogStore},
     serde::{Deserialize, Serialize},
-    std::collections::{BTreeSet, HashSet},
+    std::collections::{BTreeMap, BTreeSet, HashSet, btree_map::Entry},
 };
 
 /// Highest `max_voters` to try when guessing a stored group's settings, besides the current value.
 const MAX_VOTERS_TRIED: u32 = 9;
+const STRANDED: &str = "stranded data";
 
 /// A stored group that differs from a joined one only in its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,8 +130,9 @@ pub(super) fn find(
     Ok(found)
 }
 
-/// Logs a warning whenever the program joins a group that is stored with other settings.
-pub(super) async fn warn_of_other_settings(groups: Groups, store: DiskStore, tasks: Tasks) {
+/// Raises a problem for each joined group that is stored with other settings, until the program
+/// joins the stored one too.
+pub(super) async fn report_other_settings(groups: Groups, store: DiskStore, tasks: Tasks) {
     if let Err(error) = check_joins(groups, store, &tasks).await {
         tracing::warn!(%error, "cannot check whether groups are stored with other settings");
     }
@@ -140,34 +142,49 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
     let mut reader = store.clone();
     let stored = blocking(tasks, move || reader.groups().map_err(Refused::new)).await?;
     let mut unused = BTreeSet::from_iter(stored);
-    let mut checked = BTreeSet::new();
+    // What was found for each joined group.
+    let mut found: BTreeMap<GroupId, Vec<OtherSettings>> = BTreeMap::new();
     let mut joins = groups.joins();
     joins.mark_changed();
     while !unused.is_empty() && joins.changed().await.is_ok() {
-        let mut new: Vec<_> = groups
-            .overview()
-            .into_iter()
-            .map(|group| group.config)
-            .collect();
-        let joined: BTreeSet<_> = new.iter().map(|config| *config.group_id()).collect();
-        new.retain(|config| !checked.contains(config.group_id()));
-        unused.retain(|id| !joined.contains(id));
-        checked = joined;
+        let joined = groups.overview();
+        let ids: BTreeSet<_> = joined.iter().map(|it| *it.config.group_id()).collect();
+        unused.retain(|id| !ids.contains(id));
+        found.retain(|id, _| ids.contains(id));
         let mut store = store.clone();
         let check = move || {
-            for config in new {
-                for other in find(&mut store, &unused, &config)? {
-                    tracing::warn!(
-                        group = %config.group_id().short(),
-                        "the data directory holds this group or collection with other settings: it is \
-                         {other}. Other settings open a separate group, without that content. The \
-                         stored one is unchanged: open it with its settings to use it or to copy it"
-                    );
+            for Overview { config, shared, .. } in joined {
+                let others = match found.entry(*config.group_id()) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new.insert(find(&mut store, &unused, &config)?),
+                };
+                others.retain(|other| unused.contains(&other.id));
+                if others.is_empty() {
+                    shared.withdraw(STRANDED);
+                } else {
+                    shared.raise(stranded(&config, others));
                 }
             }
-            Ok(unused)
+            Ok((unused, found))
         };
-        unused = blocking(tasks, check).await?;
+        (unused, found) = blocking(tasks, check).await?;
     }
     Ok(())
+}
+
+fn stranded(config: &GroupConfig, others: &[OtherSettings]) -> Problem {
+    let others: Vec<_> = others.iter().map(ToString::to_string).collect();
+    Problem {
+        is_error: true,
+        kind: STRANDED.to_owned(),
+        subject: config.subject(),
+        peers: Vec::new(),
+        detail: format!(
+            "the data directory holds this group or collection with other settings: it is {}",
+            others.join(", and ")
+        ),
+        remedy: "Other settings open a separate group, without that content. The stored one is \
+                 unchanged: open it with its settings to use it, or to copy and then delete it."
+            .to_owned(),
+    }
 }

@@ -60,7 +60,7 @@ impl ShortPath {
 /// The file of a listening socket, removed on drop.
 #[derive(Debug)]
 pub(super) struct Socket {
-    path: PathBuf,
+    pub(super) path: PathBuf,
 }
 
 impl Socket {

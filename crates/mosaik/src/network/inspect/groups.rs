@@ -7,7 +7,7 @@ use {
     },
     crate::{
         discovery::{Discovery, waiting::Need},
-        groups::{GroupStatus, Groups, Halted, Overview, is_forming},
+        groups::{Durability, GroupStatus, Groups, Halted, Overview, is_forming},
         network::control::{GroupOverview, MemberOverview},
         util::inspection::{millis, node},
     },
@@ -32,11 +32,14 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         report.groups.push(GroupReport {
             key_type,
             value_type,
+            is_durable: group.config.durability() == Durability::Disk,
             ..describe(&overview, kind, &subject)
         });
-        report
-            .problems
-            .extend(diagnose(&overview, &subject, &status));
+        let worst = diagnose(&overview, &subject, &status);
+        if worst.as_ref().is_none_or(|problem| !problem.is_error) {
+            report.problems.extend(failing_writes(&group, &subject));
+        }
+        report.problems.extend(worst);
         report.problems.extend_from_slice(&status.problems);
         if is_forming(&status) {
             forming(&group, discovery, &subject, report);
@@ -44,8 +47,16 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
     }
 }
 
+fn failing_writes(group: &Overview, subject: &Subject) -> Option<Problem> {
+    let (count, why) = group.shared.writes.failing()?;
+    let detail = format!("the last {count} writes failed, the latest because {why}");
+    let remedy = "Look at the errors that the program receives, and at the voters' load and disks.";
+    Some(warning("failing writes", subject, detail, remedy))
+}
+
 fn forming(group: &Overview, discovery: &Discovery, subject: &Subject, report: &mut Report) {
-    let (consensus, waited) = (group.config.consensus(), group.since.elapsed());
+    let since = group.shared.merged_at.lock().unwrap_or(group.since);
+    let (consensus, waited) = (group.config.consensus(), since.elapsed());
     let need = Need::Members(group.config.membership());
     need.report(discovery, subject, millis(waited), report);
     let usual = consensus
@@ -77,6 +88,10 @@ pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> 
         committed: group.committed.unwrap_or_default(),
         applied: group.applied.unwrap_or_default(),
         members: members.collect(),
+        is_durable: false,
+        failed_writes: group.failed_writes,
+        queue: group.queue.clone(),
+        locks: group.locks.clone(),
     }
 }
 
@@ -140,7 +155,8 @@ pub(super) fn diagnose(
     if !missing.is_empty() {
         let (count, names) = (missing.len(), list(&missing));
         let detail = format!("{count} of {voters} voters missing: {names}");
-        let remedy = "Restart the voter, or remove it with `mosaik group remove-member`.";
+        let remedy = "Start or reconnect the voter. If it is gone for good, remove it with \
+                      `mosaik group remove-member`.";
         return Some(warning("missing voter", subject, detail, remedy).involving(missing));
     }
     (!group.outdated.is_empty()).then(|| {
@@ -148,4 +164,32 @@ pub(super) fn diagnose(
         let remedy = "Upgrade mosaik on these members.";
         warning("outdated member", subject, detail, remedy).involving(group.outdated.clone())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{Digest, Network, SecretKey, groups::Role, network::Preset},
+    };
+
+    /// Only a released binary makes a member outdated; see the tool's `lifecycles::released`.
+    #[tokio::test]
+    async fn a_leader_reports_its_outdated_members() {
+        let builder = Network::builder(Digest::random()).with_preset(Preset::Isolated);
+        let network = builder.build().await.unwrap();
+        let _group = network.groups().with_key("key").join();
+        let old = SecretKey::generate().public();
+        *network.groups().overview()[0].shared.status.lock() = GroupStatus {
+            role: Role::Leader,
+            outdated: vec![old],
+            ..GroupStatus::default()
+        };
+        let problem = network.inspect().problems.remove(0);
+        assert_eq!(
+            (&*problem.kind, problem.is_error),
+            ("outdated member", false)
+        );
+        assert_eq!(problem.peers, [node(&old)]);
+    }
 }

@@ -4,7 +4,7 @@ use {
     super::{InspectError, Report, Subject, groups},
     crate::{
         groups::GroupStatus,
-        network::control::{self, Listed, NodeOverview, Refused},
+        network::control::{self, Kept, Listed, NodeOverview, Refused},
         util::NetworkId,
     },
     mosaik_primitives::ShortFmtExt,
@@ -50,6 +50,12 @@ impl LocalNode {
     /// Returns the start of the node's name. Empty for a node of an earlier version.
     pub fn short_name(&self) -> &str {
         &self.0.name
+    }
+
+    /// Returns what the node keeps on disk, even if it has been killed. For the command-line tool.
+    #[doc(hidden)]
+    pub fn kept(&self) -> Option<Kept> {
+        Kept::read(&self.0.socket)
     }
 
     /// Asks the node for its report. Fails after 30 s if the process is suspended.

@@ -27,9 +27,9 @@ pub(super) mod remote;
 pub(super) use inspector::Inspector;
 pub use {
     crate::util::inspection::report::{
-        CallerReport, ConsumerReport, FlowReport, GroupReport, HandlerReport, MemberReport,
-        PeerReport, Problem, ProducerReport, RefusalReport, Report, Subject, TicketReport,
-        WaitReport,
+        CallerReport, ConsumerReport, FlowReport, GroupReport, HandlerReport, LocksReport,
+        MemberReport, PeerReport, Problem, ProducerReport, QueueReport, RefusalReport, Report,
+        Subject, TicketReport, WaitReport,
     },
     local::{LocalNode, local_nodes},
     remote::Remote,

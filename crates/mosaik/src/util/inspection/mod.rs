@@ -3,5 +3,11 @@
 
 mod probes;
 pub(crate) mod report;
+mod timeline;
+mod writes;
 
-pub(crate) use probes::{Cause, Lasting, Probe, Probes, millis, node};
+pub(crate) use {
+    probes::{Cause, Lasting, Probe, Probes, millis, node},
+    timeline::Timeline,
+    writes::FailedWrites,
+};

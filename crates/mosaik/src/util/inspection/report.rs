@@ -205,6 +205,35 @@ reports! {
         pub applied: u64,
         /// The members, voters first.
         pub members: Vec<MemberReport>,
+        /// Whether this member keeps the group on disk.
+        pub is_durable: bool,
+        /// This node's writes that failed, or whose outcome is not known.
+        pub failed_writes: u64,
+        /// The jobs, if the group is a queue.
+        pub queue: Option<QueueReport>,
+        /// The holders, if the group is a lock or a set of named locks.
+        pub locks: Option<LocksReport>,
+    }
+
+    /// The jobs of a queue.
+    pub struct QueueReport {
+        /// The jobs that are waiting, delayed or claimed.
+        pub depth: u64,
+        /// The jobs that workers have claimed.
+        pub claimed: u64,
+        /// The jobs that have used up their attempts. They do not count towards `depth`.
+        pub dead_letters: u64,
+        /// A lower bound on the age of the oldest job that is not a dead letter. A job's age starts
+        /// when it is inserted, or its priority is changed.
+        pub oldest_ms: Option<u64>,
+    }
+
+    /// The locks of one group that are held.
+    pub struct LocksReport {
+        /// The number of those locks.
+        pub held: u64,
+        /// The nodes that hold the first 256 of them.
+        pub holders: Vec<Digest>,
     }
 
     /// A member of a group.
@@ -271,6 +300,21 @@ impl Subject {
             self.id.short().to_string()
         } else {
             self.name.clone()
+        }
+    }
+}
+
+impl LocksReport {
+    /// Describes `held` locks, given the id of each one's holder.
+    pub(crate) fn of<'a>(held: usize, holders: impl Iterator<Item = &'a [u8]>) -> Self {
+        const MAX_LOCKS: usize = 256;
+        let ids = holders.take(MAX_LOCKS).filter_map(|id| id.try_into().ok());
+        let mut holders: Vec<_> = ids.map(Digest::from_bytes).collect();
+        holders.sort_unstable();
+        holders.dedup();
+        Self {
+            held: held as u64,
+            holders,
         }
     }
 }

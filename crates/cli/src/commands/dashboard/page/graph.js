@@ -306,7 +306,7 @@ function legend() {
   return h(
     "ul",
     { class: "legend", "aria-hidden": "true" },
-    ["up", "silent", "dead", "uninspected"].map((state) =>
+    ["up", "silent", "dead", "stopped", "uninspected"].map((state) =>
       entry(state, "", symbol(7, state, false)),
     ),
     entry("leader", "", symbol(7, "up", true)),

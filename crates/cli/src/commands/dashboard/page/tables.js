@@ -24,7 +24,7 @@ const ROWS = 20;
  * @param {View} view
  */
 export function tableSections(view) {
-  const all = [streams, functions, groups, nodes, tickets, refusals, waits];
+  const all = [streams, functions, groups, queues, locks, nodes, tickets, refusals, waits];
   // A network can have thousands of flows and links, so they are listed for one node at a time.
   if (view.selected !== null) all.push(flows, links);
   return all.map((table) => table(view)).filter((section) => section !== null);
@@ -156,14 +156,47 @@ function groups(view) {
         "number",
       ],
       ["Lag", (group) => count(group.lag), "number"],
+      ["Failed writes", (group) => count(group.failed_writes), "number"],
+    ],
+  });
+}
+
+/** @param {View} view */
+function queues(view) {
+  return table(view, {
+    title: "Queues",
+    rows: view.overview.groups.flatMap(({ queue, ...row }) => (queue ? { ...row, ...queue } : [])),
+    key: (queue) => `${queue.network} ${queue.id}`,
+    nodes: (queue) => queue.members.map(({ node }) => node),
+    columns: [
+      ["Queue", (queue) => subject(view, queue)],
+      ["Depth", (queue) => count(queue.depth), "number"],
+      ["Claimed", (queue) => count(queue.claimed), "number"],
+      ["Oldest job", (queue) => duration(queue.oldest_ms), "number"],
+      ["Dead letters", (queue) => count(queue.dead_letters), "number"],
+    ],
+  });
+}
+
+/** @param {View} view */
+function locks(view) {
+  return table(view, {
+    title: "Locks",
+    rows: view.overview.groups.flatMap(({ locks, ...row }) => (locks ? { ...row, ...locks } : [])),
+    key: (lock) => `${lock.network} ${lock.id}`,
+    nodes: (lock) => [...lock.holders, ...lock.members.map(({ node }) => node)],
+    columns: [
+      ["Lock", (lock) => subject(view, lock)],
+      ["Holders", (lock, key) => nodeList(view, key, lock.holders)],
+      ["Held", (lock) => count(lock.held), "number"],
     ],
   });
 }
 
 /** @param {View} view */
 function nodes(view) {
-  const styles = { up: "good", silent: "warning", dead: "error", uninspected: "" };
-  const order = ["dead", "silent", "up", "uninspected"];
+  const styles = { up: "good", silent: "warning", dead: "error", stopped: "", uninspected: "" };
+  const order = ["dead", "silent", "stopped", "up", "uninspected"];
   const hasNetworks = view.overview.networks.length > 1;
   /** @param {string} text */
   const item = (text) => h("span", { class: "item" }, text);

@@ -28,7 +28,7 @@ export interface Peer {
   name: string;
   id: string;
   network: string;
-  state: "up" | "silent" | "dead" | "uninspected";
+  state: "up" | "silent" | "dead" | "stopped" | "uninspected";
   note: string | null;
   is_local: boolean;
   process: number | null;
@@ -95,6 +95,9 @@ export interface Group {
   commits_per_s: number | null;
   lag: number;
   members: Member[];
+  failed_writes: number;
+  queue: { depth: number; claimed: number; dead_letters: number; oldest_ms: number | null } | null;
+  locks: { held: number; holders: string[] } | null;
 }
 
 export interface Member {
