@@ -100,6 +100,7 @@ async fn the_only_consumer_loses_nothing_however_long_it_is_away() {
         };
         let sending = succeeds("send", producer.send(sent));
         tokio::join!(sending, within("every item", receiving));
+        succeeds("nothing is lost", producer.close()).await;
         let delivered = succeeds("delivered", producer.finish()).await;
         assert_eq!(delivered.consumers, 1);
         sleeper.close().await;
@@ -135,6 +136,8 @@ async fn after_the_window_the_others_go_on_and_the_loss_is_announced() {
     let missed = sleeper.consumer.stats().missed();
     assert!(missed > 0);
     assert_eq!(received + missed, ITEMS as usize);
+    let closed = within("closed", producer.close()).await;
+    assert_eq!(closed, Err(Error::Closed(None)));
     sleeper.close().await;
 }
 
@@ -158,7 +161,10 @@ async fn no_way_of_ending_waits_forever_for_an_only_consumer_that_may_be_dead() 
                 let undelivered = within(way, producer.finish()).await.unwrap_err();
                 assert_eq!((undelivered.consumers, undelivered.items), (1, 1));
             }
-            "sink" => succeeds(way, producer.close()).await,
+            "sink" => assert_eq!(
+                within(way, producer.close()).await,
+                Err(Error::Closed(None))
+            ),
             _ => within(way, a.close()).await,
         }
         drop(suspended);

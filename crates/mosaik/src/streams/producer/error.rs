@@ -9,7 +9,8 @@ use {
 /// Why an item was not sent. The item is returned, and is certain not to have been sent.
 #[derive(Clone, PartialEq, thiserror::Error)]
 pub enum Error<D> {
-    /// The producer or its network is closed.
+    /// The producer or its network is closed. From the `close` of a lossless producer, it means
+    /// that a consumer is missing items; [`Producer::finish`] counts them.
     #[error("Producer is closed")]
     Closed(Option<D>),
     /// The buffer is full. Only [`Producer::try_send`] returns this; `send` waits.

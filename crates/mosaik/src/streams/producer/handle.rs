@@ -51,15 +51,21 @@ use {
 ///
 /// As a [`Sink`]: `send` waits while the producer is offline or its buffer is full, and resolves
 /// when the buffer has accepted the item. `flush` does nothing more. `close` waits until the remaining
-/// consumers have confirmed everything that was accepted. It succeeds even if the producer has given up on
-/// a consumer, so use [`Producer::finish`] if that matters.
+/// consumers have confirmed everything that was accepted. With `disconnect_lagging(false)`, it fails with
+/// [`Error::Closed`] if a consumer is missing items. Otherwise loss is expected, and only
+/// [`Producer::finish`] reports it.
+///
+/// # Cancel safety
+/// If `send` or `feed` is cancelled, the item was not sent, and is dropped with the future. To keep
+/// it, send a clone or use [`Producer::try_send`]. Once `close` or `finish` has been polled,
+/// cancelling it only stops the wait: accepted items are still delivered.
 pub struct Producer<D: Datum> {
     pub(super) core: Arc<Core<D>>,
     when: When,
     /// Set by `close`, after which this clone rejects items.
     closed: bool,
     /// The future with which `poll_close` waits for consumers to confirm all items.
-    closing: Option<SyncWrapper<BoxFuture<'static, ()>>>,
+    closing: Option<SyncWrapper<BoxFuture<'static, bool>>>,
     /// When this handle first woke a task that writes to the network. Cleared whenever the
     /// sending task yields. See `YIELD_AFTER`.
     woke: Option<Instant>,
@@ -321,8 +327,14 @@ impl<D: Datum> Sink<D> for Producer<D> {
         let closing = self.closing.get_or_insert_with(|| {
             SyncWrapper::new(async move { shared.confirmed().await }.boxed())
         });
-        ready!(closing.get_mut().poll_unpin(cx));
+        let is_delivered = ready!(closing.get_mut().poll_unpin(cx));
         self.closing = None;
+        let config = self.config();
+        if !is_delivered && !config.disconnect_lagging {
+            // The error cannot say why.
+            tracing::warn!(stream = %config.stream_id, "closed, but a consumer is missing items");
+            return Poll::Ready(Err(Error::Closed(None)));
+        }
         Poll::Ready(Ok(()))
     }
 }

@@ -322,7 +322,9 @@ impl Shared {
 
     /// Resolves when all consumers, including those still expected to subscribe, have confirmed
     /// every item. Gives up on stalled consumers if `disconnect_lagging` is set or during shutdown.
-    pub(super) async fn confirmed(&self) {
+    ///
+    /// Returns whether no consumer is missing an item.
+    pub(super) async fn confirmed(&self) -> bool {
         let _flush = self.flushes.subscribe();
         let mut last = (0, Instant::now());
         loop {
@@ -330,7 +332,9 @@ impl Shared {
             let activity = {
                 let state = self.state.lock();
                 if !state.awaits_consumers() && state.fanout.is_confirmed() {
-                    return;
+                    // The tally lacks the gaps of consumers that are still subscribed.
+                    let has_gap = state.infos.values().any(|info| !info.loss.is_nothing());
+                    return !has_gap && state.tally.outcome().is_ok();
                 }
                 let progress_snapshots = state.fanout.progress_snapshots();
                 let activity = progress_snapshots.iter().map(|one| one.activity);
@@ -341,7 +345,7 @@ impl Shared {
             }
             let waits_for_all = !self.config.disconnect_lagging && !*self.shutting_down.borrow();
             if last.1.elapsed() >= STALL_TIMEOUT && !waits_for_all {
-                return;
+                return false;
             }
             tokio::select! {
                 () = changed => {}
