@@ -2,8 +2,10 @@
 
 mod next;
 mod retry;
+mod search;
 
 pub use retry::RetryPolicy;
+pub(super) use search::Cancelled;
 use {
     super::{
         Error, Key, OrderedKey, Token, Value, Version,
@@ -12,7 +14,7 @@ use {
         state::{Item, Next, Queue, QueueOperation, State, timers::millis},
     },
     crate::groups::Role,
-    core::{fmt, future::Future, mem, time::Duration},
+    core::{fmt, future::Future, time::Duration},
 };
 
 /// The delay after a failure while the queue is not upgraded, and so counts no attempts.
@@ -72,6 +74,13 @@ impl<P: OrderedKey> Grant<P> {
         }
     }
 
+    /// Returns whether the claim holds, and its entry is still `item`.
+    fn holds(&self, item: &Item) -> bool {
+        let claim = self.current();
+        let state = &self.shared.store.read().state;
+        state.claimed(claim).is_some_and(|it| it.is_same(item))
+    }
+
     fn end(
         &self,
         ending: Ending,
@@ -106,11 +115,17 @@ impl<P: OrderedKey> Grant<P> {
 ///
 /// If the entry's key is inserted again during the claim, the claim holds, and the new entry is a
 /// new job. It can be claimed as soon as this claim ends, whatever the outcome.
+///
+/// # Cancel safety
+/// Once the future of `done`, `release`, `fail` or `retry_after` has been polled, the claim ends in
+/// that way even if the future is dropped. Dropping it earlier drops the claim, which counts as a
+/// failure; so may cancelling `dead_letter`. `renew` takes effect even if it is never polled.
 #[must_use = "dropping a claim counts as a failed attempt"]
 pub struct Claim<P: OrderedKey, K: Key, V: Value> {
     grant: Grant<P>,
     entry: (P, K, V),
-    is_settled: bool,
+    /// How dropping ends the claim. `None` once it has ended.
+    on_drop: Option<Ending>,
 }
 
 impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
@@ -118,7 +133,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
         Self {
             grant,
             entry,
-            is_settled: false,
+            on_drop: Some(Ending::FAILED),
         }
     }
 
@@ -195,11 +210,13 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
     }
 
     async fn settle(mut self, ending: Ending) -> Result<Version, Error<Self>> {
-        self.is_settled = true;
+        // If this call is cancelled, nobody else would retry the command.
+        self.on_drop = Some(ending);
         let settled = self.grant.end(ending).await;
+        self.on_drop = None;
         settled.map_err(|error| {
             error.map(|()| {
-                self.is_settled = false;
+                self.on_drop = Some(Ending::FAILED);
                 self
             })
         })
@@ -208,8 +225,8 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
 
 impl<P: OrderedKey, K: Key, V: Value> Drop for Claim<P, K, V> {
     fn drop(&mut self) {
-        if !mem::replace(&mut self.is_settled, true) {
-            self.grant.end_in_background(Ending::FAILED);
+        if let Some(ending) = self.on_drop {
+            self.grant.end_in_background(ending);
         }
     }
 }

@@ -50,6 +50,7 @@ deletion! {
 
 impl<S: Delete> Replicated<S> {
     pub(super) async fn leave(&self) -> Result<(), ManageError> {
+        self.reader.cancelled.settled().await;
         if self.group.is_voter().await? {
             // Check for a majority first, because removing this voter requires one.
             self.confirm_majority().await?;

@@ -3,6 +3,7 @@
 use {
     super::{
         Key, Mismatch, Unreadable, Value,
+        claim::Cancelled,
         ordered::IndexCache,
         replicated::Replicated,
         state::{Fingerprint, Item, Schema, State, Tabled},
@@ -33,6 +34,8 @@ pub(super) struct Reader {
     pub(super) hidden: Hidden,
     pub(super) order: IndexCache,
     pub(super) skipped: Skipped,
+    /// Kept here because the jobs were chosen and decoded for this handle's types.
+    pub(super) cancelled: Cancelled,
 }
 
 impl Reader {
@@ -45,6 +48,7 @@ impl Reader {
             hidden: Hidden::new(group),
             order: IndexCache::default(),
             skipped: Skipped::default(),
+            cancelled: Cancelled::default(),
         }
     }
 }

@@ -1,19 +1,24 @@
 //! Tracks a network's tasks and cancels them when it closes.
 
 use {
-    std::future::Future,
+    std::{future::Future, time::Duration},
     tokio::{runtime::Handle, task::JoinHandle},
     tokio_util::{
-        sync::CancellationToken,
+        sync::{CancellationToken, DropGuard},
         task::{AbortOnDropHandle, TaskTracker},
     },
 };
+
+/// How long a node that leaves waits for the cleanup after cancelled calls.
+pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Spawns and tracks a network's tasks, so that closing can wait for all of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
+    cleanups: TaskTracker,
+    closing: CancellationToken,
     /// The network's runtime, stored so that destructors can spawn tasks from any thread.
     runtime: Option<Handle>,
 }
@@ -23,6 +28,8 @@ impl Default for Tasks {
         Self {
             tracker: TaskTracker::new(),
             cancel: CancellationToken::new(),
+            cleanups: TaskTracker::new(),
+            closing: CancellationToken::new(),
             runtime: Handle::try_current().ok(),
         }
     }
@@ -59,6 +66,31 @@ impl Tasks {
     /// Spawns `future` without cancelling it on close. It must watch [`Tasks::cancelled`] itself.
     pub(crate) fn spawn_to_end(&self, future: impl Future<Output = ()> + Send + 'static) {
         drop(self.start(future));
+    }
+
+    /// Like [`Tasks::spawn`], for work that should end before the node leaves its groups.
+    pub(crate) fn spawn_cleanup(&self, future: impl Future<Output = ()> + Send + 'static) {
+        self.spawn(self.cleanups.track_future(future));
+    }
+
+    /// Resolves when [`Tasks::finish_cleanups`] has been called.
+    pub(crate) async fn closing(&self) {
+        self.closing.cancelled().await;
+    }
+
+    /// Waits for the tasks of [`Tasks::spawn_cleanup`], for up to [`CLEANUP_TIMEOUT`].
+    pub(crate) async fn finish_cleanups(&self) {
+        self.closing.cancel();
+        self.cleanups.close();
+        let finished = tokio::time::timeout(CLEANUP_TIMEOUT, self.cleanups.wait());
+        if finished.await.is_err() {
+            tracing::warn!("closing before a cancelled call was undone; its lease will expire");
+        }
+    }
+
+    /// Returns a guard that cancels the tasks unless it is disarmed.
+    pub(crate) fn cancel_on_drop(&self) -> DropGuard {
+        self.cancel.clone().drop_guard()
     }
 
     fn start(&self, future: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {

@@ -1,5 +1,7 @@
 //! Tests job queues: failures, repeated inserts, eviction, and jobs of a newer program.
 
+mod cancelling;
+
 use {
     super::{
         alone, among,

@@ -1,13 +1,19 @@
 //! Chooses and claims the next job.
 
 use {
-    super::{Claim, Ending, Grant, RetryPolicy},
+    super::{
+        Claim, Ending, Grant, RetryPolicy,
+        search::{Outcome, Search, Terms},
+    },
     crate::collections::{
         Error, Key, OrderedKey, PriorityQueue, Value, WRITER,
         config::warn_if_split_brain_possible,
         state::{Item, Policy, QueueOperation, Raw, timers::millis},
     },
-    core::time::Duration,
+    core::{
+        sync::atomic::{AtomicBool, Ordering},
+        time::Duration,
+    },
     std::sync::Once,
 };
 
@@ -48,11 +54,17 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Entries that this program cannot decode are logged and left for other workers, see
     /// [`unreadable_jobs`](Self::unreadable_jobs).
     ///
-    /// A call that is cancelled or fails with [`Error::Unknown`] may still have claimed an entry,
-    /// which becomes available again when the lease expires.
+    /// A call that fails with [`Error::Unknown`] may still have claimed an entry. That attempt
+    /// fails when the lease expires.
     ///
     /// **With the default settings, two partitioned workers can claim the same entry**, see
     /// [`CollectionConfig::with_consensus`](crate::collections::CollectionConfig::with_consensus).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. The next call with the same lease and policy, on this handle or
+    /// a clone, continues a cancelled one. It may thus return a job whose lease began before the
+    /// call. If no call takes the job within a tenth of the lease, or 1 s if that is less, the job
+    /// is [released](Claim::release) and no attempt is counted. Closing the network releases it too.
     pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         self.claim_with(lease, RetryPolicy::default()).await
     }
@@ -61,11 +73,44 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// While a member runs an older version of mosaik, the policy is ignored and attempts are not
     /// counted. A job that is reported as failed is then delayed by a second.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe, see [`PriorityQueue::claim`].
     pub async fn claim_with(
         &self,
         lease: Duration,
         policy: RetryPolicy,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        let token = self.shared.token;
+        let terms = Terms {
+            lease,
+            policy,
+            token,
+        };
+        while let Some(search) = Search::<P, K, V>::resume(&self.shared, terms) {
+            match search.await {
+                Ok(Some((claim, item))) if claim.grant.holds(&item) && !self.is_fenced_out() => {
+                    return Ok(Some(claim));
+                }
+                Ok(Some((mut claim, _))) => claim.on_drop = Some(Ending::Released),
+                // These answers may describe the time before this call.
+                Ok(None) | Err(Error::Offline(()) | Error::Overloaded(())) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let queue = self.clone();
+        let search = Search::new(&self.shared, terms, |has_submitted| {
+            Box::pin(async move { queue.search(lease, policy, &has_submitted).await })
+        });
+        Ok(search.await?.map(|(claim, _)| claim))
+    }
+
+    async fn search(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+        has_submitted: &AtomicBool,
+    ) -> Outcome<P, K, V> {
         let consensus = self.shared.group.config().consensus();
         let is_guarded = self.shared.group.is_guarded();
         warn_if_split_brain_possible(consensus, is_guarded, "two workers can have the same job");
@@ -79,7 +124,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         if !self.has_candidate(lease) && !self.is_waiting_out(lease) {
             return Ok(None);
         }
-        match self.shared.check_upgrade().await {
+        let upgraded = self.shared.check_upgrade().await;
+        has_submitted.store(true, Ordering::Relaxed);
+        match upgraded {
             Ok(()) => self.take(lease, policy.0).await,
             Err(Error::OutdatedMember((), member)) => {
                 static WARNING: Once = Once::new();
@@ -114,11 +161,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         fitting.cloned().collect()
     }
 
-    async fn take(
-        &self,
-        lease: Duration,
-        policy: Policy,
-    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+    async fn take(&self, lease: Duration, policy: Policy) -> Outcome<P, K, V> {
         let mut counts = CANDIDATES.into_iter().peekable();
         while let Some(&count) = counts.peek() {
             let candidates = self.candidates(lease, count);
@@ -130,7 +173,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             let claimed = self.shared.submit((), Ok(operation)).await?;
             match Grant::of(&self.shared, claimed) {
                 Some((grant, item)) => match self.job(&item) {
-                    Ok(entry) => return Ok(Some(Claim::new(grant, entry))),
+                    Ok(entry) => return Ok(Some((Claim::new(grant, entry), item))),
                     // This does not use up a try, as the job is no candidate from now on.
                     Err(why) => {
                         self.skip(&item, why);
@@ -147,7 +190,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 
     /// Claims a job with the operation of older versions, which always takes the first free one.
-    async fn claim_first(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+    async fn claim_first(&self, lease: Duration) -> Outcome<P, K, V> {
         // Jobs that cannot be decoded stay claimed until the search is past them.
         let mut unreadable = Passed(Vec::new());
         for _ in 0..self.len() {
@@ -157,7 +200,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 break;
             };
             match self.job(&item) {
-                Ok(entry) => return Ok(Some(Claim::new(grant, entry))),
+                Ok(entry) => return Ok(Some((Claim::new(grant, entry), item))),
                 Err(why) => {
                     self.skip(&item, why);
                     unreadable.0.push(grant);
@@ -181,11 +224,17 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Keeps waiting while there is no quorum, and logs why. To give up instead, select on
     /// [`When::stalled`](crate::collections::When::stalled). Fails if the network closes, the queue
     /// has stopped on this node, or this node has no ticket.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe, see [`PriorityQueue::claim`].
     pub async fn claim_next(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
         self.claim_next_with(lease, RetryPolicy::default()).await
     }
 
     /// Like [`PriorityQueue::claim_next`], but `policy` decides what happens if the attempt fails.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe, see [`PriorityQueue::claim`].
     pub async fn claim_next_with(
         &self,
         lease: Duration,
