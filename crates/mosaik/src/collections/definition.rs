@@ -15,6 +15,9 @@ pub trait CollectionReader {
     fn reader(network: &Network) -> Self::Reader;
 
     /// Opens the collection as a reader, and returns it once it is online.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the handle that it has opened.
     fn online_reader(
         network: &Network,
     ) -> impl Future<Output = Self::Reader> + Send + Sync + 'static;
@@ -29,6 +32,9 @@ pub trait CollectionWriter {
     fn writer(network: &Network) -> Self::Writer;
 
     /// Opens the collection as a writer, and returns it once it is online.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the handle that it has opened.
     fn online_writer(
         network: &Network,
     ) -> impl Future<Output = Self::Writer> + Send + Sync + 'static;

@@ -137,6 +137,9 @@ const MAX_SKIPPED: usize = 256;
 /// [`Unreadable`] entries are logged and left out, unless you use [`Changes::with_unreadable`]. So
 /// nothing is yielded when an entry becomes unreadable, and [`Change::Added`] when it becomes
 /// readable.
+///
+/// # Cancel safety
+/// `next` is cancel safe: a cancelled call has taken nothing from the stream.
 pub struct Changes<T> {
     next: Next<Result<T, Unreadable>>,
     reader: Arc<Reader>,

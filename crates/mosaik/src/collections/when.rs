@@ -20,6 +20,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 ///
 /// A condition that already holds resolves at once. Once the network has closed, [`When::offline`]
 /// resolves, and futures whose condition does not hold stay pending.
+///
+/// # Cancel safety
+/// These futures are cancel safe, except that a new call of `updated` misses earlier changes.
 #[derive(Clone)]
 pub struct When {
     group: groups::When,

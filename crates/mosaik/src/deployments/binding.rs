@@ -22,6 +22,10 @@ use {
 ///
 /// It does not keep the network running. After the network has closed, calls through the handles
 /// return errors.
+///
+/// # Cancel safety
+/// `superseded` and `closed` are cancel safe. A cancelled `follow` or `follow_as` may have accepted
+/// the successor's record, and can be repeated.
 pub struct Binding<D> {
     inner: Arc<Inner>,
     service: PhantomData<fn() -> D>,

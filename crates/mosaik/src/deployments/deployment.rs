@@ -53,6 +53,9 @@ pub trait Deployment: Sized + 'static {
     /// If any item restricts its `operators`, a peer counts as a server only if it satisfies one
     /// of those rules. A successful bind does not show that every item is served, or that this
     /// node's own tickets are accepted.
+    ///
+    /// # Cancel safety
+    /// Binding is cancel safe, with or without options. A new call starts the search over.
     fn bind(
         network: &Network,
         config: &Self::Config,

@@ -33,6 +33,9 @@ pub trait FunctionCaller {
     fn caller(network: &Network) -> Self::Caller;
 
     /// Returns a new caller once it is online.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the handle that it has opened.
     fn online_caller(
         network: &Network,
     ) -> impl Future<Output = Self::Caller> + Send + Sync + 'static;

@@ -15,6 +15,9 @@ pub trait StreamProducer {
     fn producer(network: &Network) -> Self::Producer;
 
     /// Returns the producer once it is online.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the handle that it has opened.
     fn online_producer(
         network: &Network,
     ) -> impl Future<Output = Self::Producer> + Send + Sync + 'static;
@@ -29,6 +32,9 @@ pub trait StreamConsumer {
     fn consumer(network: &Network) -> Self::Consumer;
 
     /// Returns a new consumer once it is online.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the handle that it has opened.
     fn online_consumer(
         network: &Network,
     ) -> impl Future<Output = Self::Consumer> + Send + Sync + 'static;

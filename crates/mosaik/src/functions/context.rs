@@ -95,6 +95,9 @@ impl CallContext {
     /// The handler's future is usually dropped at that moment. The future keeps running if the
     /// handler [runs to completion](super::handler::Builder::run_to_completion), or if the call
     /// has an idempotency key.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let call = self.clone();
         async move {

@@ -42,6 +42,10 @@ pub trait Place: Copy + Ord + Into<Index> + Send + Sync + fmt::Debug + 'static {
 /// Futures compare with the position at the time of the call. They see only the latest position, so
 /// in a busy group they may miss intermediate ones. Once the group has ended on this node, its
 /// positions no longer change, and futures that wait for a change stay pending.
+///
+/// # Cancel safety
+/// `reaches` is cancel safe. The other futures compare with the position at the time of the call,
+/// so a new call misses earlier changes.
 #[derive(Clone)]
 pub struct CursorWatcher<T> {
     progress: watch::Receiver<Progress>,

@@ -55,6 +55,10 @@ impl Place for Index {
 /// situation at the time of the call. All of them see only the latest situation, so a condition
 /// that holds for a moment may be missed. Once the group has ended on this node, [`When::offline`]
 /// resolves, and futures whose condition does not hold stay pending.
+///
+/// # Cancel safety
+/// These futures are cancel safe, except that a new call of `leader_changed` misses earlier
+/// changes.
 #[derive(Clone, Debug)]
 pub struct When {
     local: PeerId,

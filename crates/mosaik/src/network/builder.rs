@@ -319,6 +319,9 @@ impl NetworkBuilder {
     ///
     /// Returns when the socket is bound and the protocols are served. It waits for nothing outside
     /// the process: no relay, no DNS, no peer.
+    ///
+    /// # Cancel safety
+    /// A cancelled call stops what it has started, in the background.
     pub async fn build(self) -> Result<Network, Error> {
         // Boxed to keep the caller's future small.
         Box::pin(Network::start(self.config()?)).await

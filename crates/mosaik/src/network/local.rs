@@ -7,6 +7,9 @@ use {
 };
 
 /// This node: its identity and its socket.
+///
+/// # Cancel safety
+/// `online` and `reachable` are cancel safe.
 #[derive(Clone, Debug)]
 pub struct LocalNode {
     endpoint: Endpoint,

@@ -31,6 +31,9 @@
 /// closed. Otherwise `println!` and loggers would panic in the middle of the shutdown.
 ///
 /// Panics if it is called outside a Tokio runtime with I/O enabled.
+///
+/// # Cancel safety
+/// A signal that arrives between dropping the future and the next call is lost.
 pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
     system::listen()
 }

@@ -65,6 +65,9 @@ pub enum CorridorError {
 /// expires or no longer lists the corridor.
 ///
 /// Each zone sees the plaintext. What its program does with it is up to that program.
+///
+/// # Cancel safety
+/// `enter` and `call` are cancel safe: they open nothing until they return.
 #[derive(Clone, Debug)]
 pub struct Corridor {
     name: String,

@@ -98,6 +98,10 @@ pub enum JoinError {
 /// Awaiting it resolves when the guest holds the zone's secrets. That takes a running member, or
 /// the owner's order to found or recover the zone; the guest waits for either without a timeout,
 /// and logs what it is waiting for.
+///
+/// # Cancel safety
+/// Cancelling the join drops the node that it has started in the zone, which closes in the
+/// background. Joining again may fail until it has closed.
 #[must_use = "a zone is joined by awaiting the builder"]
 pub struct JoinBuilder<'n> {
     zone: Zone,

@@ -41,6 +41,9 @@ impl Parent {
 /// Everything that is opened on that network is shared only with the images in the manifest. A
 /// member has a new identity at each start, so a group survives restarts only while a majority of
 /// its voters keeps running. Otherwise it waits for the owner to [recover](super::Owner::recover) it.
+///
+/// # Cancel safety
+/// `evicted` is cancel safe. A cancelled `close` goes on in the background.
 pub struct Member {
     pub(super) network: Network,
     pub(super) trust: Trust,

@@ -74,6 +74,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// user, use [`Locks`](crate::collections::Locks). A node with a data directory erases a free lock
 /// when its last handle is dropped, unless another node has ever joined it or `min_voters` is set.
 /// Tokens keep increasing if the lock is opened again.
+///
+/// # Cancel safety
+/// A cancelled `acquire` or `try_acquire` releases the lock if it had won it. As with Tokio's
+/// `Mutex`, it loses its place among the waiters, so in a loop, create the future once and pin it.
 #[derive(Clone)]
 pub struct Lock {
     disposal: Option<Disposal>,
@@ -356,6 +360,9 @@ impl Drop for Attempt {
 }
 
 /// Holds a [`Lock`], and releases it when dropped.
+///
+/// # Cancel safety
+/// `lost` is cancel safe. A cancelled `release` goes on in the background.
 #[must_use = "the lock is released when its guard is dropped"]
 pub struct Guard {
     attempt: Attempt,

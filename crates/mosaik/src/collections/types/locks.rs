@@ -35,6 +35,9 @@ use {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Cancel safety
+/// As for [`Lock`](crate::collections::Lock#cancel-safety).
 #[derive(Clone, Debug)]
 pub struct Locks {
     shared: Replicated<Leases>,

@@ -67,6 +67,9 @@ impl OnceKind {
 impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     /// Resolves with the value as soon as there is one. If it is [`Unreadable`], this logs an
     /// error and keeps waiting, whereas [`Once::try_await_value`] fails.
+    ///
+    /// # Cancel safety
+    /// This method and `try_await_value` are cancel safe.
     pub async fn await_value(&self) -> T {
         loop {
             let updated = self.when().updated();

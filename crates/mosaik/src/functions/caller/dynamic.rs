@@ -49,6 +49,9 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     ///
     /// The handler is chosen, and this caller is admitted, as for a call. Returns `None` if the
     /// handler's version of mosaik does not answer this request.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn handler_shapes(&self) -> Result<Option<Shapes>, CallError<E>> {
         let config = self.config();
         let asked = EncodedCall {

@@ -29,6 +29,10 @@ use {
 pub(super) const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 
 /// Calls one function. Cheap to clone.
+///
+/// # Cancel safety
+/// Calls are not cancel safe. Dropping one cancels it on the handler, which may already have run in
+/// part or in full. Treat it like [`CallError::Unknown`].
 pub struct Caller<Req: Datum, Res: Datum, E: Datum = ()> {
     pub(super) pool: Arc<Pool>,
     when: When,
@@ -152,6 +156,9 @@ impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for Caller<Req, Res, E> {
 }
 
 /// A call that has not been made yet.
+///
+/// # Cancel safety
+/// As for [`Caller`](Caller#cancel-safety).
 #[must_use = "a call does nothing until it is awaited"]
 pub struct Call<'c, Req: Datum, Res: Datum, E: Datum = ()> {
     caller: &'c Caller<Req, Res, E>,

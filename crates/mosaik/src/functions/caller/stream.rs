@@ -35,6 +35,9 @@ use {
 /// A slow reader applies backpressure to the handler. An error ends the stream; only `None` without
 /// an earlier error means that the function completed. If the function requires tickets, the stream
 /// ends with [`CallError::Unknown`] within 5 s after the caller's or the handler's becomes invalid.
+///
+/// # Cancel safety
+/// `next` is cancel safe: a cancelled call has taken nothing from the stream.
 pub struct Answers<Res: Datum, E: Datum = ()> {
     answers: SyncWrapper<BoxStream<'static, Result<Res, CallError<E>>>>,
     types: PhantomData<fn() -> Result<Res, E>>,

@@ -51,6 +51,9 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
     /// Returns the number of calls that outlasted `timeout`. Those that were still running are
     /// cancelled. The others have a caller that has not received the whole answer, and delivery to
     /// it continues until the network closes.
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the handler, which cancels its running calls.
     pub async fn drain(self, timeout: Duration) -> usize {
         self.functions.withdraw(&self.serving);
         let shutdown = &self.serving.shutdown;

@@ -9,6 +9,9 @@ use {
 };
 
 /// Waits until a caller is online, or has handlers that it can call. Cheap to clone.
+///
+/// # Cancel safety
+/// All these futures are cancel safe.
 #[derive(Clone, Debug)]
 pub struct When {
     online: watch::Receiver<bool>,

@@ -238,6 +238,9 @@ impl DerivedBuilder {
     }
 
     /// Starts the network. Like [`NetworkBuilder::build`], this does not wait for other members.
+    ///
+    /// # Cancel safety
+    /// A cancelled call stops what it has started, in the background.
     pub async fn build(self) -> Result<Network, Error> {
         if self.parent.closed().now_or_never().is_some() {
             return Err(DeriveError::ParentClosed.into());

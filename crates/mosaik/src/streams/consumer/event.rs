@@ -66,6 +66,9 @@ pub enum ConsumerEvent {
 }
 
 /// The stream returned by [`Consumer::events`](super::Consumer::events).
+///
+/// # Cancel safety
+/// `next` is cancel safe: a cancelled call has taken nothing from the stream.
 pub struct Events(BoxStream<'static, ConsumerEvent>);
 
 impl Events {

@@ -30,6 +30,9 @@ use {
 /// that, each producer either waits or disconnects this consumer, depending on how it was built.
 ///
 /// Dropping the consumer ends its subscriptions.
+///
+/// # Cancel safety
+/// `recv`, `recv_until_end` and `next` are cancel safe: a cancelled call has taken no item.
 pub struct Consumer<D: Datum> {
     pub(super) shared: Arc<Shared<D>>,
     when: When,

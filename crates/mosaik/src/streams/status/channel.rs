@@ -87,6 +87,9 @@ impl ChannelInfo {
     }
 
     /// Resolves when the channel has ended.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub fn disconnected(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut state = self.state.clone();
         async move {

@@ -9,6 +9,9 @@ use {
 };
 
 /// Waits until a producer or consumer is online, offline or subscribed. Cheap to clone.
+///
+/// # Cancel safety
+/// All these futures are cancel safe.
 #[derive(Clone, Debug)]
 pub struct When {
     online: watch::Receiver<bool>,

@@ -132,6 +132,9 @@ impl KeyService {
     ///
     /// Waits and tries again if the server asks for a pause of up to 15 s. During a longer one,
     /// calls fail without a request. Each request is limited to 30 s.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn certify(&self, report: &Report) -> Result<Report, KeyServiceError> {
         let mut failures = Vec::new();
         for product in Self::products(report)? {

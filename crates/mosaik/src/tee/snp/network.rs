@@ -171,6 +171,9 @@ impl NetworkSnpOps<'_> {
     }
 
     /// Creates a ticket for this node, fetching the certificate if necessary.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn ticket(&self) -> Result<Ticket, NetworkSnpError> {
         Ok(self.guest.ticket().await?.0)
     }

@@ -161,6 +161,9 @@ impl CollateralService {
 
     /// Fetches a family's collateral, in one attempt. Its signatures and dates are checked when it
     /// is [added](CollateralStore::add) to a store.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn fetch(&self, family: Family) -> Result<Collateral, FetchError> {
         let update = if self.is_early { "early" } else { "standard" };
         let (fmspc, authority) = (family.to_string().to_uppercase(), family.authority());

@@ -45,6 +45,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 type Reports = BTreeMap<PeerId, Report>;
 
 /// A zone's owner on the parent network. It needs no trusted hardware, and only runs to give orders.
+///
+/// # Cancel safety
+/// `status` is cancel safe. Guests may still act on a cancelled `found`, `publish` or `recover`, as
+/// after a timeout.
 pub struct Owner {
     trust: Trust,
     secret: OwnerSecret,
