@@ -70,6 +70,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
 ];
 
 pub(crate) const GAUGES: &[(&str, &str)] = &[
+    ("mosaik.groups.errors", "Errors among the group's problems"),
     ("mosaik.groups.active", "Groups that this node is in"),
     ("mosaik.groups.bonds.active", "Bonds with members"),
     (

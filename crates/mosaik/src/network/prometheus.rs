@@ -3,7 +3,10 @@
 //! The first network that exports metrics installs a global recorder and starts its upkeep thread.
 //! Both last until the process exits. Each network has its own listener, which closes with it.
 
+mod recorder;
+
 use {
+    self::recorder::Recorder,
     crate::{transport::tasks::Tasks, util::late},
     core::time::Duration,
     hyper::{
@@ -11,7 +14,6 @@ use {
         service::service_fn,
     },
     hyper_util::rt::TokioIo,
-    metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle},
     mosaik_primitives::{Digest, ShortFmtExt},
     parking_lot::Mutex,
     std::{
@@ -32,18 +34,18 @@ const MAX_CONNECTIONS: usize = 16;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a request line and its headers.
 const HEAD_BYTES: usize = 16 << 10;
-/// Interval at which histogram samples are aggregated, to bound memory use between scrapes.
+/// Interval at which histogram samples are aggregated and ended series are removed.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after `accept` fails, usually for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-static RECORDER: Mutex<Option<PrometheusHandle>> = Mutex::new(None);
+static RECORDER: Mutex<Option<Arc<Recorder>>> = Mutex::new(None);
 
 /// A metrics endpoint that is bound but not yet serving.
 #[derive(Debug)]
 pub(crate) struct Exporter {
     listener: TcpListener,
-    metrics: PrometheusHandle,
+    metrics: Arc<Recorder>,
 }
 
 impl Exporter {
@@ -95,15 +97,13 @@ impl Exporter {
 }
 
 /// Returns the global recorder's handle, installing the recorder on first use.
-fn recorder(network_id: &Digest) -> Result<PrometheusHandle, String> {
+fn recorder(network_id: &Digest) -> Result<Arc<Recorder>, String> {
     let mut known = RECORDER.lock();
     if let Some(handle) = &*known {
         return Ok(handle.clone());
     }
-    let recorder = PrometheusBuilder::new()
-        .add_global_label("network", network_id.short().to_string())
-        .build_recorder();
-    let handle = recorder.handle();
+    let recorder = Arc::new(Recorder::new(network_id.short().to_string()));
+    let handle = Arc::clone(&recorder);
     // Spawn the thread before installing the recorder. If spawning failed afterwards, the
     // recorder could not be uninstalled and would be left without its upkeep thread.
     let upkeep =
@@ -115,9 +115,9 @@ fn recorder(network_id: &Digest) -> Result<PrometheusHandle, String> {
     Ok(known.insert(handle).clone())
 }
 
-/// Spawns a thread that aggregates histogram samples until the process exits. The thread starts
+/// Spawns a thread that runs the recorder's upkeep until the process exits. The thread starts
 /// work on a message from the returned sender, and ends if the sender is dropped without one.
-fn spawn_upkeep(metrics: PrometheusHandle, every: Duration) -> io::Result<mpsc::SyncSender<()>> {
+fn spawn_upkeep(metrics: Arc<Recorder>, every: Duration) -> io::Result<mpsc::SyncSender<()>> {
     let (installed, wait) = mpsc::sync_channel(1);
     let upkeep = move || {
         if wait.recv().is_ok() {
@@ -136,7 +136,7 @@ fn spawn_upkeep(metrics: PrometheusHandle, every: Duration) -> io::Result<mpsc::
 /// Serves one request and closes the connection.
 async fn answer(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    metrics: PrometheusHandle,
+    metrics: Arc<Recorder>,
 ) -> hyper::Result<()> {
     let service = service_fn(move |request| respond(request, metrics.clone()));
     http1::Builder::new()
@@ -151,7 +151,7 @@ async fn answer(
 
 async fn respond(
     request: Request<Incoming>,
-    metrics: PrometheusHandle,
+    metrics: Arc<Recorder>,
 ) -> io::Result<Response<String>> {
     let (status, body) = if request.method() != Method::GET {
         (StatusCode::METHOD_NOT_ALLOWED, String::new())
@@ -172,10 +172,10 @@ mod tests {
     /// Returns the response to `request`, and whether the request was well-formed.
     #[tokio::main(flavor = "current_thread")]
     async fn exchange(request: &[u8]) -> (String, bool) {
-        let recorder = PrometheusBuilder::new().build_recorder();
+        let recorder = Arc::new(Recorder::new(String::new()));
         metrics::with_local_recorder(&recorder, || metrics::counter!("hits").increment(1));
         let mut response = Vec::new();
-        let served = answer(tokio::io::join(request, &mut response), recorder.handle()).await;
+        let served = answer(tokio::io::join(request, &mut response), recorder).await;
         (String::from_utf8(response).unwrap(), served.is_ok())
     }
 
