@@ -8,7 +8,7 @@ use {
         state::{
             State,
             snapshot::{Command, Content, encode},
-            timers::{TOKENS_PER_MS, millis},
+            timers::{millis, token_step, token_time},
         },
     },
     crate::{groups::TokenFloor, network::Network},
@@ -63,9 +63,7 @@ impl Disposal {
     /// Call this before acquiring the lock.
     pub(super) async fn lift<S: State>(&self, shared: &Replicated<S>) -> Result<(), Error<()>> {
         let now = UNIX_EPOCH.elapsed().map_or(0, millis);
-        if now > self.inherited / TOKENS_PER_MS
-            || latest_token(&shared.store.read()) > self.inherited
-        {
+        if now > token_time(self.inherited) || latest_token(&shared.store.read()) > self.inherited {
             return Ok(());
         }
         let command = encode::<()>(&Command::RaiseTokens(self.inherited));
@@ -79,12 +77,13 @@ impl Disposal {
     /// Stores a bound above `token` on disk, so that tokens keep increasing if the lock is erased.
     /// Call this after acquiring the lock.
     pub(super) async fn cover(&self, token: u64) {
-        if self.floor.get() >= token.saturating_add(RESERVED_TOKENS / 2) {
+        let reserved = RESERVED_TOKENS * token_step(token);
+        if self.floor.get() >= token.saturating_add(reserved / 2) {
             return;
         }
         let floor = Arc::clone(&self.floor);
         let raised =
-            tokio::task::spawn_blocking(move || floor.raise(token.saturating_add(RESERVED_TOKENS)));
+            tokio::task::spawn_blocking(move || floor.raise(token.saturating_add(reserved)));
         if let Err(error) = raised
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))

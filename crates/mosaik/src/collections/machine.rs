@@ -1,5 +1,8 @@
 //! [`Machine`]: the replicated state machine behind a collection.
 
+#[cfg(test)]
+mod tests;
+
 use {
     super::{
         SyncConfig,
@@ -7,7 +10,7 @@ use {
         state::{
             Cx, History, Lease, Notes, PREFETCH_BATCH, State, Step,
             merge::{self, Findings, Journal, Rewriter},
-            snapshot::Content,
+            snapshot::{Command, Content},
         },
         ticking::Time,
     },
@@ -19,6 +22,7 @@ use {
             Datum, Unreadable,
             encoding::{DecodeError, EncodeError},
         },
+        util::inspection::{Timeline, report::GroupReport},
     },
     bytes::{Bytes, BytesMut},
     mosaik_primitives::UniqueId,
@@ -32,7 +36,7 @@ use {
         },
         time::UNIX_EPOCH,
     },
-    tokio::sync::watch,
+    tokio::{sync::watch, time::Instant},
 };
 
 /// An encoded command. The state decodes it, and treats a malformed command as a no-op.
@@ -83,6 +87,10 @@ pub(crate) struct Store<S> {
     /// Schedules ticks: empty commands that let entries expire while nobody writes. Updated
     /// while `content` is locked.
     pub(crate) time: Time,
+    /// When an upgrade stops waiting for absent members. Shared, so that cancelled calls count.
+    pub(crate) upgrade_deadline: Mutex<Option<Instant>>,
+    /// Gives reports the age of jobs.
+    timeline: Mutex<Timeline>,
 }
 
 /// A copy of the whole collection for a watcher: `(state, version, History::epoch)`.
@@ -103,6 +111,8 @@ impl<S: State> Store<S> {
             applied: watch::Sender::default(),
             metrics: OnceLock::new(),
             time: Time::default(),
+            upgrade_deadline: Mutex::default(),
+            timeline: Mutex::default(),
         }
     }
 
@@ -129,11 +139,20 @@ impl<S: State> Store<S> {
         self.read().state.clone()
     }
 
+    pub(crate) fn describe(&self, report: &mut GroupReport) {
+        // Commands on a state that has been cloned must copy what they change.
+        if S::HAS_LEASES {
+            self.frozen()
+                .describe(report, |index| self.timeline.lock().age_ms(index));
+        }
+    }
+
     /// Applies `change` and resets the history, so that watchers receive the full content again.
     fn restart(&self, change: impl FnOnce(&mut Content<S>) -> Option<Content<S>>) {
         let mut journal = self.journal.lock();
         let mut content = self.content.write();
         let before = change(&mut content);
+        *self.timeline.lock() = Timeline::default();
         let version = content.version;
         self.history.lock().restart(content.version);
         self.measure_size(content.state.len());
@@ -275,12 +294,31 @@ impl<S: State> Carrier for Store<S> {
         !S::HAS_LEASES || term.epoch() == 0
     }
 
-    fn is_upgraded(&self) -> bool {
-        self.read().state.is_upgraded()
+    fn revision(&self) -> u8 {
+        self.read().revision()
     }
 
-    fn is_portable(&self, command: &[u8]) -> bool {
-        merge::is_portable::<S>(command)
+    fn is_portable(&self, command: &[u8], revision: u8) -> bool {
+        match revision {
+            0 => merge::is_portable::<S>(command),
+            1 => !matches!(postcard::from_bytes(command), Ok(Command::<()>::Salt(_))),
+            _ => true,
+        }
+    }
+
+    fn parts(&self) -> u64 {
+        let state = &self.read().state;
+        // A timer is encoded before it is hashed, and a job with a timer has a record too.
+        (state.len() + state.timers().map_or(0, |timers| 2 * timers.len())) as u64
+    }
+
+    fn digest_later(&self) -> Box<dyn FnOnce() -> (UniqueId, u64) + Send> {
+        let content = self.read().clone();
+        Box::new(move || {
+            content
+                .sized_digest()
+                .expect("numbers and bytes can be encoded")
+        })
     }
 }
 
@@ -342,6 +380,12 @@ impl<S: State> StateMachine for Machine<S> {
             next.extend(commands.by_ref().take(PREFETCH_BATCH));
             if next.is_empty() {
                 break;
+            }
+            if S::HAS_LEASES {
+                let mut timeline = self.store.timeline.lock();
+                for (_, cx) in &next {
+                    timeline.note(cx.index, cx.at);
+                }
             }
             self.store
                 .read()

@@ -1,5 +1,7 @@
 //! [`Replicated`]: the group and local replica behind every collection handle.
 
+mod upgrade;
+
 use {
     super::{
         CollectionConfig, Error, Mismatch, StoreId, Token, Version, When,
@@ -9,6 +11,7 @@ use {
         reading::Reader,
         state::{
             Schema, State,
+            merge::Rules,
             snapshot::{Command, encode},
         },
         ticking::Ticker,
@@ -23,6 +26,7 @@ use {
         transport::tasks::Tasks,
     },
     core::{fmt, future::Future, time::Duration},
+    futures::future::Either,
     mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape},
     std::sync::Arc,
 };
@@ -80,7 +84,7 @@ pub(super) struct Replicated<S: State> {
     /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
     /// The fencing token attached to this handle's writes.
-    token: Option<Token>,
+    pub(super) token: Option<Token>,
     /// Whether this handle's writes may erase what the program cannot read.
     pub(super) is_lossy: bool,
     ticker: Option<Arc<Ticker>>,
@@ -129,6 +133,7 @@ impl<S: State> Replicated<S> {
             name,
             types,
         } = opening;
+        config.warn_if_open_to_internet(network);
         let difference = config.sync.difference();
         let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
         let description = format!("{} of {of}{difference}", S::KIND);
@@ -156,6 +161,7 @@ impl<S: State> Replicated<S> {
         let groups = network.groups();
         let builder = groups
             .with_key(GroupKey::new(secret))
+            .with_secret(config.secret)
             .with_name(name.as_deref().unwrap_or_default())
             .with_kind(&description, types)
             .with_state_machine(machine)
@@ -176,6 +182,12 @@ impl<S: State> Replicated<S> {
         // If the collection is already open, share its existing store.
         let store = group.view().unwrap_or(store);
         store.measure(network.network_id(), group.id());
+        let described = Arc::downgrade(&store);
+        group.describe_with(move |report| {
+            if let Some(store) = described.upgrade() {
+                store.describe(report);
+            }
+        });
         let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let ticker = Ticker::of(network, &store, &group);
         Self {
@@ -284,20 +296,36 @@ impl<S: State> Replicated<S> {
         Some(Mismatch::of_collections(ours, theirs))
     }
 
-    /// Submits an operation for replication, even if the future is never polled.
+    /// Submits an operation for replication, even if the future is never polled. Only an operation
+    /// that issues a side's first fencing token waits to be polled, as other commands must precede it.
     pub(super) fn submit<T: Send + Sync + 'static>(
         &self,
         item: T,
         operation: Result<S::Operation<'_>, &Refusal>,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
+        let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
         let commands = operation
             .map_err(Refusal::clone)
-            .and_then(|operation| self.commands(operation));
-        let done = commands.map(|commands| self.group.execute_many(commands));
+            .and_then(|operation| self.commands(operation))
+            .inspect_err(|refusal| self.group.count_failed_write(refusal.cause()));
+        let done = commands.map(|commands| {
+            if !needs_salt {
+                return Either::Left(self.group.execute_many(commands));
+            }
+            let this = self.clone();
+            Either::Right(Box::pin(async move {
+                this.salt_tokens().await?;
+                Ok::<_, Error<()>>(this.group.execute_many(commands).await)
+            }))
+        });
         let store = Arc::clone(&self.store);
         async move {
             let done = match done {
-                Ok(done) => done.await,
+                Ok(Either::Left(done)) => done.await,
+                Ok(Either::Right(salted)) => match salted.await {
+                    Ok(done) => done,
+                    Err(error) => return Err(error.map(|()| item)),
+                },
                 Err(refusal) => return Err(refusal.error(item)),
             };
             let index = match done {
@@ -313,7 +341,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Encodes the operation, preceded by the value schema if that is not yet registered.
-    fn commands(&self, operation: S::Operation<'_>) -> Result<Vec<Packed>, Refusal> {
+    pub(super) fn commands(&self, operation: S::Operation<'_>) -> Result<Vec<Packed>, Refusal> {
         if !self.permit.is_granted() {
             return Err(Refusal::NotAllowed);
         }

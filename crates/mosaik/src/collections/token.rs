@@ -15,7 +15,7 @@ use {
 /// storage should reject any [`Token::number`] lower than the highest it has seen.
 ///
 /// Tokens keep increasing after a recovery, even if it lost commands. After a merge, new tokens
-/// exceed those of both sides.
+/// exceed those of both sides. The sides of a fork are very unlikely to issue the same token.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Token {
     pub(super) lock: Digest,
@@ -23,7 +23,8 @@ pub struct Token {
 }
 
 impl Token {
-    /// Returns the token as a number, comparable only with tokens of the same lock.
+    /// Returns the token as a number, comparable only with tokens of the same lock. It needs
+    /// 63 bits.
     pub const fn number(&self) -> u64 {
         self.number
     }

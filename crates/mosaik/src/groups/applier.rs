@@ -173,6 +173,7 @@ impl<M: StateMachine> Applier<M> {
         self: Arc<Self>,
         replica: Replica<M>,
     ) -> impl Future<Output = ()> + Send + 'static {
+        let replica = replica.with_audit(self.carrier.clone());
         Runner::new(self, replica).run()
     }
 

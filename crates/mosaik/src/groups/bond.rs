@@ -14,7 +14,7 @@ use {
         collections::BTreeMap,
         sync::{
             Arc,
-            atomic::{AtomicBool, Ordering},
+            atomic::{AtomicBool, AtomicU8, Ordering},
         },
         time::Instant,
     },
@@ -53,7 +53,7 @@ pub(crate) struct BondState {
     closed: watch::Sender<Option<ApplicationClose>>,
     control: Box<dyn BondControl>,
     reads_only: AtomicBool,
-    is_legacy: AtomicBool,
+    revision: AtomicU8,
 }
 
 impl BondState {
@@ -68,7 +68,7 @@ impl BondState {
             closed: watch::Sender::new(None),
             control: Box::new(control),
             reads_only: AtomicBool::new(false),
-            is_legacy: AtomicBool::new(false),
+            revision: AtomicU8::new(0),
         })
     }
 
@@ -85,13 +85,13 @@ impl BondState {
         self.reads_only.store(!may_write, Ordering::Relaxed);
     }
 
-    /// Returns whether the peer runs an older version of mosaik.
-    pub(crate) fn is_legacy(&self) -> bool {
-        self.is_legacy.load(Ordering::Relaxed)
+    /// Returns the revision of the group protocol that the peer reads.
+    pub(crate) fn revision(&self) -> u8 {
+        self.revision.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_legacy(&self, is_legacy: bool) {
-        self.is_legacy.store(is_legacy, Ordering::Relaxed);
+    pub(crate) fn set_revision(&self, revision: u8) {
+        self.revision.store(revision, Ordering::Relaxed);
     }
 
     /// Marks the bond as closed. Only the first reason is kept.
@@ -308,19 +308,17 @@ impl<M: StateMachine> Bonds<M> {
         writers.map(|(peer, _)| *peer).collect()
     }
 
-    /// Returns each connected peer, and whether it runs an older version of mosaik.
-    pub(crate) fn legacy_by_peer(&self) -> BTreeMap<PeerId, bool> {
+    /// Returns each connected peer, and its revision of the group protocol.
+    pub(crate) fn revisions(&self) -> BTreeMap<PeerId, u8> {
         let now = self.now();
         let bonds = now.iter();
-        bonds
-            .map(|(peer, bond)| (*peer, bond.is_legacy()))
-            .collect()
+        bonds.map(|(peer, bond)| (*peer, bond.revision())).collect()
     }
 
     #[cfg(test)]
-    pub(crate) fn pretend_legacy(&self, is_legacy: bool) {
+    pub(crate) fn pretend_revision(&self, revision: u8) {
         for bond in self.now().values() {
-            bond.set_legacy(is_legacy);
+            bond.set_revision(revision);
         }
     }
 

@@ -1,8 +1,9 @@
-//! [`Carrier`]: lets a collection rewrite the commands that one fork sends to another in a merge.
+//! [`Carrier`]: what a group needs from a collection for merges, upgrades and comparing replicas.
 
 use {
     bytes::Bytes,
     core::any::Any,
+    mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Entry, Term},
 };
 
@@ -44,12 +45,19 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// Returns whether the state is a free lock or an empty queue, whose loss needs no warning.
     fn is_idle(&self) -> bool;
 
-    /// Returns whether older mosaik versions apply the commands of `term` as this version does.
+    /// Returns whether peers of protocol revision 0 apply the commands of `term` as this node does.
     fn is_portable_term(&self, term: Term) -> bool;
 
-    /// Returns whether the state is one that older mosaik versions can neither reach nor continue.
-    fn is_upgraded(&self) -> bool;
+    /// Returns the protocol revision that a peer needs to reach and continue the state.
+    fn revision(&self) -> u8;
 
-    /// Returns whether older mosaik versions apply `command` as this version does.
-    fn is_portable(&self, command: &[u8]) -> bool;
+    /// Returns whether a peer of protocol revision `revision` applies `command` as this node does.
+    fn is_portable(&self, command: &[u8], revision: u8) -> bool;
+
+    /// Returns about how many separate parts a digest of the state has to hash.
+    fn parts(&self) -> u64;
+
+    /// Takes a cheap copy of the state. The returned function blocks, and returns the copy's digest
+    /// and the number of bytes that it hashed.
+    fn digest_later(&self) -> Box<dyn FnOnce() -> (Digest, u64) + Send>;
 }

@@ -128,8 +128,8 @@ pub enum Event {
         /// A description of the violation.
         what: String,
     },
-    /// A peer's state differs from this member's after both applied the command at `index`, so
-    /// the state machine is not deterministic. Reported only if
+    /// A peer's state differs from this member's after both applied the command at `index`.
+    /// Collections always compare their states, and other groups do if
     /// [`ConsensusConfig::digest_interval`] is set.
     ///
     /// [`ConsensusConfig::digest_interval`]: super::ConsensusConfig::digest_interval

@@ -38,7 +38,7 @@ async fn tokens_of_an_erased_lock_keep_growing_when_the_clock_is_behind() {
     let (network, directory) = (network_id(), TempDir::new("data"));
     on_disk(network, directory.path(), None).await.close().await;
     // Store a minimum fencing token far above any that the current wall-clock time would produce.
-    let mut latest = 1u64 << 55;
+    let mut latest = 3u64 << 61;
     std::fs::write(directory.file("token-floor"), latest.to_string()).expect("it is written");
     for _ in 0..2 {
         let node = on_disk(network, directory.path(), None).await;

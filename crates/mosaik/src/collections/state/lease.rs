@@ -7,6 +7,7 @@ use {
         leases::Name,
         timers::{Timer, Timers},
     },
+    crate::util::inspection::report::{GroupReport, LocksReport},
     serde::{Deserialize, Serialize},
 };
 
@@ -139,6 +140,11 @@ impl State for Lease {
 
     fn add(&mut self, item: Item) -> bool {
         self.held.replace(item).is_none()
+    }
+
+    fn describe(&self, report: &mut GroupReport, _: impl Fn(u64) -> u64) {
+        let holders = self.held.iter().map(Item::value);
+        report.locks = Some(LocksReport::of(self.len(), holders));
     }
 
     fn timers(&self) -> Option<&Timers> {

@@ -5,6 +5,7 @@ use {
         Cx, Item, ItemChange, Lease, LeaseOperation, Notes, State, Timer, Timers, Turn, Waiters,
         lease::{ATTEMPT_ID_BYTES, HOLDER_ID_BYTES},
     },
+    crate::util::inspection::report::{GroupReport, LocksReport},
     imbl::OrdMap,
 };
 
@@ -109,6 +110,11 @@ impl State for Leases {
     fn add(&mut self, item: Item) -> bool {
         let name = Name::try_from(item.key());
         name.is_ok_and(|name| self.held.insert(name, item).is_none())
+    }
+
+    fn describe(&self, report: &mut GroupReport, _: impl Fn(u64) -> u64) {
+        let holders = self.held.keys().filter_map(|name| self.holder(name));
+        report.locks = Some(LocksReport::of(self.len(), holders));
     }
 
     fn timers(&self) -> Option<&Timers> {

@@ -28,7 +28,10 @@ mod timed_tests;
 pub(crate) mod timers;
 pub(crate) mod waiters;
 
-use serde::{Deserialize, Serialize};
+use {
+    crate::util::inspection::report::GroupReport,
+    serde::{Deserialize, Serialize},
+};
 pub(crate) use {
     fences::{Fence, Fences},
     history::{History, ItemChange, Notes, Step},
@@ -86,6 +89,9 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
 
     /// Restores the next item of a snapshot. Returns `false` if it is invalid.
     fn add(&mut self, item: Item) -> bool;
+
+    /// Adds jobs or lock holders to a report. `age_ms` returns the age of the command at an index.
+    fn describe(&self, _report: &mut GroupReport, _age_ms: impl Fn(u64) -> u64) {}
 
     /// Returns the timers, if this kind supports expiry.
     fn timers(&self) -> Option<&Timers> {

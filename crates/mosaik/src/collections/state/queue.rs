@@ -21,6 +21,7 @@ use {
         table::{KeyHasher, Table, Tabled},
         timers::{Timer, Timers},
     },
+    crate::util::inspection::report::{GroupReport, QueueReport},
     claims::Progress,
     core::ops::Bound,
     eviction::Evictions,
@@ -393,6 +394,25 @@ impl<P: OrderedKey> State for Queue<P> {
             self.put(item, &mut Notes::default());
         }
         is_entry
+    }
+
+    fn describe(&self, report: &mut GroupReport, age_ms: impl Fn(u64) -> u64) {
+        /// How many jobs at each end of the order are searched for the oldest. Old jobs are either
+        /// next in line, or passed over for their priority.
+        const SEARCHED: usize = 4_096;
+        let rest = self.order.len().saturating_sub(SEARCHED).min(SEARCHED);
+        let ends = self
+            .order
+            .iter()
+            .take(SEARCHED)
+            .chain(self.order.iter().rev().take(rest));
+        let live = ends.filter(|(_, item)| !self.dead.contains(item.key()));
+        report.queue = Some(QueueReport {
+            depth: self.len().saturating_sub(self.dead.len()) as u64,
+            claimed: self.claims.len() as u64,
+            dead_letters: self.dead.len() as u64,
+            oldest_ms: live.map(|((_, (index, _)), _)| *index).min().map(age_ms),
+        });
     }
 
     fn timers(&self) -> Option<&Timers> {

@@ -20,6 +20,12 @@ const FORMAT: u8 = 1;
 /// The format of an [upgraded](State::is_upgraded) state, which older versions of mosaik must
 /// refuse. It is `FORMAT`, followed by the state's records and an empty part.
 const UPGRADED_FORMAT: u8 = 2;
+/// The format of a state with salted tokens: the salt, followed by one of the other formats.
+const SALTED_FORMAT: u8 = 3;
+/// The protocol revision that an [upgraded](State::is_upgraded) state needs.
+pub(crate) const UPGRADED_REVISION: u8 = 1;
+/// The protocol revision that [`Command::Salt`] needs.
+pub(crate) const SALTED_REVISION: u8 = 2;
 /// Maximum size of a snapshot's header or of one item. No command can write a larger item.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
@@ -55,6 +61,8 @@ pub(crate) enum Command<'a, O> {
     Displaced(Fingerprint, O),
     /// Makes future fencing tokens exceed the given value, after a merge or on recreating a lock.
     RaiseTokens(u64),
+    /// Makes future fencing tokens depend on this number, which differs between the sides of a fork.
+    Salt(u64),
 }
 
 /// Optional header fields that directly follow [`Head`]. Older mosaik versions ignore them.
@@ -161,6 +169,12 @@ impl<S: State> Content<S> {
                 }
                 true
             }
+            Ok(Command::Salt(salt)) => {
+                if let Some(timers) = self.state.timers_mut() {
+                    timers.salt_tokens(salt, cx.index);
+                }
+                true
+            }
             Ok(Command::Displaced(..)) | Err(_) => false,
         };
         if let Some(before) = before {
@@ -183,6 +197,19 @@ impl<S: State> Content<S> {
         is_past.then(|| self.refused.had_effect(index)).flatten()
     }
 
+    pub(crate) fn salt(&self) -> Option<u64> {
+        self.state.timers()?.salt
+    }
+
+    /// Returns the protocol revision that a member needs to hold this content.
+    pub(crate) fn revision(&self) -> u8 {
+        match self.salt() {
+            Some(_) => SALTED_REVISION,
+            None if self.state.is_upgraded() => UPGRADED_REVISION,
+            None => 0,
+        }
+    }
+
     fn head(&self) -> io::Result<Vec<u8>> {
         let timers = self.state.timers();
         let head = Head {
@@ -201,6 +228,10 @@ impl<S: State> Content<S> {
         fn part(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
             out.write_all(&(bytes.len() as u32).to_le_bytes())?;
             out.write_all(bytes)
+        }
+        if let Some(salt) = self.salt() {
+            out.write_all(&[SALTED_FORMAT])?;
+            out.write_all(&salt.to_le_bytes())?;
         }
         let is_upgraded = self.state.is_upgraded();
         out.write_all(&[if is_upgraded { UPGRADED_FORMAT } else { FORMAT }])?;
@@ -228,9 +259,15 @@ impl<S: State> Content<S> {
     }
 
     /// Reads what [`Content::save`] wrote. `empty` is a state without items.
-    pub(crate) fn restore(empty: S, from: &mut dyn Read) -> io::Result<Self> {
+    pub(crate) fn restore(mut empty: S, from: &mut dyn Read) -> io::Result<Self> {
         let mut format = [0];
         from.read_exact(&mut format)?;
+        if let ([SALTED_FORMAT], Some(timers)) = (format, empty.timers_mut()) {
+            let mut salt = [0; 8];
+            from.read_exact(&mut salt)?;
+            timers.salt = Some(u64::from_le_bytes(salt));
+            from.read_exact(&mut format)?;
+        }
         if !matches!(format, [FORMAT | UPGRADED_FORMAT]) {
             return Err(damaged("the state was saved by a later version"));
         }
@@ -304,10 +341,18 @@ impl<S: State> Content<S> {
 
     /// Returns a digest that is equal on all members that have applied the same commands.
     pub(crate) fn digest(&self) -> io::Result<Digest> {
+        self.sized_digest().map(|(digest, _)| digest)
+    }
+
+    /// Returns the digest and the number of bytes that it covers.
+    pub(crate) fn sized_digest(&self) -> io::Result<(Digest, u64)> {
+        let head = self.head()?;
+        let mut bytes = head.len();
         // Add up the items' hashes, so that the result does not depend on the iteration order,
         // which varies between replicas of an unordered collection.
         let mut sum = [0u64; 4];
         for (nth, item) in (0u64..).zip(self.state.items()) {
+            bytes += item.bytes().len();
             let mut digest = Digest::hash(item.bytes());
             if S::IS_ORDERED {
                 digest = digest.derive(nth.to_le_bytes());
@@ -319,11 +364,13 @@ impl<S: State> Content<S> {
         let sum: Vec<u8> = sum.iter().flat_map(|part| part.to_le_bytes()).collect();
         let timers = self.state.timers().into_iter().flat_map(Timers::saved);
         let end = self.state.is_upgraded().then(Vec::new);
-        let parts = timers.chain(self.state.records()).chain(end);
-        let head = parts.fold(Digest::hash(&self.head()?), |digest, part| {
+        let salt = self.salt().map(|salt| salt.to_le_bytes().to_vec());
+        let parts = timers.chain(self.state.records()).chain(end).chain(salt);
+        let head = parts.fold(Digest::hash(&head), |digest, part| {
+            bytes += part.len();
             digest.derive(part)
         });
-        Ok(head.derive(sum))
+        Ok((head.derive(sum), bytes as u64))
     }
 }
 

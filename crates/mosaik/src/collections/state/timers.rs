@@ -27,10 +27,27 @@ const MAX_EXPIRED_PER_COMMAND: usize = 1_000;
 const MIN_TICK_INTERVAL_MS: u64 = 50;
 /// A fencing token is `Clock::begun`, initially the collection's creation time in
 /// milliseconds, times this factor, plus the log index that granted the lease.
-pub(crate) const TOKENS_PER_MS: u64 = 1 << 10;
+const TOKENS_PER_MS: u64 = 1 << 10;
+/// A *salted* token is a plain one times this factor, plus a remainder that depends on the side of
+/// a fork (ADR 27). It fits an `i64` until the year 2109.
+const SALTS: u64 = 1 << 11;
+/// The clock yields plain tokens below this value, and salted ones above it.
+const MIN_SALTED: u64 = 1 << 53;
+/// Salting adds less than this to `Clock::begun`. A recovery that loses the command skips further.
+const MAX_SALT_SKIP_MS: u64 = EPOCH_SKIP_MS / 2;
 /// Each recovery of the group adds at least this many milliseconds to `Clock::begun`, so
 /// that fencing tokens jump ahead even if the new leader's clock is behind.
 const EPOCH_SKIP_MS: u64 = 1 << 10;
+
+/// Returns the distance between the tokens of consecutive commands around `token`.
+pub(crate) const fn token_step(token: u64) -> u64 {
+    if token < MIN_SALTED { 1 } else { SALTS }
+}
+
+/// Returns the time, in milliseconds since the Unix epoch, at which new collections reach `token`.
+pub(crate) const fn token_time(token: u64) -> u64 {
+    token / token_step(token) / TOKENS_PER_MS
+}
 
 /// Returns how long a timer set to `time` is sure to last in real time, even if the leader's clock
 /// jumps forward once.
@@ -103,6 +120,8 @@ pub(crate) struct Timers {
     /// The period since the group's last recovery. `None` if the group was never recovered, or if
     /// the collection has no leases.
     pub(super) epoch: Option<Epoch>,
+    /// The random number of the side that issues tokens, or `None` while tokens are plain.
+    pub(crate) salt: Option<u64>,
     by_key: OrdMap<Arc<[u8]>, Timer>,
     due: OrdSet<(u64, Arc<[u8]>)>,
 }
@@ -163,11 +182,35 @@ impl Timers {
     /// creation time, so they keep increasing if the collection is recreated.
     pub(crate) const fn token(&self, given: u64) -> u64 {
         let begun = self.clock.begun.saturating_mul(TOKENS_PER_MS);
-        begun.saturating_add(given)
+        let plain = begun.saturating_add(given);
+        match self.salt {
+            Some(salt) => plain.saturating_mul(SALTS) | (salt % SALTS),
+            None => plain,
+        }
     }
 
     pub(super) fn raise_tokens(&mut self, token: u64) {
-        self.clock.begun = self.clock.begun.max(token / TOKENS_PER_MS + 1);
+        let step = if self.salt.is_some() { SALTS } else { 1 };
+        self.clock.begun = self.clock.begun.max(token / step / TOKENS_PER_MS + 1);
+    }
+
+    /// Returns by how many milliseconds tokens can skip without overtaking the leader's clock, and
+    /// with it the tokens that the collection would issue if it were created again.
+    pub(crate) const fn slack_ms(&self) -> u64 {
+        self.clock.seen.saturating_sub(self.clock.begun)
+    }
+
+    /// Makes future tokens differ from those of sides with another salt.
+    pub(super) fn salt_tokens(&mut self, salt: u64, index: u64) {
+        let latest = self.token(index);
+        match self.salt.replace(salt) {
+            Some(before) if before == salt => return,
+            // Plain tokens that were raised above salted ones must not be multiplied again.
+            None if latest >= MIN_SALTED => self.clock.begun = token_time(latest) + 1,
+            _ => {}
+        }
+        let skip = salt / SALTS % self.slack_ms().clamp(1, MAX_SALT_SKIP_MS);
+        self.clock.begun = self.clock.begun.saturating_add(skip);
     }
 
     /// Returns whether the group was recovered, starting a new `Epoch`, between the latest command
@@ -385,6 +428,63 @@ mod tests {
             timers.pass(at(term, leaders_clock + 100));
         }
         assert_eq!(timers.left(b"key"), Some(700));
+    }
+
+    proptest::proptest! {
+        // Guarantees: G8
+        #[test]
+        fn tokens_grow_through_salting_merges_and_recoveries(
+            steps in proptest::collection::vec((0..5u8, 0..u64::MAX, 0..900u64), 0..12),
+        ) {
+            let (mut time, mut term) = (500_000 * HOUR, Term(1));
+            let (mut timers, mut latest) = (begun(time), 0);
+            for ((step, salt, pause), index) in steps.into_iter().zip(2..) {
+                time += pause;
+                timers.pass_epoch(at(term.0, time));
+                timers.pass(at(term.0, time));
+                match step {
+                    0 => timers.salt_tokens(salt, index),
+                    1 => term = term.next_epoch(),
+                    2 | 3 => {
+                        let mut other = begun(time);
+                        other.salt = (step == 2).then_some(salt);
+                        timers.raise_tokens(other.token(9));
+                        latest = other.token(9).max(latest);
+                    }
+                    _ => {}
+                }
+                assert!((latest + 1..1 << 63).contains(&timers.token(index)));
+                latest = timers.token(index);
+            }
+        }
+
+        // Guarantees: G8
+        #[test]
+        fn salted_tokens_stay_behind_the_clock_and_ordered_as_floats(salt: u64, age in 1..900u64) {
+            let time = 500_000 * HOUR;
+            let (mut first, mut second) = (begun(time), begun(time + age));
+            first.pass(at(1, time + age));
+            first.salt_tokens(salt, 2);
+            second.salt_tokens(0, 1);
+            assert!(first.token(1_000) < second.token(2));
+            assert!((first.token(3) as f64) < first.token(4) as f64);
+        }
+    }
+
+    // Guarantees: G8
+    #[test]
+    fn sides_founded_in_the_same_millisecond_issue_different_tokens() {
+        let mut issued = std::collections::HashSet::new();
+        for salt in 0..32 * SALTS {
+            let mut side = begun(HOUR);
+            side.pass(at(1, HOUR + 32));
+            side.salt_tokens(salt, 2);
+            assert!(
+                [3, 4, 1_000]
+                    .iter()
+                    .all(|index| issued.insert(side.token(*index)))
+            );
+        }
     }
 
     #[test]

@@ -415,7 +415,7 @@ impl Member {
         };
         let state = BondState::new(id, cell, control);
         state.set_may_write(rights.may_write());
-        state.set_legacy(lane.is_legacy());
+        state.set_revision(lane.revision());
         self.shared.bonds.insert(peer, Arc::clone(&state));
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;

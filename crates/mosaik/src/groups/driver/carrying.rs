@@ -10,6 +10,7 @@ use {
     super::{io::Io, member::Member},
     crate::groups::{
         carrier::{Carrier, Handover},
+        lanes::REVISION,
         store::{self, Store},
     },
     crate::util::PeerId,
@@ -62,17 +63,21 @@ impl Member {
                 }
                 true
             }
-            Body::Append { entries, .. } if self.runs_legacy(&message.to.peer) => {
+            Body::Append { entries, .. } | Body::Copy { entries, .. } => {
                 self.may_replicate(message.to.peer, entries)
             }
             // An older leader would commit commands that it does not apply itself.
-            Body::Forward(batch) if self.runs_legacy(&message.to.peer) => {
-                self.machine.carrier().is_none_or(|carrier| {
-                    !carrier.is_upgraded()
-                        && batch.commands.iter().all(|it| carrier.is_portable(it))
-                })
+            Body::Forward(batch) => {
+                self.older(&message.to.peer)
+                    .is_none_or(|(revision, carrier)| {
+                        revision >= carrier.revision()
+                            && batch
+                                .commands
+                                .iter()
+                                .all(|it| carrier.is_portable(it, revision))
+                    })
             }
-            Body::Snapshot(_) if self.is_left_behind(&message.to.peer) => {
+            Body::Snapshot(_) | Body::CopySnapshot(_) if self.is_left_behind(&message.to.peer) => {
                 self.withhold(message.to.peer);
                 false
             }
@@ -82,12 +87,22 @@ impl Member {
 
     /// Returns whether `peer` is too old for the collection's state, and must not catch up.
     pub(super) fn is_left_behind(&self, peer: &PeerKey) -> bool {
-        self.runs_legacy(peer) && self.machine.carrier().is_some_and(|it| it.is_upgraded())
+        self.older(peer)
+            .is_some_and(|(revision, carrier)| revision < carrier.revision())
+    }
+
+    /// If this is a collection and `peer` reads an older protocol revision, returns that revision.
+    fn older(&self, peer: &PeerKey) -> Option<(u8, Arc<dyn Carrier>)> {
+        let revision = self.revision_of(peer).filter(|it| *it < REVISION)?;
+        Some((revision, self.machine.carrier()?))
+    }
+
+    fn revision_of(&self, peer: &PeerKey) -> Option<u8> {
+        Some(self.bonds.get(peer)?.up.as_ref()?.state.revision())
     }
 
     fn runs_legacy(&self, peer: &PeerKey) -> bool {
-        let up = self.bonds.get(peer).and_then(|bond| bond.up.as_ref());
-        up.is_some_and(|up| up.state.is_legacy())
+        self.revision_of(peer) == Some(0)
     }
 
     /// Rewrites a batch's commands for the winning side of a merge. The work runs in the
@@ -178,17 +193,19 @@ impl Member {
         }
     }
 
-    /// Returns whether a peer with an older mosaik version would apply `entries` identically. If
-    /// not, they are withheld, so that the peer falls behind instead of diverging.
+    /// Returns whether the peer would apply `entries` identically. If not, they are withheld, so
+    /// that the peer falls behind instead of diverging.
     fn may_replicate(&mut self, peer: PeerKey, entries: &[Entry]) -> bool {
-        let Some(carrier) = self.machine.carrier() else {
+        let Some((revision, carrier)) = self.older(&peer) else {
             return true;
         };
         let is_portable = entries.iter().all(|entry| {
-            !carrier.is_upgraded()
-                && carrier.is_portable_term(entry.term)
+            revision >= carrier.revision()
+                && (revision > 0 || carrier.is_portable_term(entry.term))
                 && match entry.decode() {
-                    Ok(EntryBody::Commands(all)) => all.iter().all(|one| carrier.is_portable(&one)),
+                    Ok(EntryBody::Commands(all)) => {
+                        all.iter().all(|one| carrier.is_portable(&one, revision))
+                    }
                     _ => true,
                 }
         });
@@ -218,7 +235,7 @@ impl Member {
             .carrying
             .withheld
             .iter()
-            .filter(|peer| self.runs_legacy(peer));
+            .filter(|peer| self.runs_legacy(peer) || self.is_left_behind(peer));
         peers
             .filter_map(|peer| PeerId::from_bytes(&peer.0).ok())
             .collect()

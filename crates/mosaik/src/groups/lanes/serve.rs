@@ -15,8 +15,9 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// The revision of the group protocol that this node reads.
-const REVISION: u8 = 1;
+/// The revision of the group protocol that this node reads. Revision 1 added recovery, merging by
+/// effect and upgraded queues. Revision 2 added salted fencing tokens and background digests.
+pub(crate) const REVISION: u8 = 2;
 /// Sent as the resource id in a stream's header to ask which protocol revision the peer supports.
 /// Older mosaik versions ignore the request and send an empty reply.
 const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);
@@ -74,7 +75,7 @@ pub(crate) async fn open(
     // writer task, because writing it would hold up the driver.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
     let (mut sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
-    sender.set_legacy(opened.reply.is_empty());
+    sender.set_revision(opened.reply.first().copied().unwrap_or(0));
     Ok(OpenedLane {
         sender,
         writer,

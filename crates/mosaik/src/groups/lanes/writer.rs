@@ -150,7 +150,7 @@ impl Flushes {
 #[derive(Debug)]
 pub(crate) struct LaneSender {
     shared: Arc<Shared>,
-    is_legacy: bool,
+    revision: u8,
 }
 
 impl LaneSender {
@@ -168,7 +168,7 @@ impl LaneSender {
         (
             Self {
                 shared,
-                is_legacy: false,
+                revision: 0,
             },
             writer,
         )
@@ -177,11 +177,16 @@ impl LaneSender {
     /// Returns whether the peer runs a mosaik version that is too old to accept the messages
     /// for recovering from a lost majority.
     pub(crate) const fn is_legacy(&self) -> bool {
-        self.is_legacy
+        self.revision == 0
     }
 
-    pub(super) const fn set_legacy(&mut self, is_legacy: bool) {
-        self.is_legacy = is_legacy;
+    /// Returns the revision of the group protocol that the peer reads.
+    pub(crate) const fn revision(&self) -> u8 {
+        self.revision
+    }
+
+    pub(super) const fn set_revision(&mut self, revision: u8) {
+        self.revision = revision;
     }
 
     /// Queues a frame.

@@ -111,9 +111,6 @@ impl<M: StateMachine> Replica<M> {
     /// sync session, because the snapshot that it fetches belongs to the old lineage.
     pub(in crate::groups) fn continue_lineage(&mut self, lineage: Digest) -> Result<(), Halted> {
         self.parts.lineage = Some(lineage);
-        if let Some(digests) = &mut self.digests {
-            digests.start_over(Some(lineage));
-        }
         if self.is_torn() {
             let why = "the group continued from this member's log while it was installing a \
                        snapshot; restart this node";
@@ -127,9 +124,6 @@ impl<M: StateMachine> Replica<M> {
     /// Switches lineage, and resets the state if a sync session left it partially updated.
     pub(in crate::groups) fn change_lineage(&mut self, lineage: Digest) -> Result<(), Halted> {
         self.parts.lineage = Some(lineage);
-        if let Some(digests) = &mut self.digests {
-            digests.start_over(Some(lineage));
-        }
         if self.is_partial {
             self.start_over()
         } else {
@@ -182,6 +176,7 @@ impl<M: StateMachine> Replica<M> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Result<Option<CaughtUp>, Halted> {
+        self.poll_audit(cx);
         let is_torn = self.is_torn();
         let Self {
             parts,

@@ -1,149 +1,225 @@
-//! [`Digests`]: members compare state digests to detect a non-deterministic machine.
+//! [`Digests`]: members compare hashes of their states to detect that they have diverged.
 //!
-//! A mismatch is only reported, because there is no way to know which member is right.
+//! A collection is hashed when its [`Audit`] says so, and any machine at its `digest_interval`. A
+//! difference is reported, but not repaired.
 
 use {
     super::{
         super::{
-            error::Halted, event::Event, index::Index, machine::StateMachine, sync::SyncContext,
+            carrier::Carrier, config::GroupConfig, context::Committed, error::Halted, event::Event,
+            index::Index, machine::StateMachine, sync::SyncContext,
         },
-        Replica, guarded,
-        parts::{Kind, Parts},
+        Replica,
+        audit::Audit,
+        divergence::Divergence,
+        guarded,
+        parts::Kind,
     },
     crate::{primitives::encoding::deserialize, util::PeerId},
-    core::num::NonZero,
+    core::{num::NonZero, task::Context},
     mosaik_primitives::{Digest, codec},
     serde::{Deserialize, Serialize},
-    std::collections::BTreeMap,
+    std::{
+        collections::{BTreeMap, VecDeque},
+        sync::Arc,
+    },
 };
 
-/// Number of local digests retained for comparison with lagging members.
+/// Number of digests that are retained of each member, for comparison with members that lag.
 const MAX_DIGESTS: usize = 64;
+/// The protocol revision from which peers hash collections in the background.
+const AUDIT_REVISION: u8 = 2;
 
-/// A hash of a member's state after it applied a particular command.
+/// Identifies the command after which a state was hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Statement {
-    lineage: Digest,
-    index: Index,
-    digest: Digest,
+pub(super) struct Checkpoint {
+    /// The lineage. An audit mixes in the command's term and time, so that it does not mistake a
+    /// conflicting log, which consensus reports and replaces, for a wrong state.
+    history: Digest,
+    pub(super) index: Index,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Statement {
+    pub(super) at: Checkpoint,
+    pub(super) digest: Digest,
+}
+
+#[derive(Default)]
+struct Recent(VecDeque<Statement>);
+
+impl Recent {
+    fn add(&mut self, statement: Statement) {
+        if self.0.len() == MAX_DIGESTS {
+            self.0.pop_front();
+        }
+        self.0.push_back(statement);
+    }
+
+    fn find(&self, at: Checkpoint) -> Option<Statement> {
+        self.0.iter().rfind(|it| it.at == at).copied()
+    }
+}
+
 pub(super) struct Digests {
-    every: NonZero<u64>,
-    lineage: Option<Digest>,
-    own: BTreeMap<Index, Statement>,
-    /// The latest digest from each peer that has applied more commands than this node. It is
-    /// compared once this node has applied the same commands.
-    ahead: BTreeMap<PeerId, Statement>,
+    every: Option<NonZero<u64>>,
+    audit: Option<Audit>,
+    own: Recent,
+    /// The peers' digests that wait for this member's.
+    ahead: BTreeMap<PeerId, Recent>,
+    divergence: Divergence,
 }
 
 impl Digests {
-    pub(super) const fn new(every: NonZero<u64>) -> Self {
+    pub(super) fn new(config: &GroupConfig) -> Self {
         Self {
-            every,
-            lineage: None,
-            own: BTreeMap::new(),
+            every: config.consensus().digest_interval,
+            audit: None,
+            own: Recent::default(),
             ahead: BTreeMap::new(),
+            divergence: Divergence::new(config.subject()),
         }
-    }
-
-    /// Returns the number of commands until the next comparison.
-    pub(super) fn until_next(&self, applied: Index) -> usize {
-        let left = self.every.get() - applied.as_u64() % self.every;
-        usize::try_from(left).unwrap_or(usize::MAX)
-    }
-
-    /// Discards all digests after a reset.
-    pub(super) fn start_over(&mut self, lineage: Option<Digest>) {
-        self.lineage = lineage.or(self.lineage);
-        self.own.clear();
-        self.ahead.clear();
     }
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// At fixed command intervals, broadcasts a hash of the state and compares it with the peers'.
-    pub(super) fn broadcast_digest(&mut self) -> Result<(), Halted> {
-        let index = self.committed().index();
-        let Self { parts, digests, .. } = self;
-        let Some(digests) = digests else {
-            return Ok(());
-        };
-        if index.is_zero() || digests.until_next(index) as u64 != digests.every.get() {
-            return Ok(());
+    /// Compares the state in the background, if it is a collection's.
+    pub(in crate::groups) fn with_audit(mut self, carrier: Option<Arc<dyn Carrier>>) -> Self {
+        self.digests.audit = carrier.map(Audit::new);
+        self
+    }
+
+    /// Applies commands, and hashes the state at the checkpoints among them.
+    pub(super) fn run_and_compare(
+        &mut self,
+        mut commands: Vec<Committed<M::Command>>,
+    ) -> Result<(), Halted> {
+        if let Some(audit) = &mut self.digests.audit
+            && let Some(position) = audit.next(&commands, || self.parts.bonds().len())
+        {
+            let rest = commands.split_off(position + 1);
+            let Committed { term, time, .. } = commands[position];
+            self.run_in_intervals(core::mem::replace(&mut commands, rest))?;
+            if let Some(mut at) = self.checkpoint()
+                && !self.peers_from(AUDIT_REVISION).is_empty()
+                && let Some(audit) = &mut self.digests.audit
+            {
+                let command = [term.as_u64(), time.0].map(u64::to_le_bytes);
+                at.history = at.history.derive(command.as_flattened());
+                audit.start(at);
+            }
+            self.review_peers();
         }
-        let shown = parts.outlet.shared.status.lock().lineage;
-        let machine = &parts.machine;
-        let digest = guarded("state machine", || machine.digest())?;
-        let (Some(lineage), Some(digest)) = (digests.lineage.or(shown), digest) else {
-            return Ok(());
-        };
-        let statement = Statement {
-            lineage,
-            index,
-            digest,
-        };
-        digests.own.insert(index, statement);
-        if digests.own.len() > MAX_DIGESTS {
-            digests.own.pop_first();
+        self.run_in_intervals(commands)
+    }
+
+    fn run_in_intervals(&mut self, mut commands: Vec<Committed<M::Command>>) -> Result<(), Halted> {
+        while let Some(every) = self.digests.every {
+            let until_next = every.get() - self.committed().index().as_u64() % every;
+            if (commands.len() as u64) < until_next {
+                break;
+            }
+            let rest = commands.split_off(until_next as usize);
+            self.run_all(core::mem::replace(&mut commands, rest))?;
+            let digest = guarded("state machine", || self.parts.machine.digest())?;
+            if let (Some(at), Some(digest)) = (self.checkpoint(), digest) {
+                self.broadcast(Statement { at, digest }, 0);
+                self.review_peers();
+            }
         }
-        let payload = codec::try_serialize(&statement).expect("a statement always encodes");
-        for peer in parts.bonds().all_peers() {
-            parts.send(peer, Kind::Digest, &payload);
+        self.run_all(commands)
+    }
+
+    fn checkpoint(&self) -> Option<Checkpoint> {
+        Some(Checkpoint {
+            history: self.parts.lineage()?,
+            index: self.committed().index(),
+        })
+    }
+
+    /// Returns the connected peers that read at least this protocol revision.
+    fn peers_from(&self, revision: u8) -> Vec<PeerId> {
+        let peers = self.parts.bonds().revisions().into_iter();
+        peers
+            .filter_map(|(peer, theirs)| (theirs >= revision).then_some(peer))
+            .collect()
+    }
+
+    pub(super) fn poll_audit(&mut self, cx: &mut Context<'_>) {
+        if let Some(own) = self.digests.audit.as_mut().and_then(|it| it.poll(cx)) {
+            self.broadcast(own, AUDIT_REVISION);
         }
-        let reached = digests
-            .ahead
-            .extract_if(.., |_, payload| payload.index <= index);
-        for (peer, payload) in reached.collect::<Vec<_>>() {
-            compare(parts, digests, peer, &payload);
+    }
+
+    /// Sends this member's digest to the peers, and compares it with those that they have sent.
+    fn broadcast(&mut self, own: Statement, revision: u8) {
+        self.digests.own.add(own);
+        let payload = codec::try_serialize(&own).expect("a statement always encodes");
+        for peer in self.peers_from(revision) {
+            self.parts.send(peer, Kind::Digest, &payload);
+            if let Some(ahead) = self.digests.ahead.get_mut(&peer)
+                && let Some(theirs) = ahead.find(own.at)
+            {
+                ahead.0.retain(|it| it.at.index > own.at.index);
+                self.compare(peer, own, theirs);
+            }
         }
-        Ok(())
+        self.digests.divergence.report(&self.parts.outlet);
     }
 
     /// Handles a peer's digest. Returns `false` if it is malformed.
     pub(super) fn on_digest(&mut self, peer: PeerId, payload: &[u8]) -> bool {
-        let Ok(payload) = deserialize::<Statement>(payload) else {
+        let Ok(theirs) = deserialize::<Statement>(payload) else {
             return false;
         };
-        let applied = self.committed().index();
-        let Self { parts, digests, .. } = self;
-        // Ignore the digest if comparison is disabled or the peer is not a writer.
-        let Some(digests) = digests.as_mut().filter(|_| parts.bonds().is_writer(&peer)) else {
+        // A peer without a writer's ticket must not be able to raise an alarm on other nodes.
+        if !self.parts.bonds().is_writer(&peer) {
             return true;
-        };
-        if payload.index > applied {
-            let bonds = parts.bonds();
-            digests.ahead.retain(|peer, _| bonds.contains_peer(peer));
-            digests.ahead.insert(peer, payload);
+        }
+        if !self.digests.ahead.contains_key(&peer) {
+            // This bounds the memory while peers come and go without any commit.
+            self.review_peers();
+        }
+        let ahead = self.digests.ahead.entry(peer).or_default();
+        if let Some(own) = self.digests.own.find(theirs.at) {
+            self.compare(peer, own, theirs);
+            self.digests.divergence.report(&self.parts.outlet);
         } else {
-            compare(parts, digests, peer, &payload);
+            ahead.add(theirs);
         }
         true
     }
-}
 
-/// Reports a peer whose digest differs from ours.
-fn compare<M: StateMachine>(
-    parts: &Parts<M>,
-    digests: &Digests,
-    peer: PeerId,
-    payload: &Statement,
-) {
-    let Some(own) = digests.own.get(&payload.index) else {
-        return;
-    };
-    if own.lineage != payload.lineage || own.digest == payload.digest {
-        return;
+    fn compare(&mut self, peer: PeerId, own: Statement, theirs: Statement) {
+        let differs = own.digest != theirs.digest;
+        let (divergence, outlet) = (&mut self.digests.divergence, &self.parts.outlet);
+        divergence.note(peer, theirs, differs);
+        if differs {
+            // The status must show the difference before the event does.
+            divergence.report(outlet);
+            outlet.shared.metrics.divergences.increment(1);
+            outlet.shared.notify(Event::Diverged {
+                peer,
+                index: own.at.index,
+            });
+        }
     }
-    let shared = &parts.outlet.shared;
-    tracing::error!(
-        peer = %peer.fmt_short(), index = %payload.index,
-        "the states of two members differ: the state machine is not deterministic",
-    );
-    shared.metrics.divergences.increment(1);
-    shared.notify(Event::Diverged {
-        peer,
-        index: payload.index,
-    });
+
+    /// Forgets the peers that are no longer connected.
+    fn review_peers(&mut self) {
+        let (bonds, digests) = (self.parts.bonds(), &mut self.digests);
+        digests.ahead.retain(|peer, _| bonds.contains_peer(peer));
+        digests.divergence.retain(|peer| bonds.contains_peer(peer));
+        digests.divergence.report(&self.parts.outlet);
+    }
+
+    /// Forgets what is known about a state that is being discarded.
+    pub(super) fn forget_digests(&mut self) {
+        if let Some(audit) = &mut self.digests.audit {
+            audit.cancel();
+        }
+        self.digests.own = Recent::default();
+        self.digests.ahead.clear();
+        self.digests.divergence.clear(&self.parts.outlet);
+    }
 }

@@ -4,8 +4,10 @@
 //! halts the group on this node, or skips the command if the panic policy says so. The task that
 //! makes these calls, and its work queue, are in the `applier` module.
 
+mod audit;
 mod catching_up;
 mod digests;
+mod divergence;
 mod parts;
 mod saving;
 #[cfg(test)]
@@ -74,8 +76,8 @@ pub(super) struct Replica<M: StateMachine> {
     policy: PanicPolicy,
     durability: Durability,
     keeps_commands: bool,
-    /// State hashes that members compare to detect divergence. `None` if comparing is disabled.
-    digests: Option<Digests>,
+    /// State hashes that members compare to detect divergence.
+    digests: Digests,
     initial: Initial<M>,
     /// Whether the warning about skipping undecodable commands has been logged.
     skip_reported: bool,
@@ -111,7 +113,7 @@ impl<M: StateMachine> Replica<M> {
             policy: config.consensus().panic_policy,
             durability: config.durability(),
             keeps_commands: is_store_read::<M, S>(),
-            digests: config.consensus().digest_interval.map(Digests::new),
+            digests: Digests::new(config),
         }
     }
 
@@ -139,21 +141,12 @@ impl<M: StateMachine> Replica<M> {
     /// Applies entries and returns their size. Skips commands that a sync session has applied.
     pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<usize, Halted> {
         loop {
-            let (mut commands, end) = self.decode(entries)?;
+            let (commands, end) = self.decode(entries)?;
             if !commands.is_empty() || matches!(end, End::Unreadable { .. }) {
                 self.check_gapless(entries)?;
             }
             self.keep(&commands)?;
-            while let Some(digests) = &self.digests {
-                let until_next = digests.until_next(self.committed().index());
-                if commands.len() < until_next {
-                    break;
-                }
-                let rest = commands.split_off(until_next);
-                self.run_all(core::mem::replace(&mut commands, rest))?;
-                self.broadcast_digest()?;
-            }
-            self.run_all(commands)?;
+            self.run_and_compare(commands)?;
             match end {
                 End::Reached => break,
                 End::Before => {}
@@ -341,8 +334,10 @@ impl<M: StateMachine> Replica<M> {
         self.catching_up = None;
         self.is_partial = false;
         self.parts.touched = false;
-        if let Some(digests) = &mut self.digests {
-            digests.start_over(None);
+        self.forget_digests();
+        if LogReplaySync::<M>::is_used_by_machine() {
+            // The provider caches snapshots by lineage, and this member may rejoin the same one.
+            self.provider = self.sync.create_provider(&self.parts);
         }
         if self.committed().is_zero() && !was_torn {
             return Ok(());

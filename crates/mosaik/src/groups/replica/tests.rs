@@ -612,3 +612,36 @@ fn state_divergence_is_detected_without_false_alarms() {
     assert_eq!(notices([1, 1], 7), expected);
     assert_eq!(notices([1, 2], 7), nothing, "there is nothing to compare");
 }
+
+#[tokio::test]
+async fn a_snapshot_from_before_a_reset_is_not_served_in_the_same_lineage() {
+    use crate::groups::{NoOp, sync::Message};
+    type Request = Message<LogReplaySync<NoOp>>;
+
+    let mut node = node_of(
+        1,
+        NoOp,
+        InMemoryLogStore::<()>::default(),
+        ConsensusConfig::default(),
+    );
+    let serves = |node: &mut Node<NoOp>| {
+        let request = Request::StateRequest(Index::one()).encode().unwrap();
+        let request = [&[0][..], &request[..]].concat();
+        node.replica.receive(*entry_of(2).id(), &request).unwrap();
+        let mut answers = Vec::new();
+        node.inbox.take(&mut answers);
+        let Some(Command::Sync { message, .. }) = answers.pop() else {
+            panic!("no answer");
+        };
+        matches!(
+            Request::decode(&message[1..]),
+            Ok(Request::StateResponse { .. })
+        )
+    };
+    node.replica
+        .apply(&[committed(3, 1, 0, &[Bytes::new()])])
+        .unwrap();
+    assert!(serves(&mut node));
+    node.replica.start_over().unwrap();
+    assert!(!serves(&mut node));
+}

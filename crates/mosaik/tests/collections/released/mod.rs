@@ -6,8 +6,12 @@
 mod stored;
 
 use {
-    super::support::{on_disk, unpacked, within},
-    mosaik::Digest,
+    super::support::{on_disk, succeeds, unpacked, within},
+    core::time::Duration,
+    mosaik::{
+        Digest,
+        collections::{Lock, PriorityQueue},
+    },
     stored::{NETWORK, Stored},
 };
 
@@ -25,4 +29,38 @@ async fn stored_commands_of_a_released_version_keep_their_meaning() {
     assert_eq!(compacted, [false, true]);
     let found = within("a description", stored.describe()).await;
     assert_eq!(found, expected.lines().collect::<Vec<_>>());
+}
+
+/// The fixture was made by `fixtures/write-leases.sh`. Each unpacked copy recovers on its own.
+// Guarantees: G8
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_of_released_leases_issue_greater_tokens_that_differ() {
+    const LEASE: Duration = Duration::from_secs(1);
+    let next_token = async |kind: &str| {
+        let fixture = unpacked("leases-e3556a92.tgz");
+        let node = on_disk(Digest::from("leases"), &fixture.file(kind), None).await;
+        let (token, status) = if kind == "lock" {
+            let lock = Lock::new(&node, "it").with_lease(LEASE);
+            (
+                succeeds("the lock", lock.acquire()).await.token(),
+                lock.status(),
+            )
+        } else {
+            let jobs = PriorityQueue::<i64, String, String>::new(&node, "jobs");
+            (
+                succeeds("a job", jobs.claim_next(LEASE)).await.token(),
+                jobs.status(),
+            )
+        };
+        assert!(
+            status.term.as_u64() >= 1_000_000,
+            "the stored group was recovered"
+        );
+        let last = std::fs::read_to_string(fixture.file(format!("{kind}.token"))).expect("read");
+        assert!(token.number() / 2_048 > last.trim().parse().expect("a token"));
+        token.number()
+    };
+    let tokens = ["lock", "lock", "queue", "queue"].map(|kind| next_token(kind));
+    let tokens = futures::future::join_all(tokens).await;
+    assert!(tokens[0] != tokens[1] && tokens[2] != tokens[3]);
 }

@@ -13,7 +13,7 @@ use {
 /// metadata (trailer) that follows the operation.
 pub(crate) fn is_portable<S: State>(command: &[u8]) -> bool {
     match postcard::take_from_bytes::<Command<'_, S::Operation<'_>>>(command) {
-        Ok((Command::Guarded(..) | Command::RaiseTokens(_), _)) => false,
+        Ok((Command::Guarded(..) | Command::RaiseTokens(_) | Command::Salt(_), _)) => false,
         Ok((Command::Operate(_, operation) | Command::Fenced(_, _, operation), _))
             if S::Merge::upgrades(&operation) =>
         {
@@ -95,7 +95,8 @@ impl<S: State> Rewriter<S> {
                 | Command::Guarded(schema, operation),
                 trailer,
             )) => (schema, operation, Trailer::read(trailer)),
-            Ok((Command::RaiseTokens(_), _)) => return self.raise_tokens(past),
+            // The winning side keeps its own salt.
+            Ok((Command::RaiseTokens(_) | Command::Salt(_), _)) => return self.raise_tokens(past),
             Ok((Command::Declare(_) | Command::Tick | Command::Displaced(..), _)) | Err(_) => {
                 return command.to_vec();
             }

@@ -1,55 +1,15 @@
 //! Decides whether a queue may use the operations that older versions of mosaik cannot apply.
 
-use {
-    crate::{
-        collections::{
-            Error, OrderedKey,
-            replicated::Replicated,
-            state::{Queue, State},
-        },
-        groups::GroupMember,
-    },
-    core::time::Duration,
-    tokio::time::{Instant, timeout_at},
+use crate::collections::{
+    Error, OrderedKey,
+    replicated::Replicated,
+    state::{Queue, snapshot::UPGRADED_REVISION},
 };
-
-/// How long to wait for a member to connect and tell its version.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl<P: OrderedKey> Replicated<Queue<P>> {
     /// Succeeds if the queue is upgraded, or if an operation may upgrade it.
-    ///
-    /// A member that stays away is assumed to be up to date, so that a dead one does not hold the
-    /// queue back. If that is wrong, it receives no writes until it is upgraded.
     pub(in crate::collections) async fn check_upgrade(&self) -> Result<(), Error<()>> {
-        let is_upgraded = || self.store.read().state.is_upgraded();
-        if is_upgraded() {
-            return Ok(());
-        }
-        // The membership must be current.
-        self.refreshed().await?;
-        let (bonds, deadline) = (self.group.bonds(), Instant::now() + CONNECT_TIMEOUT);
-        while !is_upgraded() {
-            let peers = bonds.legacy_by_peer();
-            if let Some((peer, _)) = peers.iter().find(|(_, is_legacy)| **is_legacy) {
-                return Err(Error::OutdatedMember((), *peer));
-            }
-            let status = self.status();
-            let is_absent = |member: &&GroupMember| {
-                !peers.contains_key(&member.peer) && member.peer != self.group.local_id()
-            };
-            if !status.members.iter().any(|member| is_absent(&member)) {
-                break;
-            }
-            if timeout_at(deadline, bonds.changed()).await.is_err() {
-                // Without a majority of upgraded voters, nothing could be committed any more.
-                if 2 * status.voters().filter(is_absent).count() >= status.voters().count() {
-                    return Err(Error::Offline(()));
-                }
-                break;
-            }
-        }
-        Ok(())
+        self.check_revision(UPGRADED_REVISION).await
     }
 }
 
@@ -59,9 +19,13 @@ mod tests {
         super::*,
         crate::{
             Digest, Network,
-            collections::{PriorityQueue, state::QueueOperation},
+            collections::{
+                PriorityQueue,
+                state::{QueueOperation, State},
+            },
             network::Preset,
         },
+        core::time::Duration,
         serde::{Deserialize, Serialize},
     };
 
@@ -91,7 +55,7 @@ mod tests {
         let bonds = jobs.shared.group.bonds();
 
         // Beside an older member, unreadable and failing jobs are passed with old commands only.
-        bonds.pretend_legacy(true);
+        bonds.pretend_revision(0);
         jobs.extend((1..=3).map(|key| (1, key, Task::Mail))).await?;
         newer.insert(0, 0, NewTask::Fax).await?;
         let failing = jobs.claim(HOUR).await?.ok_or("no job")?;
@@ -108,14 +72,14 @@ mod tests {
         reader.when().reaches(version).await;
         assert!(!reader.shared.store.read().state.is_upgraded());
 
-        bonds.pretend_legacy(false);
+        bonds.pretend_revision(1);
         let job = jobs.claim(HOUR).await?.ok_or("no job")?;
         let version = job.dead_letter().await.map_err(|_| "no answer")?;
         reader.when().reaches(version).await;
         assert_eq!(reader.dead_letters().len(), 1);
 
         // A member that goes back to an older version receives nothing and can claim nothing.
-        bonds.pretend_legacy(true);
+        bonds.pretend_revision(0);
         jobs.insert(1, 4, Task::Mail).await?;
         while jobs.status().outdated.is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -1,0 +1,158 @@
+//! Tests of running collections that need to damage a replica, or to pose as an older version.
+
+use {
+    super::*,
+    crate::{
+        Digest, Network,
+        collections::{
+            CollectionConfig,
+            replicated::{Opening, Replicated, Role},
+            state::{
+                CellKind, Item, KeyHasher, Keyed, LeaseOperation, Leases, List, MapKind, OnceKind,
+                Queue, QueueOperation, Raw, Schema, SetKind, Single, snapshot::encode,
+            },
+        },
+        groups::ConsensusConfig,
+        network::Preset,
+    },
+    core::time::Duration,
+};
+
+async fn nodes(count: usize) -> Vec<Network> {
+    let (id, mut nodes) = (Digest::random(), Vec::<Network>::new());
+    for _ in 0..count {
+        let node = Network::builder(id).with_preset(Preset::Isolated).build();
+        let node = Box::pin(node).await.expect("it starts");
+        for other in &nodes {
+            node.discovery().dial(other.local().addr()).await;
+        }
+        nodes.push(node);
+    }
+    nodes
+}
+
+async fn open<S: State>(node: &Network, role: Role, is_first: bool, empty: &S) -> Replicated<S> {
+    let config = CollectionConfig::default().with_consensus(ConsensusConfig {
+        bootstrap_delay: Duration::from_millis(if is_first { 10 } else { 60_000 }),
+        ..ConsensusConfig::default()
+    });
+    let (opening, of) = (
+        Opening::new(S::KIND.into(), config),
+        (String::new(), Schema::none()),
+    );
+    let member = Replicated::open(node, role, opening, of, empty.clone());
+    member.when.online().await;
+    member
+}
+
+async fn write_until<S: State>(writer: &Replicated<S>, condition: impl Fn() -> bool) {
+    let tick = Packed(encode::<()>(&Command::Tick).expect("encoded").into());
+    while !condition() {
+        writer.group.execute(tick.clone()).await.expect("committed");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn accused<S: State>(member: &Replicated<S>) -> Vec<Digest> {
+    let problems = member.status().problems.into_iter();
+    let errors = problems.filter(|it| it.is_error && it.kind == "diverged replica");
+    errors.flat_map(|it| it.peers).collect()
+}
+
+/// Damages one of three voters and a reader, and then follows the remedy.
+async fn diverge<S: State>(nodes: &[Network], odd: usize, empty: S) {
+    let roles = [Role::Writer, Role::Writer, Role::Writer, Role::Reader];
+    let mut members = Vec::new();
+    for (node, role) in nodes.iter().zip(roles) {
+        members.push(open(node, role, members.is_empty(), &empty).await);
+    }
+    let writer = &members[1].clone();
+    write_until(writer, || writer.status().voters().count() == 3).await;
+    assert!(members.iter().all(|it| accused(it).is_empty()));
+
+    let item = Item::new(0, &[1; 32], &[0; 48]);
+    assert!(members[odd].store.content.write().state.add(item));
+    let id = Digest::from_bytes(*nodes[odd].local().id().as_bytes());
+    write_until(writer, || members.iter().all(|it| accused(it) == [id])).await;
+    assert!(nodes.iter().all(|node| !node.inspect().is_healthy()));
+
+    members.remove(odd).group.leave().await;
+    members.push(open(&nodes[odd], roles[odd], false, &empty).await);
+    write_until(writer, || members.iter().all(|it| accused(it).is_empty())).await;
+}
+
+fn hasher() -> KeyHasher {
+    KeyHasher::of::<u8>(&Digest::zero())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_members_of_every_kind_name_a_diverged_replica_until_it_is_replaced() {
+    let nodes = &nodes(4).await;
+    let all = Box::pin(async {
+        tokio::join!(
+            diverge(nodes, 0, Keyed::<MapKind>::new(hasher())),
+            diverge(nodes, 2, Keyed::<SetKind>::new(hasher())),
+            diverge(nodes, 3, List::default()),
+            diverge(nodes, 0, Single::<CellKind>::default()),
+            diverge(nodes, 2, Single::<OnceKind>::default()),
+            diverge(nodes, 3, Lease::default()),
+            diverge(nodes, 0, Leases::default()),
+            diverge(nodes, 2, Queue::<u8>::new(hasher(), 9)),
+        )
+    });
+    tokio::time::timeout(testkit::seconds(40), all)
+        .await
+        .expect("it ends");
+}
+
+async fn salt<S: State>(nodes: &[Network], empty: S, grant: impl Fn() -> S::Operation<'static>) {
+    let writer = open(&nodes[0], Role::Writer, true, &empty).await;
+    let reader = open(&nodes[1], Role::Reader, false, &empty).await;
+    for revision in 0..=2 {
+        writer.group.bonds().pretend_revision(revision);
+        let version = writer.submit((), Ok(grant())).await.expect("committed");
+        reader.when.reaches(version).await;
+        assert_eq!(reader.store.read().salt().is_some(), revision == 2);
+    }
+
+    let (content, mut saved) = (reader.store.read().clone(), Vec::new());
+    content.save(&mut saved).expect("saved");
+    let restored = Content::restore(empty, &mut &saved[..]).expect("restored");
+    assert_eq!(restored.salt(), content.salt());
+    assert_eq!(restored.digest().ok(), content.digest().ok());
+
+    // After a recovery, the state has the salt of the lineage that it was inherited from.
+    let inherited = Packed(encode::<()>(&Command::Salt(7)).expect("encoded").into());
+    assert!(!writer.store.is_portable(&inherited.0, 1));
+    writer.group.execute(inherited).await.expect("committed");
+    writer.submit((), Ok(grant())).await.expect("committed");
+    assert_eq!(writer.store.read().salt(), content.salt());
+
+    writer.group.bonds().pretend_revision(1);
+    let last = writer.version();
+    write_until(&writer, || !writer.status().outdated.is_empty()).await;
+    assert!(reader.version() <= last);
+}
+
+// Guarantees: G8
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_are_salted_only_without_older_members_which_then_receive_nothing() {
+    let nodes = &nodes(2).await;
+    let acquire = || LeaseOperation::Acquire {
+        attempt: Raw(&[1; 16]),
+        holder: Raw(&[2; 32]),
+        lease: 60_000,
+    };
+    let all = Box::pin(async {
+        tokio::join!(
+            salt(nodes, Lease::default(), acquire),
+            salt(nodes, Leases::default(), || ([3; 32], acquire())),
+            salt(nodes, Queue::<u8>::new(hasher(), 9), || {
+                QueueOperation::Claim(1)
+            }),
+        )
+    });
+    tokio::time::timeout(testkit::seconds(40), all)
+        .await
+        .expect("it ends");
+}

@@ -1,0 +1,140 @@
+//! [`Divergence`]: concludes from compared digests which members are wrong, and reports it.
+
+use {
+    super::{digests::Statement, parts::Outlet},
+    crate::{
+        groups::index::Index,
+        util::{
+            PeerId,
+            inspection::report::{Problem, Subject},
+        },
+    },
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::collections::BTreeMap,
+};
+
+const KIND: &str = "diverged replica";
+
+/// The latest comparison with a peer.
+struct Compared {
+    theirs: Statement,
+    differs_since: Option<Index>,
+}
+
+pub(super) struct Divergence {
+    subject: Subject,
+    peers: BTreeMap<PeerId, Compared>,
+    /// Whether a majority has contradicted this member.
+    is_outvoted: bool,
+}
+
+impl Divergence {
+    pub(super) const fn new(subject: Subject) -> Self {
+        Self {
+            subject,
+            peers: BTreeMap::new(),
+            is_outvoted: false,
+        }
+    }
+
+    pub(super) fn note(&mut self, peer: PeerId, theirs: Statement, differs: bool) {
+        let since = self.peers.get(&peer).and_then(|it| it.differs_since);
+        let differs_since = differs.then(|| since.unwrap_or(theirs.at.index));
+        self.peers.insert(
+            peer,
+            Compared {
+                theirs,
+                differs_since,
+            },
+        );
+    }
+
+    /// Forgets the peers for which `keep` returns `false`.
+    pub(super) fn retain(&mut self, keep: impl Fn(&PeerId) -> bool) {
+        self.peers.retain(|peer, _| keep(peer));
+    }
+
+    /// Withdraws the report, because this member's state was discarded.
+    pub(super) fn clear(&mut self, outlet: &Outlet) {
+        self.peers.clear();
+        self.is_outvoted = false;
+        outlet.shared.withdraw(KIND);
+    }
+
+    pub(super) fn report(&mut self, outlet: &Outlet) {
+        let Some(since) = self.peers.values().filter_map(|it| it.differs_since).max() else {
+            // A wrong state does not become right because the other members are away.
+            self.is_outvoted &= self.peers.is_empty();
+            if !self.is_outvoted {
+                outlet.shared.withdraw(KIND);
+            }
+            return;
+        };
+        let voters: Vec<_> = outlet
+            .shared
+            .status
+            .lock()
+            .voters()
+            .map(|it| it.peer)
+            .collect();
+        let votes = || voters.iter().filter_map(|peer| self.peers.get(peer));
+        let is_majority = |count| 2 * count > voters.len();
+        // An agreement from before the difference says nothing about whose state went wrong.
+        let agreeing =
+            votes().filter(|it| it.differs_since.is_none() && it.theirs.at.index >= since);
+        let is_confirmed =
+            is_majority(agreeing.count() + usize::from(voters.contains(&outlet.local)));
+        let is_outvoted = votes().any(|one| {
+            one.differs_since.is_some()
+                && is_majority(votes().filter(|other| other.theirs == one.theirs).count())
+        });
+        self.is_outvoted = is_outvoted || self.is_outvoted && !is_confirmed;
+
+        let differing = self
+            .peers
+            .iter()
+            .filter(|(_, it)| it.differs_since.is_some());
+        let differing = differing.map(|(peer, _)| *peer);
+        outlet.shared.raise(if self.is_outvoted {
+            self.problem([outlet.local], true)
+        } else if is_confirmed {
+            self.problem(differing, true)
+        } else {
+            self.problem(differing.chain([outlet.local]), false)
+        });
+    }
+
+    /// The text is the same on all members that know the same, so that views show it once.
+    fn problem(&self, peers: impl IntoIterator<Item = PeerId>, is_decided: bool) -> Problem {
+        let peers = peers
+            .into_iter()
+            .map(|peer| Digest::from_bytes(*peer.as_bytes()));
+        let mut peers: Vec<_> = peers.collect();
+        peers.sort_unstable();
+        let names = peers.iter().map(|peer| peer.short().to_string());
+        let names = names.collect::<Vec<_>>().join(", ");
+        let (detail, first) = if is_decided {
+            (
+                format!("the state of {names} differs from the majority's after the same commands"),
+                format!("Do not trust reads on {names}. There"),
+            )
+        } else {
+            (
+                format!("the states of {names} differ after the same commands; no majority agrees"),
+                "Compare their contents and choose one to keep. On the other nodes".to_owned(),
+            )
+        };
+        Problem {
+            is_error: true,
+            kind: KIND.to_owned(),
+            subject: self.subject.clone(),
+            peers,
+            detail,
+            remedy: format!(
+                "{first}, leave the group (`leave()`, or the tool's `leave`) and open it again, \
+                 which fetches a fresh copy. If this recurs, check the hardware, and that all \
+                 members' programs apply commands and order priorities alike."
+            ),
+        }
+    }
+}
