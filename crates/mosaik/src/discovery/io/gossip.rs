@@ -30,6 +30,9 @@ use {
 /// Upper bound on iroh-gossip's framing overhead per message.
 const FRAMING_BYTES: usize = 1_024;
 const QUEUE_CAPACITY: usize = 256;
+/// The layer is restarted after this many neighbours have left. iroh-gossip 0.101 never frees the
+/// addresses and send queues of some departed peers, about 1 kB on average.
+const MAX_DEPARTURES: usize = 4_096;
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::discovery) enum Neighbor {
@@ -46,6 +49,9 @@ enum Command {
     Evict,
     #[cfg(test)]
     Lag,
+    /// Simulates all but one of [`MAX_DEPARTURES`].
+    #[cfg(test)]
+    Age,
 }
 
 enum End {
@@ -54,6 +60,8 @@ enum End {
     Subscription,
     /// A peer must be evicted, which requires closing all gossip connections.
     Eviction,
+    /// The layer has reached [`MAX_DEPARTURES`].
+    Departures,
     /// The network is shutting down.
     Discovery,
 }
@@ -77,6 +85,8 @@ pub(in crate::discovery) struct Task {
     neighbors: mpsc::Sender<Neighbor>,
     active_view: ActiveView,
     transport: Transport,
+    /// Neighbours that have left since the layer started.
+    departures: usize,
 }
 
 /// The peers that this node gossips with directly. iroh-gossip limits their number.
@@ -141,6 +151,7 @@ impl Gossip {
             neighbors,
             active_view: Arc::clone(&active_view),
             transport: transport.clone(),
+            departures: 0,
         };
         links.tasks().spawn(task.run());
         (
@@ -212,9 +223,11 @@ impl Task {
         // Keep a lagged subscription alive until its replacement exists, because iroh-gossip leaves
         // a topic when its last subscription is dropped.
         let mut lagged: Option<GossipSender> = None;
+        let mut rejoin = Vec::new();
         loop {
-            let subscribed = self.layer.subscribe(self.topic, self.bootstrap.clone());
-            match subscribed.await {
+            let mut peers = self.bootstrap.clone();
+            peers.extend(rejoin.drain(..).filter(|it| self.transport.talks_to(it)));
+            match self.layer.subscribe(self.topic, peers).await {
                 Ok(topic) => {
                     drop(lagged.take());
                     backoff.reset();
@@ -227,7 +240,11 @@ impl Task {
                             continue;
                         }
                         End::Subscription => {}
-                        End::Eviction => {
+                        end @ (End::Eviction | End::Departures) => {
+                            if matches!(end, End::Departures) {
+                                // This node may be the only connection between its neighbours.
+                                rejoin.extend(self.active_view.lock().iter().copied());
+                            }
                             drop(sender);
                             if !self.restart().await {
                                 return;
@@ -253,6 +270,7 @@ impl Task {
         };
         self.layer = serve(links, &endpoint, &self.active_view, &self.transport);
         *self.shared_layer.lock() = self.layer.clone();
+        self.departures = 0;
         true
     }
 
@@ -265,7 +283,7 @@ impl Task {
     }
 
     async fn run_topic(&mut self, sender: &GossipSender, mut receiver: GossipReceiver) -> End {
-        loop {
+        while self.departures < MAX_DEPARTURES {
             tokio::select! {
                 command = self.commands.recv() => {
                     let sent = match command {
@@ -279,6 +297,11 @@ impl Task {
                         Some(Command::Evict) => return End::Eviction,
                         #[cfg(test)]
                         Some(Command::Lag) => return End::Lagged,
+                        #[cfg(test)]
+                        Some(Command::Age) => {
+                            self.departures = MAX_DEPARTURES - 1;
+                            continue;
+                        }
                         None => return End::Discovery,
                     };
                     if sent.is_err() {
@@ -292,9 +315,10 @@ impl Task {
                 }
             }
         }
+        End::Departures
     }
 
-    async fn arrived(&self, event: Event) {
+    async fn arrived(&mut self, event: Event) {
         let neighbor = match event {
             Event::Received(message) => {
                 let (from, bytes) = (message.delivered_from, message.content);
@@ -314,6 +338,7 @@ impl Task {
             }
             Event::NeighborDown(peer) => {
                 self.active_view.lock().remove(&peer);
+                self.departures += 1;
                 Neighbor::Down(peer)
             }
             // Handled in `run_topic`.
@@ -325,5 +350,51 @@ impl Task {
     async fn notify(&self, change: Neighbor) {
         // Fails only if the driver has stopped during shutdown.
         let _ = self.neighbors.send(change).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{Digest, Network, network::Preset},
+    };
+
+    async fn flush(gossip: &Gossip) {
+        let (done, flushed) = oneshot::channel();
+        gossip.acknowledge(done);
+        flushed.await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_layer_is_replaced_after_many_departures_and_keeps_its_neighbours() {
+        let id = Digest::random();
+        let start = || Box::pin(Network::builder(id).with_preset(Preset::Isolated).build());
+        let (hub, staying, leaving) = tokio::try_join!(start(), start(), start()).unwrap();
+        let gossip = hub.discovery().gossip();
+        let pause = || tokio::time::sleep(Duration::from_millis(5));
+        let replaced = tokio::time::timeout(testkit::seconds(20), async {
+            for node in [&staying, &leaving] {
+                node.discovery().dial(hub.local().addr()).await;
+            }
+            while gossip.neighbors().len() < 2 {
+                pause().await;
+            }
+            let old = gossip.layer.lock().clone();
+            gossip.command(Command::Age);
+            flush(gossip).await;
+            leaving.close().await;
+            while Arc::ptr_eq(old.metrics(), gossip.layer.lock().metrics()) {
+                pause().await;
+            }
+            // Commands resume once the old layer's neighbours are forgotten.
+            flush(gossip).await;
+            while gossip.neighbors() != [staying.local().id()].into()
+                || staying.discovery().gossip().neighbors() != [hub.local().id()].into()
+            {
+                pause().await;
+            }
+        });
+        Box::pin(replaced).await.expect("they are neighbours again");
     }
 }
