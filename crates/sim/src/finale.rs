@@ -25,7 +25,10 @@ const PROGRESS: &str = "progress after the faults";
 pub fn play(world: &mut World, policy: MergePolicy) -> Result<bool, Failure> {
     world.mend()?;
     match converge(world, policy) {
-        Err(failure) if failure.what == PROGRESS && world.lost_a_majority() => {
+        Err(failure)
+            if failure.what == PROGRESS
+                && (world.lost_a_majority() || world.abstains_for_good()) =>
+        {
             if !world.has_silent_loss {
                 world.linearizable(linearizability::check_history)?;
             }

@@ -103,12 +103,9 @@ impl fmt::Display for Stall {
         }
         // Recovering a group whose members are only slow would fork it. A zone needs its owner's
         // order even if all members are there.
-        if !self.is_guarded
-            && !self.is_damaged
-            && self.missing.is_empty()
-            && self.writers_needed == 0
-        {
+        if !self.is_guarded && self.missing.is_empty() && self.writers_needed == 0 {
             let cause = match self.role {
+                _ if self.is_damaged => "this node is fetching what its damaged journal lacks",
                 Role::Merging => "it is merging into another side, which has not answered yet",
                 Role::Joining => "the members that have its state know no leader yet",
                 _ => "no voter is missing, but they have not elected a leader yet",

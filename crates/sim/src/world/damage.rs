@@ -9,7 +9,7 @@ use {
         failure::Failure,
         invariants::{Fact, Invariants, node_name},
         nemesis::Unsynced,
-        node::Process,
+        node::{Node, Process},
         rng::Rng,
     },
     mosaik_protocol::consensus::Member,
@@ -95,6 +95,18 @@ impl World {
             self.side_with_laggards(node);
         }
         self.start(node)
+    }
+
+    /// Returns whether a damaged member reports that it waits for a node that is gone for good.
+    /// Only an operator can decide to continue without that node.
+    pub fn abstains_for_good(&self) -> bool {
+        let is_gone = |it: &Member| self.nodes[Node::of_key(it.peer)].process == Process::Absent;
+        let cores = self.nodes.iter().filter_map(|node| node.core.as_ref());
+        let mut abstaining = cores.filter(|core| core.abstains_for().is_some());
+        abstaining.any(|core| {
+            core.stall()
+                .is_some_and(|stall| stall.missing.iter().any(is_gone))
+        })
     }
 
     /// Restarts all running nodes at once. Some of them find a torn, unacknowledged commit.

@@ -22,7 +22,7 @@ use {
     mosaik_protocol::store::StoreError,
     std::{
         fmt::Write as _,
-        fs::{self, File, Metadata},
+        fs::{self, Metadata},
         hash::{BuildHasher, Hasher, RandomState},
         io::{self, Write as _},
         path::Path,
@@ -195,7 +195,7 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
 #[cfg(windows)]
 fn set_created(path: &Path, created: std::time::SystemTime) -> io::Result<()> {
     use std::os::windows::fs::FileTimesExt;
-    let file = File::options().write(true).open(path)?;
+    let file = fs::File::options().write(true).open(path)?;
     file.set_times(fs::FileTimes::new().set_created(created))?;
     file.sync_all()
 }

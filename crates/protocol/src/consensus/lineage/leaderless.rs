@@ -137,11 +137,10 @@ impl Core {
         }
         self.storing.save_commit();
         let voters = self.log.membership().voters();
-        let missing: Vec<_> = voters
-            .iter()
-            .filter(|voter| !self.is_present(voter))
-            .copied()
-            .collect();
+        let missing = self.abstains_for().unwrap_or_else(|| {
+            let absent = voters.iter().filter(|voter| !self.is_present(voter));
+            absent.copied().collect()
+        });
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
         let is_electing = !self.is_cut_off() && self.abstention.is_none();

@@ -191,6 +191,8 @@ impl Core {
         if from.incarnation == known {
             self.later.remove(&from.peer);
         } else if from.incarnation > known {
+            self.later
+                .retain(|peer, _| membership.members().any(|(member, _)| member.peer == *peer));
             self.later.insert(from.peer, from.incarnation);
         } else if (own || lineage.is_none()) && !mutant!("slow-clock-shuts-out") {
             let body = Body::Outlived {
