@@ -78,6 +78,13 @@
 //! An older program keeps the fields that a newer one has added when it changes a value with
 //! [`Map::update`], compare-exchange or a [`Transaction`]. A value that it cannot decode at all,
 //! such as one with a new enum variant, is [`Unreadable`], and never counts as absent in a write.
+//!
+//! # Cancel safety
+//! Reads and [claims](PriorityQueue::claim) are cancel safe. Writes, including `pop_front` and
+//! `pop_back`, are not: a cancelled write may still be committed, so treat it like
+//! [`Error::Unknown`]. Those that are an `async fn` submit nothing until they are polled. A
+//! cancelled `leave`, `delete`, `recover` or `remove_member` may also have taken effect, and
+//! `delete` may have removed the content without leaving.
 
 mod claim;
 mod config;

@@ -265,6 +265,9 @@ impl Discovery {
     /// Introduces this node to the given peers, in the background. It tries a few times to contact
     /// each peer, merges the peer's catalog into its own, and asks the peer to become a gossip
     /// neighbour.
+    ///
+    /// # Cancel safety
+    /// The future completes when it is first polled.
     #[expect(clippy::unused_async, reason = "the public API is async")]
     pub async fn dial<V>(&self, peers: impl IntoIterOrSingle<EndpointAddr, V>) {
         for address in peers.iterator() {
@@ -358,6 +361,9 @@ impl Discovery {
 
     /// Merges a peer's catalog into the local one. Resolves when the local catalog contains
     /// everything that the peer knew and this node did not.
+    ///
+    /// # Cancel safety
+    /// The exchange goes on if the future is dropped.
     pub fn sync_with<A: Into<EndpointAddr>>(
         &self,
         peer_addr: A,

@@ -107,6 +107,9 @@ impl BondState {
 }
 
 /// A peer that has proven to be a member of the same group.
+///
+/// # Cancel safety
+/// `terminated` is cancel safe. Once `close` has been polled, cancelling it only stops the wait.
 pub struct Bond<M: StateMachine> {
     state: Arc<BondState>,
     machine: PhantomData<fn() -> M>,
@@ -335,6 +338,9 @@ impl<M: StateMachine> Bonds<M> {
     /// Resolves when a bond has been established or has ended since this value was last read or
     /// waited for. A loop that reads the bonds and then waits therefore misses no change. Stays
     /// pending once the group has ended on this node.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn changed(&self) {
         let mut bonds = self.bonds.lock().clone();
         if bonds.changed().await.is_err() {

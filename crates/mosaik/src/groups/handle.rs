@@ -62,6 +62,11 @@ impl<M: StateMachine> Drop for Inner<M> {
 /// A group that this node has joined. Cheap to clone. When the last clone is dropped, the node
 /// leaves the group in the background: if it leads, it hands leadership over, and the other members
 /// continue without it.
+///
+/// # Cancel safety
+/// `query` and `ended` are cancel safe. `execute`, `feed` and their variants are not: dropping the
+/// future does not withdraw the commands, so a new call submits them again. Once polled, `leave`
+/// and `remove_member` may also take effect although they are cancelled.
 pub struct Group<M: StateMachine>(pub(super) Arc<Inner<M>>);
 
 impl<M: StateMachine> Clone for Group<M> {

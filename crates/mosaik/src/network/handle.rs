@@ -62,6 +62,11 @@ const ENDPOINT_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// the drop does not wait, because the network's tasks could not run meanwhile, and the runtime
 /// ends with `main`. There, call `network.close().await` before you return; otherwise items that
 /// and answers that are not delivered yet are lost.
+///
+/// # Cancel safety
+/// `online` and `reachable` are cancel safe. A cancelled `new` stops what it has started, and a
+/// cancelled `close` goes on, both in the background. A cancelled `set_relay_token` may have
+/// reached only some relays, so repeat it.
 #[derive(Debug)]
 pub struct Network {
     local: LocalNode,

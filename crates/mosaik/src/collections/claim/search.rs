@@ -166,7 +166,7 @@ struct Parked<P: OrderedKey, K: Key, V: Value> {
 impl<P: OrderedKey, K: Key, V: Value> Parked<P, K, V> {
     /// Resolves when no claim is in flight, and the search has waited long enough to be resumed.
     async fn expired(&self, tasks: &Tasks, lease: Duration) {
-        let mut patience = MAX_PARKED;
+        let mut timeout = MAX_PARKED;
         // Any other search stays suspended, so that it claims nothing without a caller.
         if self.has_submitted.load(Ordering::Relaxed) {
             poll_fn(|cx| match &mut *self.work.lock() {
@@ -174,10 +174,10 @@ impl<P: OrderedKey, K: Key, V: Value> Parked<P, K, V> {
                 None => Poll::Ready(()),
             })
             .await;
-            patience = patience.min(lease / LEASE_DIVISOR);
+            timeout = timeout.min(lease / LEASE_DIVISOR);
         }
         tokio::select! {
-            () = tokio::time::sleep(patience) => {}
+            () = tokio::time::sleep(timeout) => {}
             () = tasks.closing() => {}
         }
     }

@@ -59,6 +59,9 @@ impl LocalNode {
     }
 
     /// Asks the node for its report. Fails after 30 s if the process is suspended.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn report(&self) -> Result<Report, InspectError> {
         let socket = &self.0.socket;
         let answer = if self.0.is_for_inspection() {

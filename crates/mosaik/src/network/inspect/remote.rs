@@ -85,6 +85,9 @@ impl Remote {
     }
 
     /// Asks a peer for its report. Fails after 10 s without an answer.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn report(&self, peer: PeerId) -> Result<Report, InspectError> {
         match self.0.call_peer(&peer, ()).await {
             Ok(report) if report.node.id == node(&peer) => Ok(report),

@@ -58,9 +58,10 @@ async fn copies_of_released_leases_issue_greater_tokens_that_differ() {
         );
         let last = std::fs::read_to_string(fixture.file(format!("{kind}.token"))).expect("read");
         assert!(token.number() / 2_048 > last.trim().parse().expect("a token"));
+        within("closed", node.close()).await;
         token.number()
     };
-    let tokens = ["lock", "lock", "queue", "queue"].map(|kind| next_token(kind));
-    let tokens = futures::future::join_all(tokens).await;
-    assert!(tokens[0] != tokens[1] && tokens[2] != tokens[3]);
+    // Copies have the same identity, so they cannot run at the same time.
+    let compare = async |kind| assert_ne!(next_token(kind).await, next_token(kind).await);
+    tokio::join!(Box::pin(compare("lock")), Box::pin(compare("queue")));
 }
