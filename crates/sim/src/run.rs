@@ -234,7 +234,7 @@ impl Run {
                     match self.damage {
                         // The next damage is worse if a node lags by then.
                         Some(evidence) if self.rng.chance(600) => {
-                            self.world.damage(evidence, &mut self.rng)?
+                            self.world.damage(evidence, &mut self.rng)?;
                         }
                         _ => {
                             let node = self.rng.below(self.world.nodes.len() as u64) as usize;

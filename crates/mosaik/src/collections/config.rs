@@ -162,7 +162,7 @@ impl fmt::Debug for CollectionConfig {
             .field("writer_tickets", &self.writer_tickets.len())
             .field("has_secret", &self.has_secret())
             .field("is_without_vote", &self.is_without_vote)
-            .finish()
+            .finish_non_exhaustive()
     }
 }
 

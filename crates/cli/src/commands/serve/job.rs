@@ -146,7 +146,7 @@ impl Job {
                 (None, Signalled::None) => return Ok(status),
                 // A terminal sends these two to the descendants as well.
                 (Some(Some(Signal::INT | Signal::QUIT)), _) | (_, Signalled::All) => {
-                    self.expect_exit()
+                    self.expect_exit();
                 }
                 _ => self.signal_all(Signal::TERM),
             }

@@ -44,7 +44,7 @@ async fn a_worker_that_cancels_every_call_after_one_poll_does_every_job_once() {
         jobs.is_empty()
     })
     .await;
-    assert_eq!(seen, Vec::from_iter(0..20));
+    assert_eq!(seen, (0..20).collect::<Vec<_>>());
 }
 
 // Guarantees: G8
