@@ -317,6 +317,51 @@ fn durable_keepers_are_scaled_down_with_remove_member_leave_and_delete() {
     assert_eq!(shell.status("a")[0]["groups"][0], Value::Null);
 }
 
+#[test]
+fn a_keeper_cannot_leave_while_the_others_need_its_vote() {
+    let shell = Shell(Place::new());
+    let keeper = |name| shell.keeper(&format!("MAP --data-dir {name}"));
+    let [mut a, _b, c] = ["a", "b", "c"].map(keeper);
+    shell.wait_voters(3);
+    shell.output("map set MAP apple 45");
+    a.kill();
+    stop(c);
+    shell.fails(
+        "map leave MAP --data-dir c --timeout 60",
+        1,
+        "would have no majority",
+    );
+    let _c = keeper("c");
+    shell.output("map set MAP apple 46 --timeout 60");
+}
+
+#[test]
+fn other_types_do_not_hide_a_stored_map() {
+    let shell = Shell(Place::new());
+    let keeper = shell.keeper("MAP --data-dir a");
+    shell.output("map set MAP apple 45");
+    stop(keeper);
+    for option in ["--type", "--key-type"] {
+        shell.fails(
+            &format!("map keep MAP --data-dir a {option} u64"),
+            1,
+            "would open an empty map",
+        );
+    }
+    let _keeper = shell.keeper("MAP --data-dir a");
+    assert_eq!(shell.output("map get MAP apple"), ["45"]);
+}
+
+#[test]
+fn a_killed_keeper_is_forgotten_once_its_directory_is_reused() {
+    let shell = Shell(Place::new());
+    shell.keeper("MAP --data-dir a").kill();
+    std::fs::rename(shell.0.file("a"), shell.0.file("old")).expect("moved");
+    stop(shell.keeper("MAP --data-dir a"));
+    let _other = shell.keeper("-n shop other");
+    shell.output("inspect --check --strict");
+}
+
 /// The in-memory keeper hands its leadership to the durable one, which takes under a second.
 #[test]
 fn timed_a_keeper_reports_an_outage_but_not_a_change_of_leader() {

@@ -57,6 +57,7 @@ impl<S: Delete> Replicated<S> {
             if self.status().voters().count() == 1 && self.len() > 0 {
                 return Err(ManageError::LastVoter);
             }
+            self.confirm_spare().await?;
         }
         self.group.leave().await;
         Ok(())
@@ -90,6 +91,30 @@ impl<S: Delete> Replicated<S> {
         confirmed.map_err(|_| ManageError::Unknown)
     }
 
+    /// Succeeds if the other voters have a majority among themselves. Otherwise this node's removal
+    /// could not be committed, and erasing its copy would stall the group.
+    async fn confirm_spare(&self) -> Result<(), ManageError> {
+        let (bonds, local) = (self.group.bonds(), self.group.local_id());
+        let is_spare = || {
+            let status = self.status();
+            let others = || status.voters().filter(|voter| voter.peer != local);
+            let connected = others().filter(|voter| bonds.contains_peer(&voter.peer));
+            others().count() == 0 || 2 * connected.count() > others().count()
+        };
+        // A node that has just started may still be connecting.
+        let connected = async {
+            while !is_spare() {
+                bonds.changed().await;
+            }
+        };
+        let timeout = self.group.config().consensus().election_timeout;
+        if tokio::time::timeout(timeout, connected).await.is_ok() || is_spare() {
+            Ok(())
+        } else {
+            Err(ManageError::NeededVoter)
+        }
+    }
+
     async fn confirm_majority(&self) -> Result<(), ManageError> {
         self.group.await_online().await?;
         let refreshed = self.refreshed().await;
@@ -120,7 +145,7 @@ macro_rules! lifecycle {
         /// The other nodes keep the content. All handles on this node stop working; opening the
         /// collection again joins it as a new member.
         ///
-        /// A voter can leave only while the group has a majority, and the last voter only if the
+        /// A voter can leave only while the others have a majority, and the last voter only if the
         /// collection is empty. These checks are reliable only if voters leave one at a time.
         pub async fn leave(&self) -> Result<(), $crate::groups::ManageError> {
             self.shared.leave().await

@@ -45,6 +45,9 @@ pub enum ManageError {
     /// This node is the collection's last voter, so leaving would destroy the collection's content.
     #[error("this node is the collection's last voter: start another writer first, or delete it")]
     LastVoter,
+    /// Too few of the other voters are connected to continue without this node.
+    #[error("the other voters would have no majority: start or remove the missing ones first")]
+    NeededVoter,
     /// A lock is held, or other nodes are members of a collection that cannot be emptied.
     #[error("the collection is in use")]
     InUse,

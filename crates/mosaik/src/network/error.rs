@@ -46,7 +46,8 @@ pub enum Error {
     /// without doing either gives the same error.
     #[error(
         "Data directory {} is damaged, and nothing in it was changed: {damage}. Put back a copy of it, or \
-         start with DamagedData::SetAside while the other members keep their data",
+         start with DamagedData::SetAside or an empty directory while the other members keep their \
+         data",
         directory.display()
     )]
     DamagedData {

@@ -16,7 +16,12 @@ use {
         io::Errno,
         process::{Pid, test_kill_process},
     },
-    std::{collections::BTreeMap, fs, io, os::unix::net::UnixListener, path::PathBuf},
+    std::{
+        collections::BTreeMap,
+        fs, io,
+        os::unix::net::UnixListener,
+        path::{Path, PathBuf},
+    },
 };
 
 const MAX_SOCKETS: usize = 4_096;
@@ -73,10 +78,24 @@ pub(super) async fn sweep() {
 
 /// Removes the inspection sockets of this node's earlier runs. Also removes those of other killed
 /// processes if there are many, unless they kept groups on disk.
-pub(super) async fn sweep_inspected(network: &NetworkId, node: &PeerId, own: &str) {
+pub(super) async fn sweep_inspected(
+    network: &NetworkId,
+    node: &PeerId,
+    own: &str,
+    directory: Option<&Path>,
+) {
     let (network, node) = (network.short().to_string(), node.fmt_short().to_string());
-    let is_earlier =
-        |one: &Listed| one.network == network && one.node == node && !one.socket.ends_with(own);
+    let is_earlier = |one: &Listed| {
+        // A node that was restarted with an empty data directory has another id.
+        let had_directory = || {
+            directory.is_some_and(|ours| {
+                Kept::read(&one.socket).is_some_and(|kept| kept.directory == ours)
+            })
+        };
+        one.network == network
+            && !one.socket.ends_with(own)
+            && (one.node == node || had_directory())
+    };
     remove(all().filter(is_earlier).collect()).await;
     let mut orphans = orphans(true);
     orphans.retain(|one| Kept::read(&one.socket).is_none());

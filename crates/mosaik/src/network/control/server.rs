@@ -88,7 +88,8 @@ async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
     if let Some(error) = serve(listening) {
         tracing::info!(%error, "cannot create a control socket, so `mosaik inspect` misses this node");
     }
-    local::sweep_inspected(&control.network, &control.local, &name).await;
+    let directory = control.disk.as_ref().map(|disk| disk.directory.as_path());
+    local::sweep_inspected(&control.network, &control.local, &name, directory).await;
     if control.groups.joins().wait_for(|any| *any).await.is_err() {
         return;
     }

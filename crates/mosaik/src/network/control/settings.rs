@@ -184,7 +184,8 @@ fn stranded(config: &GroupConfig, others: &[OtherSettings]) -> Problem {
             others.join(", and ")
         ),
         remedy: "Other settings open a separate group, without that content. The stored one is \
-                 unchanged: open it with its settings to use it, or to copy and then delete it."
+                 unchanged: open it with its settings to use or copy it. To erase it, `leave` or \
+                 `delete` it with those settings and this data directory."
             .to_owned(),
     }
 }
