@@ -189,8 +189,8 @@ impl Finding {
                 "Check the volume of its data directory. Stop no other voter meanwhile.".into(),
             ),
             Self::StuckVoters(_) => (
-                format!("connected, but storing no entries: {names}"),
-                "Check the disk and load of these nodes. Stop no other voter meanwhile.".into(),
+                format!("new entries are not acknowledged by {names}"),
+                "Check their disks, load and connections. Stop no other voter meanwhile.".into(),
             ),
             Self::Volatile(_) => (
                 format!("writes are kept only in memory since {names}, which had a disk, is gone"),
