@@ -1,11 +1,11 @@
-//! Tests the warnings about permissive policies. This is a separate binary because one warning is
+//! Tests the warnings about permissive policies. This is a separate binary because some warnings are
 //! logged only once per process.
 
 use {
     chrono::Utc,
     mosaik_attest::{
         Refusal,
-        tdx::{CollateralStore, Tdx},
+        tdx::{CollateralStore, MeasurementsCriteria, Tdx},
         testing::{Publication, Vendor},
     },
     mosaik_primitives::Digest,
@@ -36,7 +36,7 @@ impl Log {
 }
 
 #[test]
-fn test_roots_and_firmware_only_policies_log_a_warning() {
+fn test_roots_and_policies_with_gaps_log_a_warning() {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone());
@@ -58,8 +58,11 @@ fn test_roots_and_firmware_only_policies_log_a_warning() {
             let policy = policy.with_collateral(store.clone());
             policy.check(&ticket, &[0; 32], &network, now)
         };
-        let whole = Tdx::new().require_mrtd(firmware).require_rtmr2(program);
-        assert!(check(whole).is_ok());
+        let ends = Tdx::new().require_mrtd(firmware).require_rtmr2(program);
+        let kernel = MeasurementsCriteria::new().require_rtmr1([0; 48].into());
+        assert!(check(ends.clone().require_rtmr1([0; 48])).is_ok());
+        assert!(check(ends.clone().allow_variant(kernel.clone())).is_ok());
+        assert!(check(Tdx::any_genuine()).is_ok());
         assert_eq!(log.take(), "");
         assert!(check(Tdx::new().require_mrtd(firmware)).is_ok());
         let said = log.take();
@@ -67,6 +70,30 @@ fn test_roots_and_firmware_only_policies_log_a_warning() {
             said.contains("WARN") && said.contains("names MRTD only"),
             "{said}"
         );
+        let no_firmware = kernel.clone().require_rtmr2(program.into());
+        let whole = no_firmware.clone().require_mrtd(firmware.into());
+        // The guest matches the first variant, and the gap is in the second.
+        let second = |variant| {
+            Tdx::new()
+                .allow_variant(whole.clone())
+                .allow_variant(variant)
+        };
+        for (policy, stage, missing) in [
+            (ends, "kernel", "RTMR1"),
+            (
+                Tdx::new().require_rtmr3([0; 48]),
+                "firmware",
+                "MRTD and RTMR1 and RTMR2",
+            ),
+            (second(no_firmware), "firmware", "MRTD"),
+            (second(kernel).require_mrtd(firmware), "program", "RTMR2"),
+        ] {
+            assert!(check(policy.clone()).is_ok() && check(policy).is_ok());
+            let said = log.take();
+            assert_eq!(said.matches("WARN").count(), 1, "{said}");
+            assert!(said.contains(&format!("any {stage}")), "{said}");
+            assert!(said.contains(&format!("name {missing}, too")), "{said}");
+        }
         assert_eq!(check(Tdx::new()), Err(Refusal::NoCriteria));
     });
 }

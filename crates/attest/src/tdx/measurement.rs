@@ -272,11 +272,6 @@ impl MeasurementsCriteria {
         *self == Self::new()
     }
 
-    /// Returns whether MRTD is the only constrained register.
-    pub(crate) fn is_firmware_only(&self) -> bool {
-        self.mrtd.is_some() && self.rtmr == [None; 4]
-    }
-
     /// Returns a fingerprint of these criteria.
     pub fn signature(&self) -> UniqueId {
         let mut parts = Vec::with_capacity(5 * 49);

@@ -23,6 +23,7 @@ mod explain;
 mod family;
 mod firmware;
 mod formats;
+mod gaps;
 mod held;
 mod lists;
 mod measurement;

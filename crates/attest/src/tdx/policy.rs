@@ -3,13 +3,13 @@
 use {
     super::{
         Claims, CollateralStore, IntoMeasurement, Measurements, MeasurementsCriteria, Quote,
-        Requirements,
+        Requirements, gaps,
     },
     crate::{Channel, KeyOrigin, Platform, Refusal, Statement, Ticket, tsm, validity::Validity},
     chrono::{DateTime, TimeDelta, Utc},
     mosaik_primitives::{Digest, UniqueId},
     parking_lot::Mutex,
-    std::{collections::BTreeSet, sync::Once},
+    std::collections::BTreeSet,
 };
 
 /// Admits peers that run in a genuine TDX guest with the required measurements.
@@ -24,7 +24,8 @@ use {
 ///     .require_rtmr2(files.as_str());
 /// ```
 ///
-/// MRTD identifies only the firmware, which unrelated guests share. A policy without measurements
+/// Name all three: the firmware (MRTD) measures the kernel (RTMR1), which measures the program
+/// (RTMR2). A policy that leaves one out, in any variant, logs a warning. One without measurements
 /// rejects every peer; use [`Tdx::any_genuine`] to admit every guest on genuine hardware.
 ///
 /// Collateral comes from the process-wide store, unless [`Tdx::with_collateral`] sets another one.
@@ -362,15 +363,7 @@ impl Tdx {
             let admitted = self.is_anything_admitted.then_some(());
             return admitted.ok_or(Refusal::NoCriteria);
         }
-        if self.baseline.is_firmware_only() && self.variants.is_empty() {
-            static WARNING: Once = Once::new();
-            WARNING.call_once(|| {
-                tracing::warn!(
-                    "a TDX policy names MRTD only, which identifies the firmware and not the program; \
-                     name RTMR1 and RTMR2, too"
-                );
-            });
-        }
+        gaps::warn(&self.baseline, &self.variants);
         let refused = |(register, have): (&'static str, super::Measurement)| {
             Refusal::Measurement(register, have.to_string())
         };
