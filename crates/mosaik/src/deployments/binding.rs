@@ -10,7 +10,7 @@ use {
         observer::Observer,
         search::{self, BindOptions},
         successor::Successor,
-        surface::{Item, Node, Surface},
+        surface::{Item, ItemKind, Node, Surface},
     },
     core::{fmt, marker::PhantomData},
     std::{collections::BTreeMap, sync::Arc},
@@ -65,8 +65,27 @@ impl Plan {
     ) -> Result<D::Handles, BindError> {
         let observer = Observer::new(&node.discovery, self.fingerprint, history);
         Box::pin(search::find_server(&observer, &self.items, options)).await?;
-        Ok(D::handles(Binding::start(node, observer, self.items)))
+        Ok(user_handles::<D>(node, observer, self.items))
     }
+}
+
+/// Starts a user's binding. Warns of items that anybody may serve if the instance names an
+/// operator, because that key looks as if it restricted the servers.
+fn user_handles<D: Deployment>(node: Node, observer: Observer, items: Vec<Item>) -> D::Handles {
+    // A `read_write` collection cannot have an `operators` rule.
+    let is_open = |it: &&Item| it.operators.is_open() && it.kind != ItemKind::ReadWriteCollection;
+    let open: Vec<_> = items.iter().filter(is_open).map(|it| it.name).collect();
+    let fingerprint = &observer.fingerprint;
+    if fingerprint.operator().is_some() && !open.is_empty() {
+        tracing::warn!(
+            service = fingerprint.service(),
+            name = fingerprint.name(),
+            "the instance names an operator, but anybody may serve `{}`: the operator's key only \
+             signs successors, and an `operators` rule restricts the servers",
+            open.join("`, `")
+        );
+    }
+    D::handles(Binding::start(node, observer, items))
 }
 
 impl<D> Binding<D> {
@@ -194,7 +213,7 @@ impl<D: Deployment> Binding<D> {
         self.inner.accept(successor.clone(), &plan)?;
         let (node, history) = (self.inner.surface.node.clone(), &self.observer().history);
         let observer = Observer::new(&node.discovery, plan.fingerprint, history.clone());
-        Ok(D::handles(Binding::start(node, observer, plan.items)))
+        Ok(user_handles::<D>(node, observer, plan.items))
     }
 }
 

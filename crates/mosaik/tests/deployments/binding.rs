@@ -1,7 +1,7 @@
 //! Binding finds a server or explains why there is none.
 
 use {
-    super::{Config, Desk, FRONT, Window, bound, clerks, make_clerk, refusal, sees},
+    super::{Config, Desk, FRONT, Window, bound, capture_log, clerks, make_clerk, refusal, sees},
     crate::support::{
         network_id, node, node_knowing, succeeds, tickets::Clerks, two_nodes, until, within,
     },
@@ -276,4 +276,41 @@ async fn handles_do_not_keep_a_closed_network_alive() {
     let is_free = || sockets.iter().all(|socket| UdpSocket::bind(socket).is_ok());
     until("the port is free", is_free).await;
     drop(server);
+}
+
+mosaik::declare::deployment! {
+    Restricted for Config, "restricted", schema: 1;
+    function double = u32 -> u32, operators: Config::servers;
+    stream from_users orders = u32, operators: Config::servers;
+    collection read_write notes = mosaik::collections::Map<u8, u8>;
+}
+
+#[tokio::test]
+async fn binding_warns_if_anybody_may_serve_an_operators_instance() {
+    async fn warning<D>(node: &Network, config: &Config) -> Option<String>
+    where
+        D: Deployment<Config = Config>,
+    {
+        let (_server, log) = (D::serve(node, config).unwrap(), capture_log());
+        succeeds("binding", D::bind(node, config)).await;
+        let log = log();
+        let (_, rest) = log.split_once("anybody may serve ")?;
+        Some(rest.split_once(':')?.0.to_owned())
+    }
+
+    let node = node(network_id()).await;
+    make_clerk(&node);
+    assert_eq!(warning::<Restricted>(&node, &FRONT).await, None);
+    let config = |name, servers| Config {
+        instance: Instance::new(name).with_operator([7; 32]),
+        servers,
+        ..FRONT
+    };
+    let (open, closed) = (config("open", Access::OPEN), config("closed", clerks()));
+    assert_eq!(
+        warning::<Restricted>(&node, &open).await.unwrap(),
+        "`double`, `orders`"
+    );
+    assert_eq!(warning::<Restricted>(&node, &closed).await, None);
+    assert_eq!(warning::<Desk>(&node, &closed).await.unwrap(), "`idle`");
 }
