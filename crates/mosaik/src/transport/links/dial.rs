@@ -7,7 +7,7 @@ use {
         table::Links,
     },
     crate::{
-        transport::{ALPN, PLAIN_ALPN, relay},
+        transport::{LINK_ALPNS, relay},
         util::PeerId,
     },
     core::time::Duration,
@@ -132,8 +132,9 @@ async fn connect(
 ) -> Result<Connection, ConnectError> {
     let begin = || async {
         let begun = Instant::now();
-        let options = ConnectOptions::new().with_additional_alpns(vec![PLAIN_ALPN.to_vec()]);
-        let connecting = endpoint.connect_with_opts(addr.clone(), ALPN, options);
+        let [newest, older @ ..] = LINK_ALPNS;
+        let options = ConnectOptions::new().with_additional_alpns(older.map(Vec::from).into());
+        let connecting = endpoint.connect_with_opts(addr.clone(), newest, options);
         let connection = connecting.await?.await?;
         dials.took(begun.elapsed());
         Ok(connection)

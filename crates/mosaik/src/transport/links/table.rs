@@ -17,7 +17,7 @@ use {
         window::ReceiveWindow,
     },
     crate::{
-        transport::{ALPN, LINK_ALPNS, PeerPath, close, tasks::Tasks},
+        transport::{LINK_ALPNS, PLAIN_ALPN, PeerPath, close, tasks::Tasks},
         util::{NetworkId, PeerId, Quota, inspection::Probes},
     },
     bytes::{BufMut, Bytes, BytesMut},
@@ -440,7 +440,7 @@ impl Links {
         }
         let share = table.shares.of(peer);
         let window = ReceiveWindow::new(connection.clone(), limits.substream_window_bytes);
-        let routes = (connection.alpn() == ALPN).then(|| {
+        let routes = (connection.alpn() != PLAIN_ALPN).then(|| {
             let (window, bound) = (Arc::clone(&window), Arc::clone(&self.0.bound));
             let opened = self.0.meter.sockets.clone();
             Routes::new(

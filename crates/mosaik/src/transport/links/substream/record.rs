@@ -4,13 +4,21 @@
 //! record   length u32 BE │ that many bytes, encrypted │ tag 16
 //! ```
 //!
-//! Records are protected as in TLS 1.3 (RFC 8446, section 5.2): with AES-128-GCM, the record's number
-//! as the nonce, and its length as additional data. The keys come from the exporter (section 7.5) of
-//! the link's own TLS session. They are therefore known only to the two ends of that connection, and
-//! the socket needs no handshake of its own.
+//! Records are protected as in TLS 1.3 (RFC 8446, sections 5.2 and 5.3): with AES-128-GCM, the record's
+//! number XOR a secret IV as the nonce, and its length as additional data. Keys and IVs come from the
+//! exporter (section 7.5) of the link's own TLS session. They are therefore known only to the two ends
+//! of that connection, and the socket needs no handshake of its own.
+//!
+//! ```text
+//! exported   data key 16 │ acknowledgement key 16 │ data IV 12 │ acknowledgement IV 12
+//! ```
+//!
+//! The first acknowledgement is known plaintext. Without IVs, one guess of a key could be tested
+//! against all recorded sockets at once. On a link with [`ZERO_IV_ALPN`], only the keys are exported.
 
 use {
     super::directive::Malformed,
+    crate::transport::ZERO_IV_ALPN,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     iroh::endpoint::{Connection, Side, StreamId},
     ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -22,6 +30,7 @@ const TAG_BYTES: usize = 16;
 /// The bytes that a record adds to its content.
 pub(super) const OVERHEAD_BYTES: usize = HEADER_BYTES + TAG_BYTES;
 const KEY_BYTES: usize = 16;
+const SECRET_BYTES: usize = 2 * (KEY_BYTES + NONCE_LEN);
 const LABEL: &[u8] = b"EXPORTER-mosaik-socket";
 
 /// The keys of one socket.
@@ -42,13 +51,20 @@ impl Keys {
         let mut context = vec![u8::from(sender.is_client())];
         context.put_u64(stream.into());
         context.put_u64(earlier);
-        let mut keys = [0; 2 * KEY_BYTES];
-        let exported = connection.export_keying_material(&mut keys, LABEL, &context);
+        let has_ivs = connection.alpn() != ZERO_IV_ALPN;
+        let len = if has_ivs { SECRET_BYTES } else { 2 * KEY_BYTES };
+        let mut secret = [0; SECRET_BYTES];
+        let exported = connection.export_keying_material(&mut secret[..len], LABEL, &context);
         exported.ok()?;
+        Self::new(&secret)
+    }
+
+    pub(super) fn new(secret: &[u8; SECRET_BYTES]) -> Option<Self> {
+        let (keys, ivs) = secret.split_at(2 * KEY_BYTES);
         let (data, acks) = keys.split_at(KEY_BYTES);
         Some(Self {
-            data: Cipher::new(data)?,
-            acks: Cipher::new(acks)?,
+            data: Cipher::new(data, *ivs.first_chunk()?)?,
+            acks: Cipher::new(acks, *ivs.last_chunk()?)?,
         })
     }
 }
@@ -56,18 +72,26 @@ impl Keys {
 /// Seals or opens the records of one direction, in order.
 pub(super) struct Cipher {
     key: LessSafeKey,
+    iv: [u8; NONCE_LEN],
     records: u64,
 }
 
 impl Cipher {
-    fn new(key: &[u8]) -> Option<Self> {
+    fn new(key: &[u8], iv: [u8; NONCE_LEN]) -> Option<Self> {
         let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, key).ok()?);
-        Some(Self { key, records: 0 })
+        Some(Self {
+            key,
+            iv,
+            records: 0,
+        })
     }
 
     fn next_nonce(&mut self) -> Nonce {
-        let mut nonce = [0; NONCE_LEN];
-        nonce[NONCE_LEN - 8..].copy_from_slice(&self.records.to_be_bytes());
+        let mut nonce = self.iv;
+        let number = self.records.to_be_bytes();
+        for (byte, digit) in nonce[NONCE_LEN - 8..].iter_mut().zip(number) {
+            *byte ^= digit;
+        }
         self.records += 1;
         Nonce::assume_unique_for_key(nonce)
     }
@@ -122,7 +146,45 @@ mod tests {
     use {super::*, proptest::prelude::*};
 
     fn cipher() -> Cipher {
-        Cipher::new(&[7; KEY_BYTES]).unwrap()
+        Cipher::new(&[7; KEY_BYTES], [9; NONCE_LEN]).unwrap()
+    }
+
+    /// The vectors come from OpenSSL, through Python's `cryptography`:
+    /// `header + AESGCM(key).encrypt((iv ^ number).to_bytes(12, "big"), b"mosaik", header)`.
+    #[test]
+    fn records_match_the_test_vectors() {
+        let mut secret = core::array::from_fn(|at| at as u8);
+        let keys = Keys::new(&secret).unwrap();
+        secret[2 * KEY_BYTES..].fill(0);
+        let without_ivs = Keys::new(&secret).unwrap();
+        let data = [
+            "00000006ad9a61c5ef9b85afc8fb3f10e178d02e5c1572258da9",
+            "0000000678d11f7b06e00e3043902e709902efd1f5cba92b7601",
+            "00000006e984434a0078ea70c3c207509e078b560b6be7d9bece",
+        ];
+        let acks = [
+            "000000060bb3c41031074ebfe35e2628278166a0f3bc1d2edf11",
+            "000000062c7a96e3deca62adc216d63a06121d9e7ebe55529391",
+            "00000006b805b5c72c8c77f2b9f523f99f4fad92d883337d5e45",
+        ];
+        let older = [
+            "0000000624b9f432f0f0f3c7ea15bc4d3e6df2a3d8e30c3a1778",
+            "00000006d7badc02a482fbbaffdacb82dd2638cec9dd6b0d75be",
+            "00000006c1db31ac61dd9feab1817aeadbdf1e9c35c66e982fd2",
+        ];
+        for (mut cipher, expected) in [
+            (keys.data, data),
+            (keys.acks, acks),
+            (without_ivs.data, older),
+        ] {
+            let sealed = [0, 1, 0x0102_0304_0506_0708].map(|number| {
+                let mut record = Vec::new();
+                cipher.records = number;
+                cipher.seal([&b"mosaik"[..]].into_iter(), &mut record);
+                data_encoding::HEXLOWER.encode(&record)
+            });
+            assert_eq!(sealed, expected);
+        }
     }
 
     proptest! {

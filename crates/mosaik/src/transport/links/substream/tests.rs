@@ -2,13 +2,13 @@
 
 use {
     super::{
-        RecvStream, Routes, SendStream, directive::Directive, routes::Distance,
+        RecvStream, Routes, SendStream, directive::Directive, record::Keys, routes::Distance,
         segment::SEGMENT_BYTES, sender::Sender, socket::SocketWriter,
     },
     crate::{
         NetworkId,
         transport::{
-            ALPN, PLAIN_ALPN, Preset, endpoint,
+            ALPN, LINK_ALPNS, PLAIN_ALPN, Preset, ZERO_IV_ALPN, endpoint,
             links::{LinkUse, Links, Others, Protocol, header::Header},
             tasks::Tasks,
         },
@@ -18,7 +18,7 @@ use {
     futures::FutureExt,
     iroh::{
         Endpoint, RelayMap, RelayMode,
-        endpoint::{ConnectionError, ReadError, VarInt, WriteError, presets},
+        endpoint::{ConnectionError, ReadError, Side, VarInt, WriteError, presets},
     },
     mosaik_primitives::{Digest, Limits, prng::Prng},
     std::sync::{Arc, LazyLock},
@@ -527,6 +527,36 @@ async fn a_stranger_at_the_offered_port_gets_no_bytes() {
         }
     };
     soon("a socket with the real peer", busy).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sockets_have_secret_ivs_unless_the_peer_is_older() {
+    for (alpns, exported) in [(&LINK_ALPNS[..], 56), (&[ZERO_IV_ALPN, PLAIN_ALPN][..], 32)] {
+        let mut pair = Pair {
+            sender: Node::new(Limits::DEFAULT, &LINK_ALPNS).await,
+            receiver: Node::new(Limits::DEFAULT, alpns).await,
+        };
+        let mut flow = pair.busy_flow(NEAR).await;
+        flow.pass(100_000).await;
+        let routes = flow.routes(1);
+        assert!(routes.socket_bytes().1 > 0);
+
+        let (connection, mut secret) = (&routes.connection, [0; 56]);
+        let stream = flow.send.inspect(|sender| sender.main.id()).unwrap();
+        let context = [&[1][..], &u64::from(stream).to_be_bytes(), &[0; 8]].concat();
+        connection
+            .export_keying_material(&mut secret[..exported], b"EXPORTER-mosaik-socket", &context)
+            .unwrap();
+        let seal = |keys: Option<Keys>| {
+            let mut record = Vec::new();
+            keys.unwrap()
+                .data
+                .seal([&b"mosaik"[..]].into_iter(), &mut record);
+            record
+        };
+        let derived = Keys::derive(connection, stream, Side::Client, 0);
+        assert_eq!(seal(derived), seal(Keys::new(&secret)));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
