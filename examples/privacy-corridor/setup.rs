@@ -22,6 +22,7 @@ use {
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 
 const FIRMWARE: Measurement = Measurement::new([1; 48]);
+const MACHINE: Measurement = Measurement::new([3; 48]);
 const KERNEL: Measurement = Measurement::new([2; 48]);
 
 pub(crate) struct Setup {
@@ -79,7 +80,10 @@ impl Setup {
     /// Returns a simulated processor that runs the image of `zone`.
     pub(crate) fn processor(&self, zone: &Zone, number: u64) -> Device {
         let device = self.vendor.device_numbered(number).with_mrtd(FIRMWARE);
-        device.with_rtmr(1, KERNEL).with_rtmr(2, program(zone))
+        device
+            .with_rtmr(0, MACHINE)
+            .with_rtmr(1, KERNEL)
+            .with_rtmr(2, program(zone))
     }
 
     pub(crate) fn data_dir(&self, number: u64) -> PathBuf {
@@ -93,7 +97,7 @@ impl Setup {
         zone: &Zone,
         secret: &OwnerSecret,
     ) -> Result<Owner, Failure> {
-        let image = Image::new("1.0", FIRMWARE, KERNEL, program(zone));
+        let image = Image::new("1.0", FIRMWARE, KERNEL, program(zone)).with_rtmr0(MACHINE);
         let rules = Rules::default()
             .allow(image)
             .with_corridor(&self.corridor());

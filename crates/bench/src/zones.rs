@@ -73,7 +73,8 @@ impl Guests {
             .expect("the collateral is valid");
         let zone = Zone::new("bench", secret.public()).with_collateral(collateral);
         let zeros = Measurement::new([0; 48]);
-        let rules = Rules::default().allow(Image::new("bench", zeros, zeros, zeros));
+        let rules =
+            Rules::default().allow(Image::new("bench", zeros, zeros, zeros).with_rtmr0(zeros));
         let expires = now + Duration::from_hours(30 * 24);
         let manifest = Manifest::sign(&zone, &secret, 1, expires.into(), rules).expect("signed");
 

@@ -106,6 +106,25 @@ fn mistakes_in_the_owners_files_are_named() {
 }
 
 #[test]
+fn signing_warns_unless_an_image_pins_rtmr0_or_opts_out() {
+    let place = Place::new();
+    let run = |command, options: &[&str]| Process::start(&mut zone(&place, command, options));
+    assert_ends(run("create", &["--name", "vault"]), 0, "owner");
+    save_rules(&place, &json!({ "images": [image()] }));
+    assert!(!assert_ends(run("sign", &[]), 0, "has no `rtmr0`").contains('\u{1b}'));
+    for (rtmr0, code, text) in [
+        ("any", 0, "version   2"),
+        (&*"ab".repeat(48), 0, "rtmr0   abab"),
+        ("all", 1, "96 hexadecimal digits or \"any\""),
+    ] {
+        let mut image = image();
+        image["rtmr0"] = rtmr0.into();
+        save_rules(&place, &json!({ "images": [image] }));
+        assert!(!assert_ends(run("sign", &[]), code, text).contains("WARN"));
+    }
+}
+
+#[test]
 fn the_owner_founds_updates_and_recovers_a_zone() {
     let (place, vendor, runtime) = (
         Place::new(),

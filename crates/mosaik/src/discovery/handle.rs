@@ -39,7 +39,7 @@ use {
     mosaik_protocol::catalog::Input,
     std::{
         collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
-        sync::{Arc, OnceLock},
+        sync::{Arc, OnceLock, Weak},
         time::Duration,
     },
     tokio::{
@@ -68,6 +68,7 @@ struct Inner {
     dht: Arc<watch::Sender<DhtStatus>>,
     /// Set if the whole network requires tickets.
     own_ticket: OnceLock<Arc<OwnTicket>>,
+    holders: OnceLock<Weak<Holders>>,
     held: HeldCounts,
     ticket_version: TicketVersion,
     reaches_other_machines: bool,
@@ -178,6 +179,7 @@ impl Discovery {
             rendezvous,
             dht,
             own_ticket: OnceLock::new(),
+            holders: OnceLock::new(),
             held: HeldCounts::default(),
             ticket_version: TicketVersion::default(),
         })))
@@ -190,9 +192,17 @@ impl Discovery {
             return;
         }
         let (transport, state) = (&self.0.introducer.transport, &self.0.state);
-        Holders::start(transport, state, validators);
+        let start = || Holders::start(transport, state, validators);
+        self.0.holders.get_or_init(start);
         let start = || OwnTicket::start(transport.links(), state, validators);
         self.0.own_ticket.get_or_init(start);
+    }
+
+    /// Returns the peers that can have open sub-streams on [restricted](Self::restrict_links) links.
+    #[cfg(feature = "zones")]
+    pub(crate) fn admitted_peers(&self) -> Vec<PeerInfo> {
+        let holders = self.0.holders.get().and_then(Weak::upgrade);
+        holders.map(|it| it.entries()).unwrap_or_default()
     }
 
     /// Returns whether peers could be on other machines, directly or through a relay.

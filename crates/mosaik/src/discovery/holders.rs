@@ -18,7 +18,7 @@ use {
     parking_lot::Mutex,
     std::{
         collections::{HashMap, HashSet},
-        sync::Arc,
+        sync::{Arc, Weak},
     },
     tokio::time::MissedTickBehavior,
 };
@@ -56,7 +56,7 @@ impl Holders {
         transport: &Transport,
         state: &Arc<State>,
         validators: &[Arc<dyn TicketValidator>],
-    ) {
+    ) -> Weak<Self> {
         let links = transport.links();
         let holders = Arc::new(Self {
             policy: Policy::new(links.network_id(), "the network", |_| true, validators),
@@ -75,7 +75,14 @@ impl Holders {
                 }
             }
         });
-        links.tasks().spawn(holders.watch());
+        links.tasks().spawn(Arc::clone(&holders).watch());
+        Arc::downgrade(&holders)
+    }
+
+    #[cfg(feature = "zones")]
+    pub(super) fn entries(&self) -> Vec<PeerInfo> {
+        let admitted = self.admitted.lock();
+        admitted.values().map(|it| it.entry.clone()).collect()
     }
 
     /// Returns whether a connected peer is admitted. If so, it is watched from now on.

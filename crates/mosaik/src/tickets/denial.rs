@@ -24,6 +24,11 @@ impl Denial {
     pub(super) const MISSING: Self =
         Self::fixed("missing", "the peer has no ticket of the required class");
     pub(crate) const EXPIRED: Self = Self::fixed("expired", "the peer's ticket has expired");
+    /// Every member of a zone is in this state for a moment after an eviction.
+    pub(crate) const OUTDATED: Self = Self::fixed(
+        "manifest_outdated",
+        "the peer does not use the zone's newest manifest",
+    );
     /// The validator is fetching what it needs. A [`Policy`](super::Policy) asks again instead of
     /// refusing the peer, so a validator may say this for a few seconds only.
     pub(crate) const UNDECIDED: Self =

@@ -332,7 +332,7 @@ impl Inner {
     /// Returns whether a denial points to a problem, and none was logged as one lately. A peer
     /// lacks its ticket for a moment whenever it starts, and strangers must not flood the log.
     fn is_worth_a_warning(&self, why: &Denial) -> bool {
-        if self.is_optional || [Denial::MISSING, Denial::PENDING].contains(why) {
+        if self.is_optional || [Denial::MISSING, Denial::PENDING, Denial::OUTDATED].contains(why) {
             return false;
         }
         let warned_at = &mut self.state.lock().warned_of_denial;

@@ -2,6 +2,9 @@
 //!
 //! Hop `n` leads into zone `n`. It is a stream or function on the parent network whose ends require
 //! the tickets of the zones that it joins. Anyone may send on hop 0.
+//!
+//! Every party publishes the manifests that it uses. A peer with an older one is refused, because it
+//! could pass data to an evicted guest, and takes the newer one from the entry of the refusing node.
 
 use {
     super::{ManifestError, Member, Route, Zone, member::Parent, trust::Trust},
@@ -62,7 +65,8 @@ pub enum CorridorError {
 ///
 /// A stream reaches every member of the next zone that consumes it. A call reaches one, and returns
 /// its answer. Each hop may have its own types. A hop stops within 5 s if any manifest of the chain
-/// expires or no longer lists the corridor.
+/// expires or no longer lists the corridor. After an eviction from any of the zones, it leaves out
+/// each member until that member uses the new manifest.
 ///
 /// Each zone sees the plaintext. What its program does with it is up to that program.
 ///
@@ -179,7 +183,7 @@ impl Corridor {
         }
         let zones = self.zones.iter().map(|zone| {
             let own = own.filter(|own| *own.id() == zone.id()).cloned();
-            own.unwrap_or_else(|| Trust::follow(zone, &parent.discovery))
+            own.unwrap_or_else(|| parent.relay(zone))
         });
         Ok(Chain {
             id: self.id(),
@@ -260,11 +264,18 @@ impl Chain {
 
     fn gate(&self, zone: usize) -> Gate {
         let chain = self.clone();
-        Gate { chain, zone }
+        Gate {
+            chain,
+            zone,
+            is_receiver: true,
+        }
     }
 
     fn sender_of(&self, hop: usize) -> Option<Gate> {
-        hop.checked_sub(1).map(|zone| self.gate(zone))
+        hop.checked_sub(1).map(|zone| Gate {
+            is_receiver: false,
+            ..self.gate(zone)
+        })
     }
 
     fn producer<D: Datum>(
@@ -298,6 +309,22 @@ impl Chain {
 struct Gate {
     chain: Chain,
     zone: usize,
+    /// Whether the hop leads into that zone.
+    is_receiver: bool,
+}
+
+impl Gate {
+    /// Returns whether a member is up to date with all zones, since it passes on items and answers.
+    fn is_up_to_date(&self, peer: &PeerEntry) -> bool {
+        let relays = peer
+            .tags()
+            .contains(&self.chain.zones[self.zone].relay_tag());
+        self.chain.zones.iter().enumerate().all(|(zone, trust)| {
+            // A receiver without the manifest of a later zone could still be given an old one.
+            let is_required = zone == self.zone || zone > self.zone && self.is_receiver && relays;
+            trust.is_up_to_date(peer).unwrap_or(!is_required)
+        })
+    }
 }
 
 impl TicketValidator for Gate {
@@ -319,6 +346,9 @@ impl TicketValidator for Gate {
             .chain
             .check()
             .map_err(|why| Denial::new("corridor", why.to_string()))?;
+        if !self.is_up_to_date(peer) {
+            return Err(Denial::OUTDATED);
+        }
         Ok(until.min(allowed))
     }
 

@@ -4,6 +4,7 @@ use {
     super::{
         Manifest, ManifestError, Member, Zone,
         custody::{Custody, Guest},
+        eviction::{self, UpToDate},
         keyring::StoreCipher,
         member::Parent,
         orders,
@@ -62,8 +63,8 @@ pub enum JoinError {
     /// processor.
     #[error(
         "version {version} of the zone's manifest revokes this guest's processor, or does not list its \
-         image (MRTD {}, RTMR1 {}, RTMR2 {})",
-        measurements.mrtd(), measurements.rtmr1(), measurements.rtmr2()
+         image (MRTD {}, RTMR0 {}, RTMR1 {}, RTMR2 {})",
+        measurements.mrtd(), measurements.rtmr0(), measurements.rtmr1(), measurements.rtmr2()
     )]
     NotAdmitted {
         /// The manifest's version.
@@ -215,7 +216,12 @@ impl<'n> JoinBuilder<'n> {
             warden: Arc::clone(&warden) as _,
             store: store.clone(),
         };
-        let network = builder.guarded(trust.clone(), guard).build().await?;
+        // An outdated guest may learn the members' addresses, and gets the manifest from their entries.
+        let builder = builder.require_ticket(trust.clone());
+        let network = builder
+            .guarded(UpToDate(trust.clone()), guard)
+            .build()
+            .await?;
         let register = Arc::new(Register::open(&network));
         warden.register.get_or_init(|| Arc::downgrade(&register));
         let guest = Arc::new(Guest {
@@ -253,7 +259,11 @@ impl<'n> JoinBuilder<'n> {
     ) -> Result<(), JoinError> {
         let Member { trust, parent, .. } = member;
         let (discovery, tasks) = (member.discovery(), member.discovery().tasks());
-        tasks.spawn(trust.publish(&parent.discovery));
+        // The tag comes first, so that the host cannot present an entry with only the manifest.
+        tasks.spawn(keep(Held::tag(&parent.discovery, trust.relay_tag())));
+        let (enforcing, zone) = (trust.clone(), discovery.clone());
+        let enforced = move || eviction::enforced(enforcing.clone(), zone.clone());
+        tasks.spawn(trust.publish_after(&parent.discovery, enforced));
         tasks.spawn(trust.publish(discovery));
         let (unlock, unlocked) = oneshot::channel();
         tasks.spawn(Custody::new(Arc::clone(&guest)).run(store, unlock));

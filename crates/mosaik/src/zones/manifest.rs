@@ -66,8 +66,10 @@ pub enum ManifestError {
 }
 
 /// An image that a zone admits. See `docs/attestation.md` for the registers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+///
+/// Call [`with_rtmr0`](Self::with_rtmr0), or opt out with [`with_any_rtmr0`](Self::with_any_rtmr0).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "WrittenImage")]
 #[non_exhaustive]
 pub struct Image {
     /// A label for people.
@@ -75,15 +77,18 @@ pub struct Image {
     /// The firmware. It is required because the firmware measures everything else.
     pub mrtd: Measurement,
     /// The machine's configuration, or `None` for any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub rtmr0: Option<Measurement>,
     /// The kernel.
     pub rtmr1: Measurement,
     /// The command line and the initial file system, which contains the program.
     pub rtmr2: Measurement,
     /// What the program adds, or `None` for any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub rtmr3: Option<Measurement>,
+    /// Not signed, because guests of older versions could not read such a manifest.
+    #[serde(skip)]
+    allows_any_rtmr0: bool,
 }
 
 impl Image {
@@ -101,13 +106,77 @@ impl Image {
             rtmr1,
             rtmr2,
             rtmr3: None,
+            allows_any_rtmr0: false,
         }
+    }
+
+    /// Pins the machine's configuration. It includes the host's ACPI tables, which contain code that
+    /// the guest's kernel runs.
+    #[must_use]
+    pub const fn with_rtmr0(mut self, rtmr0: Measurement) -> Self {
+        self.rtmr0 = Some(rtmr0);
+        self
+    }
+
+    /// Admits any machine, like `"rtmr0": "any"` in JSON. **This is safe only if the guest's kernel
+    /// refuses or confines the code in the host's ACPI tables.**
+    ///
+    /// The choice silences the warning of [`Manifest::sign`]. It is neither
+    /// serialized nor compared, so the signed manifest just has no `rtmr0`.
+    #[must_use]
+    pub const fn with_any_rtmr0(mut self) -> Self {
+        self.rtmr0 = None;
+        self.allows_any_rtmr0 = true;
+        self
+    }
+
+    const fn omits_rtmr0(&self) -> bool {
+        self.rtmr0.is_none() && !self.allows_any_rtmr0
     }
 
     fn criteria(&self) -> MeasurementsCriteria {
         let mut criteria = MeasurementsCriteria::new().require_mrtd(self.mrtd);
         criteria.rtmr = [self.rtmr0, Some(self.rtmr1), Some(self.rtmr2), self.rtmr3];
         criteria
+    }
+}
+
+impl PartialEq for Image {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name && self.criteria() == other.criteria()
+    }
+}
+
+impl Eq for Image {}
+
+/// An image as its owner writes it.
+#[derive(Deserialize)]
+#[serde(rename = "Image", expecting = "an image", deny_unknown_fields)]
+struct WrittenImage {
+    name: String,
+    mrtd: Measurement,
+    #[serde(default)]
+    rtmr0: Option<String>,
+    rtmr1: Measurement,
+    rtmr2: Measurement,
+    #[serde(default)]
+    rtmr3: Option<Measurement>,
+}
+
+impl TryFrom<WrittenImage> for Image {
+    type Error = String;
+
+    fn try_from(written: WrittenImage) -> Result<Self, String> {
+        let image = Self {
+            rtmr3: written.rtmr3,
+            ..Self::new(written.name, written.mrtd, written.rtmr1, written.rtmr2)
+        };
+        let invalid = |why| format!("`rtmr0` must be 96 hexadecimal digits or \"any\": {why}");
+        Ok(match written.rtmr0.as_deref() {
+            None => image,
+            Some("any") => image.with_any_rtmr0(),
+            Some(digits) => image.with_rtmr0(digits.parse().map_err(invalid)?),
+        })
     }
 }
 
@@ -223,6 +292,8 @@ fn malformed(why: impl Display) -> ManifestError {
 
 impl Manifest {
     /// Signs a manifest. Give each new manifest of a zone a higher `version`.
+    ///
+    /// Logs a warning for each [`Image`] that neither pins RTMR0 nor allows any.
     pub fn sign(
         zone: &Zone,
         secret: &OwnerSecret,
@@ -236,6 +307,13 @@ impl Manifest {
             return Err(malformed(format_args!(
                 "the corridor {name:?} does not contain this zone, {id}"
             )));
+        }
+        for image in rules.images.iter().filter(|it| it.omits_rtmr0()) {
+            tracing::warn!(
+                "the image {:?} has no `rtmr0`, so a host can supply code to its kernel and read the \
+                 zone's data; pin it, or opt out with `\"rtmr0\": \"any\"` or `Image::with_any_rtmr0`",
+                image.name
+            );
         }
         let manifest = Content {
             name: zone.name().to_owned(),
@@ -319,6 +397,23 @@ impl Manifest {
         (now < expires)
             .then_some(())
             .ok_or(ManifestError::Expired(expires))
+    }
+
+    /// Returns whether a node that uses this manifest refuses all that `other` refuses.
+    ///
+    /// Of the older versions, only the one just before `other` can. A host could move the node from
+    /// any earlier one to a version in between, whose rules are unknown.
+    pub(super) fn enforces(&self, other: &Self) -> bool {
+        fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
+            part.iter().all(|it| whole.contains(it))
+        }
+        let (old, new) = (self.rules(), other.rules());
+        self.version() >= other.version()
+            || self.version() + 1 == other.version()
+                && is_subset(&old.images, &new.images)
+                && is_subset(&old.corridors, &new.corridors)
+                && is_subset(&new.revoked, &old.revoked)
+                && (old.grace.is_none() || old.grace == new.grace)
     }
 
     pub(super) fn lists(&self, corridor: &UniqueId) -> bool {

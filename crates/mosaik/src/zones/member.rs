@@ -12,7 +12,9 @@ use {
         tee::tdx::NetworkTdxError, util::blocking,
     },
     core::{fmt, ops::Deref, time::Duration},
-    std::sync::Arc,
+    mosaik_primitives::UniqueId,
+    parking_lot::Mutex,
+    std::{collections::HashMap, sync::Arc},
     tokio::time::timeout,
 };
 
@@ -24,6 +26,7 @@ pub(super) struct Parent {
     pub(super) discovery: Discovery,
     pub(super) streams: Streams,
     pub(super) functions: Functions,
+    relayed: Mutex<HashMap<UniqueId, Trust>>,
 }
 
 impl Parent {
@@ -32,7 +35,19 @@ impl Parent {
             discovery: network.discovery().clone(),
             streams: network.streams().clone(),
             functions: network.functions().clone(),
+            relayed: Mutex::default(),
         }
+    }
+
+    /// Follows and publishes another zone's manifest. A member does so until it closes, because it
+    /// may receive data long before it opens the next hop.
+    pub(super) fn relay(&self, zone: &Zone) -> Trust {
+        let start = || Trust::relay(zone, &self.discovery);
+        self.relayed
+            .lock()
+            .entry(zone.id())
+            .or_insert_with(start)
+            .clone()
     }
 }
 

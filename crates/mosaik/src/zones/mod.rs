@@ -37,10 +37,12 @@
 
 // `trust` follows a zone's newest manifest and validates peers against it. A member's `register` is
 // the replicated map with the zone's keys and groups, `custody` hands out and rotates the
-// `keyring`, and `orders` executes what the owner asks for.
+// `keyring`, and `orders` executes what the owner asks for. `eviction` refuses members that stay on
+// an older manifest.
 mod corridor;
 mod custody;
 mod envelope;
+mod eviction;
 mod join;
 mod keyring;
 mod manifest;

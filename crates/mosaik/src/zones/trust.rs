@@ -15,9 +15,10 @@ use {
         util::blocking,
     },
     bytes::Bytes,
-    chrono::Utc,
+    chrono::{DateTime, Utc},
     core::time::Duration,
     mosaik_primitives::{Tag, UniqueId},
+    parking_lot::Mutex,
     std::{
         collections::HashMap,
         sync::{Arc, Weak},
@@ -47,6 +48,8 @@ pub(super) struct Current {
     pub(super) manifest: Manifest,
     pub(super) encoded: Bytes,
     policy: Revocable<Tdx>,
+    /// The manifest that this one replaced, and when. A member clears it once its peers have followed.
+    pub(super) replaced: Mutex<Option<(Manifest, DateTime<Utc>)>>,
 }
 
 impl Trust {
@@ -60,6 +63,17 @@ impl Trust {
         }));
         let task = follow(Arc::downgrade(&trust.0), discovery.clone(), trust.0.id);
         discovery.tasks().spawn(task);
+        trust
+    }
+
+    /// Like [`Trust::follow`], and publishes the newest manifest for as long.
+    pub(super) fn relay(zone: &Zone, discovery: &Discovery) -> Self {
+        let trust = Self::follow(zone, discovery);
+        // Peers rely on what this node publishes already, so never start with an older manifest.
+        for ticket in discovery.me().tickets_of(trust.manifest_class()) {
+            trust.learn(ticket.data());
+        }
+        discovery.tasks().spawn(trust.publish(discovery));
         trust
     }
 
@@ -79,6 +93,12 @@ impl Trust {
     /// The tag of the nodes that hold the zone's secrets.
     pub(super) fn member_tag(&self) -> Tag {
         self.0.id.derive("member")
+    }
+
+    /// The tag of the guests that publish the manifests of all zones on their corridors. Older
+    /// versions publish only their own.
+    pub(super) fn relay_tag(&self) -> Tag {
+        self.0.id.derive("relay")
     }
 
     fn manifest_class(&self) -> TicketClass {
@@ -110,10 +130,12 @@ impl Trust {
                 }
                 return false;
             }
+            let replaced = current.as_ref().map(|it| (it.manifest.clone(), Utc::now()));
             *current = Some(Arc::new(Current {
                 manifest: manifest.clone(),
                 encoded: manifest.encode(),
                 policy: manifest.policy(self.0.zone.collateral()),
+                replaced: Mutex::new(replaced),
             }));
             true
         });
@@ -143,18 +165,52 @@ impl Trust {
             .map(Ticket::data)
     }
 
+    /// Returns whether a peer [enforces](Manifest::enforces) `manifest`, or `None` if it publishes
+    /// none. If it publishes several, some part of it uses each. Call this only for attested peers.
+    pub(super) fn is_enforced_by(&self, peer: &PeerEntry, manifest: &Manifest) -> Option<bool> {
+        self.published_by(peer)?;
+        let encoded = manifest.encode();
+        let mut published = peer.tickets_of(self.manifest_class()).map(Ticket::data);
+        Some(published.all(|theirs| {
+            encoded == theirs || Manifest::parse(theirs).is_ok_and(|it| it.enforces(manifest))
+        }))
+    }
+
+    /// Like [`Trust::is_enforced_by`], for the newest manifest.
+    pub(super) fn is_up_to_date(&self, peer: &PeerEntry) -> Option<bool> {
+        self.is_enforced_by(peer, &self.current()?.manifest)
+    }
+
+    /// Makes the policies validate their peers again.
+    pub(super) fn revalidate(&self) {
+        self.0.changes.tell();
+    }
+
     /// Keeps the newest manifest in this node's entry until the future is dropped.
     pub(super) fn publish(&self, discovery: &Discovery) -> impl Future<Output = ()> + use<> {
+        self.publish_after(discovery, || core::future::ready(()))
+    }
+
+    /// Like [`Trust::publish`], but awaits `prepare` before each change.
+    pub(super) fn publish_after<P: Fn() -> F, F: Future<Output = ()>>(
+        &self,
+        discovery: &Discovery,
+        prepare: P,
+    ) -> impl Future<Output = ()> + use<P, F> {
         let (mut current, class) = (self.watch(), self.manifest_class());
         let discovery = discovery.clone();
+        let hold = move |it: Arc<Current>| {
+            Held::ticket(&discovery, Ticket::new(class, it.encoded.clone()))
+        };
+        let first = current.borrow_and_update().clone();
+        let mut held = first.map(&hold);
         async move {
-            loop {
-                let ticket = current.borrow_and_update().clone();
-                let ticket = ticket.map(|it| Ticket::new(class, it.encoded.clone()));
-                let _held = ticket.map(|ticket| Held::ticket(&discovery, ticket));
-                if current.changed().await.is_err() {
-                    return;
-                }
+            while current.changed().await.is_ok() {
+                let next = current.borrow_and_update().clone();
+                let prepared = prepare();
+                prepared.await;
+                // The old ticket goes last, because peers refuse an entry without a manifest.
+                drop(core::mem::replace(&mut held, next.map(&hold)));
             }
         }
     }

@@ -37,6 +37,35 @@ async fn a_manifest_survives_being_saved_by_any_editor() {
     assert!(!format!("{:?}", world.secret).contains(&world.secret.reveal()));
 }
 
+/// `mosaik zone sign` of that release wrote the fixture.
+#[test]
+fn manifests_keep_their_released_form_with_and_without_rtmr0() {
+    let released = include_str!("../fixtures/manifest-e3556a92.json");
+    let manifest = Manifest::parse(released.as_bytes()).expect("valid");
+    assert!(manifest.to_json().lines().eq(released.lines()));
+    let omitted = &manifest.rules().images[0];
+    let opted_out = omitted.clone().with_any_rtmr0();
+    assert_eq!(opted_out, *omitted);
+    assert_eq!(serde_json::json!(opted_out), serde_json::json!(omitted));
+}
+
+// Guarantees: A1
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pinned_rtmr0_refuses_other_machines() {
+    let world = World::new().await;
+    let (zone, mut rules) = (world.zone("vault"), images(&[7]));
+    rules.images[0] = rules.images[0].clone().with_rtmr0([0; 48].into());
+    let _guests = world
+        .found(&zone, &world.sign(&zone, 1, rules), 7, &[None])
+        .await;
+    let joining = world.try_join(&zone, world.device(7).with_rtmr(0, [0xab; 48]), None);
+    let error = within("it is refused", joining)
+        .await
+        .err()
+        .expect("refused");
+    assert!(error.to_string().contains("RTMR0 abab"), "{error}");
+}
+
 // Guarantees: A1
 #[tokio::test]
 async fn no_change_to_a_manifest_goes_unnoticed() {

@@ -4,6 +4,7 @@
 mod admission;
 mod corridors;
 mod disks;
+mod evictions;
 mod groups;
 mod manifests;
 

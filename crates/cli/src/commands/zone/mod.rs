@@ -28,10 +28,13 @@ A zone's owner keeps a directory with these files:
   mosaik zone recover vault -n exchange    after all members, or a majority, have stopped";
 
 const CREATE_HELP: &str = r#"The rules in zone.json look like this:
-  "images":     [{"name": "1.0", "mrtd": "…", "rtmr1": "…", "rtmr2": "…"}]
+  "images":     [{"name": "1.0", "mrtd": "…", "rtmr0": "…", "rtmr1": "…", "rtmr2": "…"}]
   "revoked":    ["processor 0f3a…"]
   "corridors":  [{"name": "orders", "zones": ["<id of the first zone>", "<id of the second>"]}]
-  "grace":      {"levels_since": "2024-03-13T00:00:00Z", "until": "2027-01-31T00:00:00Z"}"#;
+  "grace":      {"levels_since": "2024-03-13T00:00:00Z", "until": "2027-01-31T00:00:00Z"}
+
+`mosaik attest inspect` shows the rtmr0 in a quote from a machine that you trust. With "rtmr0": "any",
+the host can supply code to the guest's kernel."#;
 
 const RECOVER_HELP: &str = "\
 Make sure that no member is running out of reach, or the zone will exist twice. A group continues

@@ -229,12 +229,12 @@ impl DerivedBuilder {
         self.id
     }
 
-    /// Makes this the network of a zone, whose members satisfy `validator` on both networks.
+    /// Makes this the network of a zone, whose members satisfy `validator` on it.
     #[cfg(feature = "zones")]
-    pub(crate) fn guarded(mut self, validator: impl TicketValidator + Clone, guard: Guard) -> Self {
-        self.network = self.network.require_ticket(validator.clone());
+    pub(crate) fn guarded(mut self, validator: impl TicketValidator, guard: Guard) -> Self {
+        self.network = self.network.require_ticket(validator);
         self.guard = Some(guard);
-        self.require_ticket(validator)
+        self
     }
 
     /// Starts the network. Like [`NetworkBuilder::build`], this does not wait for other members.
