@@ -54,6 +54,8 @@ pub(super) struct Session {
     pub(super) awaiting: BTreeSet<NodeKey>,
     /// Whether to restart the comparison when it completes.
     again: bool,
+    /// Whether the partner was told during this comparison that it is marked down.
+    notified: bool,
     repeats: u16,
 }
 
@@ -91,6 +93,11 @@ impl Syncs {
         self.next = self.next.min(now + PACE_MIN);
     }
 
+    fn with(&mut self, peer: &NodeKey) -> Option<&mut Session> {
+        let mut running = self.sessions.values_mut();
+        running.find(|session| session.peer == *peer)
+    }
+
     fn requested(&self) -> usize {
         self.sessions
             .values()
@@ -101,8 +108,7 @@ impl Syncs {
 
 impl<A: Authority> Catalog<A> {
     pub(super) fn request_sync(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
-        let running = self.syncs.sessions.values_mut();
-        if let Some(session) = running.into_iter().find(|session| session.peer == peer) {
+        if let Some(session) = self.syncs.with(&peer) {
             // A concurrent comparison would transfer the same entries twice. Repeat the running one
             // instead, to pick up entries that the partner received after it began.
             session.requested = true;
@@ -159,6 +165,7 @@ impl<A: Authority> Catalog<A> {
             ended: false,
             awaiting: BTreeSet::new(),
             again: false,
+            notified: false,
             repeats: 0,
         };
         if self.syncs.sessions.contains_key(&id)
@@ -328,22 +335,26 @@ impl<A: Authority> Catalog<A> {
     }
 
     /// If `peer` is marked down, tells it so, which prompts it to announce that it is alive, and
-    /// starts comparing catalogs with it. Does nothing if such a comparison is already running.
+    /// compares catalogs with it.
+    ///
+    /// The peer is told once per comparison. That includes a comparison with another cause, which
+    /// would not bring the peer back by itself, and may be the only traffic from the peer.
     pub(super) fn notify_down_peer(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
         let Some(slot) = self.store.down().get(&peer) else {
             return;
         };
-        if self
-            .syncs
-            .sessions
-            .values()
-            .any(|session| session.peer == peer)
-        {
+        let notified = self.syncs.with(&peer).map(|session| session.notified);
+        if notified == Some(true) {
             return;
         }
         let suspicion = self.suspicion_of(slot);
         self.send(peer, &Message::Direct(Gossip::Suspicion(suspicion)), out);
-        self.open_sync(now, peer, false, out);
+        if notified.is_none() {
+            self.open_sync(now, peer, false, out);
+        }
+        if let Some(session) = self.syncs.with(&peer) {
+            session.notified = true;
+        }
     }
 
     pub(super) fn receive_message(

@@ -201,6 +201,8 @@ impl Introducer {
     pub(in crate::discovery) async fn resolve(&self, peer: PeerId) -> Result<(), Error> {
         let entry = self.who_are_you(peer.into()).await?;
         self.state.feed(entry);
+        // An unchanged entry does not bring back a peer that is marked down. Its refutation does.
+        self.transport.heard(peer);
         Ok(())
     }
 

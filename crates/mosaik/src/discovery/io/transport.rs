@@ -141,6 +141,11 @@ impl Transport {
         self.queue(input, None);
     }
 
+    /// Reports that `peer` has answered, so that the peer is told if it is marked down.
+    pub(in crate::discovery) fn heard(&self, peer: PeerId) {
+        self.received(peer, 0, Input::Heard(node_key(&peer)));
+    }
+
     pub(super) fn received(&self, peer: PeerId, bytes: usize, input: Input) {
         match self.0.incoming.take(peer, bytes) {
             Some(reservation) => self.queue(input, Some(reservation)),

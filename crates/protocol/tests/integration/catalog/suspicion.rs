@@ -291,3 +291,30 @@ fn suspicion_of_a_newer_version_counts_once_proven() {
         assert_eq!(catalog.counters().refused_invalid, 0);
     }
 }
+
+// Guarantees: N1
+#[test]
+fn a_down_peer_is_told_once_whatever_started_the_comparison() {
+    let peer = key(1);
+    let causes: [fn(NodeKey) -> Input; 3] = [|_| Input::Tick, Input::LinkUp, Input::SyncWith];
+    let signs: [fn(NodeKey) -> Input; 3] = [
+        Input::Heard,
+        |peer| Input::ProbeAck { peer, nonce: 0 },
+        |from| Input::Message {
+            from,
+            bytes: Message::Lacking(Vec::new()).to_versioned().unwrap(),
+        },
+    ];
+    let notice = suspected(version(1), 0, 1, 0).to_versioned().unwrap();
+    let is_notice =
+        |output: &Output| matches!(output, Output::Send { bytes, .. } if *bytes == notice);
+    for cause in causes {
+        for sign in signs {
+            let mut catalog = catalog();
+            let inputs = [Input::Remove(peer), cause(peer), sign(peer), sign(peer)];
+            let outputs = inputs.map(|input| handle(&mut catalog, Instant::ZERO, input));
+            let notices = outputs.into_iter().flatten().filter(is_notice).count();
+            assert_eq!(notices, 1, "{:?}, then {:?}", cause(peer), sign(peer));
+        }
+    }
+}
