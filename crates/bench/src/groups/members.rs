@@ -30,7 +30,7 @@ impl StateMachine for Count {
     }
 
     fn apply(&mut self, command: [u64; 8], _: &dyn ApplyContext) {
-        self.0 += command[0];
+        self.0 = self.0.wrapping_add(command[0]);
     }
 
     fn query(&self, (): ()) -> u64 {
