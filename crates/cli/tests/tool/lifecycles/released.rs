@@ -80,8 +80,8 @@ fn three_keepers_are_upgraded_one_at_a_time_under_writes() {
     }
 }
 
-/// An older version would misread the times to live that a merge carries over. Such a keeper must
-/// fall behind instead of diverging, and catch up once it is upgraded.
+/// `bc0eff1` would misread the times to live that a merge carries over. Such a keeper must fall
+/// behind instead of diverging, and catch up once it is upgraded. A later release must keep up.
 fn old_keeper_joins_after_a_merge(world: &World, old: &str) {
     let keep = |name| world.keeper(0, &["--data-dir", &world.path(name)]);
     let first = keep("first");
@@ -92,15 +92,26 @@ fn old_keeper_joins_after_a_merge(world: &World, old: &str) {
     let first = keep("first");
     until("the sides merge", || world.shell("ls", &[]).len() == 2);
     let outdated = map(world, old, "keep", &["--data-dir", &world.path("third")]);
-    until("the status names the old keeper", || {
-        let status = world.group(0, &["status"]).concat();
-        status.contains("until it is upgraded")
-    });
+    // The releases share a version number. `inspect` came in the same one as merges.
+    let help = world
+        .command(DESK, old)
+        .args(["inspect", "--help"])
+        .output();
+    let can_follow = help.expect("the old tool runs").status.success();
+    if can_follow {
+        until("the old keeper is online", || is_ready(&outdated));
+    } else {
+        until("the status names the old keeper", || {
+            let status = world.group(0, &["status"]).concat();
+            status.contains("until it is upgraded")
+        });
+    }
     let mut check = world.tool(0, &["inspect", "problems"]);
     check.succeed(seconds(60));
-    assert!(check.lines().concat().contains("outdated member"));
+    let is_reported = check.lines().concat().contains("outdated member");
+    assert_eq!(is_reported, !can_follow);
     world.shell("set", &["c", "3"]);
-    assert!(!is_ready(&outdated));
+    assert_eq!(is_ready(&outdated), can_follow);
     world.end(outdated, "TERM");
     let _upgraded = keep("third");
     assert_eq!(world.shell("ls", &[]), ["a\t1", "b\t2", "c\t3"]);
