@@ -27,6 +27,7 @@
 pub mod auction;
 mod fee;
 mod format;
+pub mod gas;
 pub mod ledger;
 mod refusal;
 pub mod relay;
