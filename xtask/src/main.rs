@@ -5,6 +5,7 @@
 //! `BENCHMARKS.md`). mdBook calls `book-links`. The other commands are long test runs (see
 //! `docs/testing.md`).
 
+mod adversary;
 mod cargo;
 mod compare;
 mod examples;
@@ -27,8 +28,9 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK] | compare [OPTION...]>";
-/// Default run counts and durations for `soak`, `faults`, `lifecycles` and `fuzz`.
+     | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK] | compare [OPTION...]>";
+/// Default run counts and durations for the long runs.
+const ADVERSARY_SEEDS: u32 = 5_000;
 const SOAK_RUNS: u32 = 20;
 const FAULTS_MINUTES: f64 = 30.0;
 const LIFECYCLE_RUNS: u32 = 20;
@@ -59,6 +61,11 @@ fn main() -> ExitCode {
         ["soak"] => ended("soak", soak::run(&root, SOAK_RUNS)),
         ["soak", runs] => match runs.parse() {
             Ok(runs) => ended("soak", soak::run(&root, runs)),
+            Err(_) => misused(),
+        },
+        ["adversary"] => ended("adversary", adversary::run(&root, ADVERSARY_SEEDS)),
+        ["adversary", seeds] => match seeds.parse() {
+            Ok(seeds) => ended("adversary", adversary::run(&root, seeds)),
             Err(_) => misused(),
         },
         ["faults"] => ended("faults", faults::run(&root, FAULTS_MINUTES)),

@@ -12,7 +12,7 @@ use {
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a problem may last before it is logged. A change of leader takes less.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
-const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+pub(crate) const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(crate) struct Follower {
     caller: Caller<Option<u64>, Event, Refusal>,

@@ -15,7 +15,7 @@ use {
     tokio::time::{sleep, timeout},
     zipnet_core::{
         Aggregate, ClientKeys, Envelope, Event, Freeze, Head, Record, RecordBody, Refusal,
-        Signature, SigningKey,
+        Signature, SigningKey, Status,
     },
 };
 
@@ -143,5 +143,36 @@ async fn a_reader_counts_a_forged_record_and_yields_nothing() {
         message = reader.next() => panic!("the reader yielded {message:?}"),
         counted = timeout(seconds(60), counted) => counted.unwrap(),
     }
+    network.close().await;
+}
+
+#[tokio::test]
+async fn a_client_gives_up_a_start_that_no_record_backs() {
+    let (network, deployment, key) = node().await;
+    deployment
+        .prove(&network, Role::Server, Some(&key))
+        .unwrap();
+    let liar = Service::serve(&network, &deployment).unwrap();
+    let (asks, mut asked) = tokio::sync::watch::channel(None);
+    let feed = move |from: Option<u64>, _| {
+        asks.send_replace(from);
+        let status = Status {
+            head: Head {
+                round: 4,
+                hash: [0; 32],
+            },
+            roster: Vec::new(),
+            clients: 0,
+            registered: None,
+            is_frozen: false,
+        };
+        futures::stream::iter([Ok(
+            from.map_or(Event::Start(1000), |_| Event::Status(status))
+        )])
+    };
+    let _handler = liar.rounds().serve_stream(feed).unwrap();
+    let _submitter = deployment.submit(&network).await.unwrap();
+    let corrected = asked.wait_for(|from| *from == Some(5));
+    timeout(seconds(60), corrected).await.unwrap().unwrap();
     network.close().await;
 }

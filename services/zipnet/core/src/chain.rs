@@ -48,6 +48,16 @@ impl Chain {
         end.round < self.published || self.head.is_some_and(is_replaced)
     }
 
+    /// Returns whether the record after `previous` is the next that this chain would accept.
+    pub(crate) fn ends_with(&self, previous: Head) -> bool {
+        #[cfg(test)]
+        if crate::adversary::Fault::StartInTheFuture.is_planted() {
+            return self.unread(previous.round).is_none();
+        }
+        self.next_round == Some(previous.round.saturating_add(1))
+            && self.head.is_none_or(|ours| ours == previous)
+    }
+
     /// Returns the rounds up to `round` that have not been read.
     pub fn unread(&self, round: u64) -> Option<RangeInclusive<u64>> {
         let next = self.next_round?;

@@ -2,18 +2,16 @@
 
 use {
     crate::{
-        Chain, ClientId, Entropy, Envelope, Hash, Head, Header, Params, Peer, Record, Refusal,
+        Chain, ClientId, Entropy, Envelope, Hash, Header, Params, Peer, Record, Refusal,
         Registering, ServerId, SigningKey, Status,
         pad::{self, Ratchet, Secret},
         receipt::SealedReceipt,
-        vector::{self, Reservation},
+        speaker::Speaker,
+        vector::Reservation,
     },
     bytes::Bytes,
     core::fmt,
-    std::{
-        collections::{BTreeMap, VecDeque},
-        sync::Arc,
-    },
+    std::{collections::BTreeMap, sync::Arc},
 };
 
 /// How a submission ended.
@@ -24,9 +22,10 @@ pub enum Outcome {
     Landed,
     /// The message was not published. Its last round included the envelope, but the slot was jammed.
     Collided,
-    /// The message was not published. Its last round was aborted, or did not include the envelope.
+    /// The message was not published. Its last round was aborted, did not include the envelope, or
+    /// had too few possible senders.
     Dropped,
-    /// The message was published once or not at all. The record of its round is not available.
+    /// The message was published once or not at all. Records since it was sent are not available.
     Unknown,
 }
 
@@ -45,44 +44,25 @@ pub struct Settled {
 
 /// A client's keys and its queue of messages.
 ///
-/// A message is sent again only when the history shows that its earlier round did not publish it.
+/// A message is sent again only when a signed record shows that its round did not publish it.
 /// Messages are therefore published at most once, and in the order of the queue.
 pub struct Client {
     params: Arc<Params>,
     peer: Peer,
-    max_attempts: u32,
     entropy: Entropy,
     receipt_key: Secret,
     session: Option<Session>,
     chain: Chain,
-    queue: VecDeque<Queued>,
-    /// A reserved slot, valid in the rounds that follow this record.
-    slot: Option<(Head, u32)>,
-    sealed: Option<Sealed>,
-    last_round: u64,
-    settled: VecDeque<Settled>,
+    pub(crate) speaker: Speaker,
 }
 
 struct Session {
     id: ClientId,
     signing: SigningKey,
     ratchets: BTreeMap<ServerId, Ratchet>,
-}
-
-struct Queued {
-    id: u64,
-    datum: Bytes,
-    attempts: u32,
-}
-
-/// An envelope whose round has not ended yet.
-struct Sealed {
-    round: u64,
-    hash: Hash,
-    /// Where the envelope carries the first message of the queue.
-    slot: Option<u32>,
-    reservation: Option<Reservation>,
-    is_included: bool,
+    /// The round and the hash of the latest envelope. It ends with the session, so that a forged
+    /// header for a distant round silences the client only until it registers again.
+    sealed: Option<(u64, Hash)>,
 }
 
 impl Client {
@@ -91,39 +71,29 @@ impl Client {
         Self {
             params,
             peer,
-            max_attempts,
             receipt_key: Secret::new(entropy.bytes()),
             entropy,
             session: None,
             chain: Chain::default(),
-            queue: VecDeque::new(),
-            slot: None,
-            sealed: None,
-            last_round: 0,
-            settled: VecDeque::new(),
+            speaker: Speaker::new(max_attempts),
         }
     }
 
     /// Appends a message to the queue. Fails if it does not have the deployment's size.
     pub fn queue(&mut self, id: u64, datum: Bytes) -> Result<(), Refusal> {
         Refusal::Malformed.unless(datum.len() == self.params.datum_bytes as usize)?;
-        let attempts = 0;
-        self.queue.push_back(Queued {
-            id,
-            datum,
-            attempts,
-        });
+        self.speaker.queue.push_back((id, datum));
         Ok(())
     }
 
     /// Returns the number of messages without a final outcome.
     pub fn queued(&self) -> usize {
-        self.queue.len()
+        self.speaker.queue.len()
     }
 
     /// Takes the next final outcome.
     pub fn settled(&mut self) -> Option<Settled> {
-        self.settled.pop_front()
+        self.speaker.settled.pop_front()
     }
 
     /// Returns the client's position in the history.
@@ -131,8 +101,15 @@ impl Client {
         &self.chain
     }
 
-    /// Handles [`Event::Start`](crate::Event::Start).
+    /// Handles [`Event::Start`](crate::Event::Start). The event is not signed, so a later one
+    /// replaces it until the client has verified a record.
     pub fn start(&mut self, round: u64) {
+        if self.chain.head().is_some() || self.chain.next_round() == Some(round) {
+            return;
+        }
+        // The client may now skip the record with its slot, so servers must stop counting it.
+        self.session.take_if(|session| session.sealed.is_some());
+        self.chain = Chain::default();
         self.chain.start(round);
     }
 
@@ -159,21 +136,24 @@ impl Client {
             id: registering.id,
             signing: registering.signing,
             ratchets: registering.ratchets,
+            sealed: None,
         });
+        self.speaker.registered();
         Ok(())
     }
 
     /// Seals the envelope for a round. Returns `None` if the round does not list this client, or
-    /// is not newer than the last one sealed.
+    /// is not newer than the last one sealed. Fails unless the header continues the latest record.
     pub fn seal(&mut self, header: &Header) -> Result<Option<Envelope>, Refusal> {
         Refusal::OtherDeployment.unless(header.deployment == self.params.deployment)?;
-        if header.round <= self.last_round {
+        let sealed = self.session.as_ref().and_then(|session| session.sealed);
+        if header.round <= sealed.map_or(0, |(round, _)| round) {
             return Ok(None);
         }
-        let is_current = self.chain.unread(header.previous.round).is_none();
-        Refusal::OtherRound.unless(is_current && self.chain.next_round().is_some())?;
-        // No record is missing, so the round of an earlier envelope was aborted.
-        self.conclude(Outcome::Dropped);
+        // Servers count every envelope, so a client sends one only if it can follow the schedule.
+        let previous = header.previous;
+        Refusal::OtherRound
+            .unless(self.chain.ends_with(previous) && previous.round < header.round)?;
 
         let Some(session) = &mut self.session else {
             return Ok(None);
@@ -200,26 +180,11 @@ impl Client {
             return Err(Refusal::OtherRound);
         }
 
-        let mut vector = vec![0; self.params.vector_bytes()];
-        let reserved = self.slot.filter(|(record, _)| *record == header.previous);
-        let talk = reserved.zip(self.queue.front_mut());
-        let slot = talk.map(|((_, slot), message)| {
-            message.attempts += 1;
-            vector::write_message(
-                &self.params,
-                header.round,
-                slot,
-                &message.datum,
-                &mut vector,
-            );
-            slot
-        });
-        let has_more = self.queue.len() > usize::from(slot.is_some());
-        let reservation = has_more.then(|| Reservation::random(&self.params, &mut self.entropy));
-        if let Some(reservation) = reservation {
-            reservation.write(&mut vector);
-        }
         let hash = header.hash();
+        let reservation = Reservation::random(&self.params, &mut self.entropy);
+        let mut vector = self
+            .speaker
+            .write(&self.params, (header, hash), reservation);
         for key in &keys {
             pad::apply(&self.params, header.round, &hash, key, &mut vector);
         }
@@ -231,48 +196,25 @@ impl Client {
             vector: vector.into(),
             signature: crate::Signature::default(),
         };
-        self.last_round = header.round;
-        self.sealed = Some(Sealed {
-            round: header.round,
-            hash: envelope.sign(&session.signing),
-            slot,
-            reservation,
-            is_included: false,
-        });
+        session.sealed = Some((header.round, envelope.sign(&session.signing)));
         Ok(Some(envelope))
     }
 
     /// Decrypts a receipt, and returns whether its round included this client's envelope. Returns
     /// `None` if the receipt is for another envelope.
     pub fn receipt(&mut self, receipt: &SealedReceipt) -> Option<bool> {
-        let sealed = self.sealed.as_mut().filter(|s| s.round == receipt.round)?;
-        sealed.is_included = receipt.open(&self.params, &self.receipt_key)? == sealed.hash;
-        Some(sealed.is_included)
+        let sealed = self.session.as_ref()?.sealed;
+        let (round, hash) = sealed.filter(|(round, _)| *round == receipt.round)?;
+        let is_included = receipt.open(&self.params, &self.receipt_key)? == hash;
+        self.speaker.receipt(round, is_included);
+        Some(is_included)
     }
 
     /// Verifies a record, and looks for this client's message and reservation in it.
     pub fn record(&mut self, record: &Record) -> Result<(), Refusal> {
         let gap = self.chain.accept(&self.params, record)?;
-        let body = &record.body;
-        let Some(sealed) = self.sealed.as_ref().filter(|s| s.round <= body.round) else {
-            return Ok(());
-        };
-        let mut outcome = Outcome::Dropped;
-        if sealed.round == body.round {
-            let reservation = sealed.reservation;
-            let slot = reservation.and_then(|one| one.slot(&self.params, &body.schedule));
-            self.slot = self.chain.head().zip(slot);
-            let sent = sealed.slot.zip(self.queue.front());
-            if sent.is_some_and(|(slot, sent)| body.messages.contains(&(slot, sent.datum.clone())))
-            {
-                outcome = Outcome::Landed;
-            } else if sealed.is_included {
-                outcome = Outcome::Collided;
-            }
-        } else if gap.is_some_and(|gap| gap.contains(&sealed.round)) {
-            outcome = Outcome::Unknown;
-        }
-        self.conclude(outcome);
+        self.speaker
+            .record(&self.params, &record.body, gap.as_ref());
         Ok(())
     }
 
@@ -280,42 +222,13 @@ impl Client {
     /// record of `last_round`. The messages of both deployments must have the same size.
     pub fn succeed(&mut self, params: Arc<Params>, last_round: u64) {
         assert_eq!(params.datum_bytes, self.params.datum_bytes);
-        let unread = self.chain.unread(last_round).zip(self.sealed.as_ref());
-        if unread.is_some_and(|(rounds, sealed)| rounds.contains(&sealed.round)) {
-            self.conclude(Outcome::Unknown);
-        } else {
-            self.conclude(Outcome::Dropped);
-        }
+        self.speaker.conclude(match self.chain.unread(last_round) {
+            Some(_) => Outcome::Unknown,
+            None => Outcome::Dropped,
+        });
         self.params = params;
         self.session = None;
         self.chain = Chain::default();
-        self.slot = None;
-        self.last_round = 0;
-    }
-
-    /// Ends the attempt of the sealed envelope. Its message stays in the queue if it certainly was
-    /// not published and has attempts left.
-    fn conclude(&mut self, outcome: Outcome) {
-        let Some(Sealed {
-            round,
-            slot: Some(slot),
-            ..
-        }) = self.sealed.take()
-        else {
-            return;
-        };
-        let Queued { id, attempts, .. } = self.queue[0];
-        if matches!(outcome, Outcome::Landed | Outcome::Unknown) || attempts >= self.max_attempts {
-            self.queue.pop_front();
-            // Another message in the same slot would be linked to this one.
-            self.slot.take_if(|(record, _)| record.round < round);
-            self.settled.push_back(Settled {
-                id,
-                round,
-                slot,
-                outcome,
-            });
-        }
     }
 }
 

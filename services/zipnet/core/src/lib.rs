@@ -14,6 +14,8 @@
 //! This crate does no I/O. Time and [`Entropy`] are arguments, so a run can be repeated from a
 //! seed. Transport and replication are left to the package `zipnet`.
 
+#[cfg(test)]
+mod adversary;
 mod chain;
 mod client;
 mod command;
@@ -30,6 +32,7 @@ mod refusal;
 mod registration;
 mod round;
 mod server;
+mod speaker;
 mod vector;
 
 pub use {

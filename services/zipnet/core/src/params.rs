@@ -29,7 +29,8 @@ pub struct Params {
     pub deployment: Hash,
     /// The size of every message.
     pub datum_bytes: u32,
-    /// Servers release nothing for a round with fewer envelopes.
+    /// Servers release nothing for a round with fewer envelopes, and no messages unless this many
+    /// of its clients were also in the round before.
     pub min_participants: u32,
     /// The number of clients that can register, and of message slots.
     pub max_participants: u32,

@@ -29,7 +29,8 @@ pub struct RecordBody {
     pub previous: Head,
     /// The hash of the round's header.
     pub header: Hash,
-    /// The number of clients among which the senders are hidden.
+    /// The number of envelopes. Senders are hidden among the clients that were also in the round
+    /// before, which may be fewer, but never fewer than the minimum.
     pub participants: u32,
     /// The reservations for the next round.
     pub schedule: Vec<Reservation>,

@@ -15,7 +15,7 @@ pub struct Header {
     pub deployment: Hash,
     /// Counts from 1. The number of an aborted round is not used again.
     pub round: u64,
-    /// The latest record, whose schedule assigns this round's slots.
+    /// The latest record, whose schedule assigns this round's slots unless a round lies in between.
     pub previous: Head,
     /// The servers whose pads cover this round, in ascending order.
     pub roster: Vec<ServerId>,
@@ -38,6 +38,12 @@ impl Header {
         digest("zipnet header v1", self)
     }
 
+    /// A schedule is valid for the very next round only. If slots outlived an abort, two rounds with
+    /// different clients could show the same slot.
+    pub(crate) fn has_slots(&self) -> bool {
+        self.previous.round > 0 && self.previous.round.checked_add(1) == Some(self.round)
+    }
+
     pub(crate) fn position(&self, client: &ClientId) -> Option<u32> {
         let found = self.clients.binary_search_by_key(client, |one| one.id);
         found.ok().map(|position| position as u32)
@@ -45,7 +51,7 @@ impl Header {
 }
 
 /// A client's vector under the pads of all servers. Its size is the same whether it holds a
-/// message, a reservation or nothing.
+/// message or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
     /// The deployment's id.

@@ -2,8 +2,8 @@
 
 use {
     crate::{
-        Action, ClientId, ClientKeys, Command, Committee, Entropy, Grant, Header, Params, Partial,
-        Peer, Refusal, ServerId, SigningKey,
+        Action, ClientId, ClientKeys, Command, Committee, Entropy, Grant, Head, Header, Params,
+        Partial, Peer, RecordBody, Refusal, ServerId, SigningKey,
         committee::{Live, Stage},
         pad::{self, Ratchet},
         record::SIGNATURE_CONTEXT,
@@ -32,8 +32,9 @@ pub struct Server {
     node: Peer,
     entropy: Entropy,
     sessions: BTreeMap<ClientId, Session>,
-    /// The latest round for which a partial was released, and that partial.
-    released: Option<(u64, Partial)>,
+    released: Option<Released>,
+    /// The latest record that this server signed.
+    signed: Option<Head>,
     /// The latest round that this server saw open, and when.
     opened: Option<(u64, Duration)>,
     /// When it saw that round stop accepting envelopes.
@@ -61,6 +62,17 @@ struct Session {
     started: Duration,
 }
 
+/// The latest partial.
+struct Released {
+    round: u64,
+    partial: Partial,
+    clients: BTreeSet<ClientId>,
+    /// Whether the partial includes the pads of the message slots.
+    opens_slots: bool,
+    /// The record of the partial's header, once the server has seen one.
+    record: Option<Head>,
+}
+
 impl Server {
     /// Starts a server that is the member `node` of the committee's group.
     pub fn new(params: Arc<Params>, key: SigningKey, node: Peer, mut entropy: Entropy) -> Self {
@@ -75,6 +87,7 @@ impl Server {
             entropy,
             sessions: BTreeMap::new(),
             released: None,
+            signed: None,
             opened: None,
             closed: None,
             next_opening: Duration::ZERO,
@@ -129,24 +142,28 @@ impl Server {
     /// round, the server releases one XOR of pads, over at least the minimum number of different
     /// peers that it admitted itself. Two partials over different clients would reveal the pads of
     /// their difference.
+    ///
+    /// A sender needs a slot from the round before. Unless the minimum number of these clients were
+    /// in the server's partial for that round too, and [`Server::poll`] has seen its record, the
+    /// partial opens only the schedule, and is zero in the message slots.
     pub fn release(&mut self, header: &Header, participants: &[u32]) -> Result<Partial, Refusal> {
         Refusal::OtherDeployment.unless(header.deployment == self.params.deployment)?;
         Refusal::UnknownServer.unless(header.roster.contains(&self.id))?;
         let (hash, set) = (header.hash(), participants_hash(participants));
-        if let Some((round, partial)) = &self.released
+        if let Some(Released { round, partial, .. }) = &self.released
             && header.round <= *round
         {
             Refusal::SecondPartial.unless((partial.header, partial.participants) == (hash, set))?;
             return Ok(partial.clone());
         }
-        let (mut clients, mut peers) = (Vec::new(), BTreeSet::new());
+        let (mut clients, mut peers) = (BTreeSet::new(), BTreeSet::new());
         for &position in participants {
             let member = header.clients.get(position as usize);
             let client = member.ok_or(Refusal::Malformed)?.id;
             let session = self.sessions.get(&client).ok_or(Refusal::UnknownClient)?;
             // Listing a client twice would cancel its pad, and so shrink the set.
             Refusal::Malformed.unless(peers.insert(session.peer))?;
-            clients.push(client);
+            clients.insert(client);
         }
         Refusal::BelowMinimum.unless(peers.len() >= self.params.min_participants as usize)?;
 
@@ -157,20 +174,89 @@ impl Server {
             let key = key.ok_or(Refusal::UnknownClient)?;
             pad::apply(&self.params, header.round, &hash, &key, &mut vector);
         }
+        let opens_slots =
+            self.possible_senders(header, &clients) >= self.params.min_participants as usize;
+        if !opens_slots {
+            vector[self.params.schedule_bytes()..].fill(0);
+        }
         let partial = Partial {
             header: hash,
             participants: set,
             vector: core::mem::take(&mut *vector).into(),
         };
-        self.released = Some((header.round, partial.clone()));
+        self.released = Some(Released {
+            round: header.round,
+            partial: partial.clone(),
+            clients,
+            opens_slots,
+            record: None,
+        });
         Ok(partial)
+    }
+
+    /// Returns the partial that opened the schedule of the header's slots.
+    fn scheduled(&self, header: &Header) -> Option<&Released> {
+        let released = self.released.as_ref();
+        released.filter(|it| header.has_slots() && it.record == Some(header.previous))
+    }
+
+    /// Counts registrations and not peers, because a client that restarts has lost its slot.
+    fn possible_senders(&self, header: &Header, clients: &BTreeSet<ClientId>) -> usize {
+        #[cfg(test)]
+        if crate::adversary::Fault::MinimumOfOneRound.is_planted() {
+            return clients.len();
+        }
+        let earlier = self.scheduled(header);
+        earlier.map_or(0, |it| it.clients.intersection(clients).count())
+    }
+
+    /// Slots that stay closed would look jammed, so the first server of the roster, or the last to
+    /// answer, cancels what the public sum holds there. That reveals nothing.
+    fn unblind(&mut self, live: &Live, now: Duration) -> Result<Option<Action>, Refusal> {
+        let (header, is_last) = (&live.header, live.awaited().count() == 1);
+        // If the round before ran without this server, the others open the slots and it does not.
+        let was_absent = self.params.min_servers < self.params.committee_size
+            && header.has_slots()
+            && self.scheduled(header).is_none()
+            && self
+                .released
+                .as_ref()
+                .is_none_or(|it| it.round < header.round);
+        let can_wait = |closed| now < closed + self.params.round_deadline / 2;
+        if was_absent && !is_last && self.closed.is_some_and(can_wait) {
+            return Ok(None);
+        }
+        let mut partial = self
+            .release(header, &live.participants())
+            .inspect_err(|_| {
+                self.sessions.clear();
+                self.id.incarnation = self.entropy.bytes();
+            })?;
+        let is_closed = self.released.as_ref().is_some_and(|it| !it.opens_slots);
+        if is_closed && (is_last || header.roster.first() == Some(&self.id)) {
+            let slots = self.params.schedule_bytes();
+            partial.vector = [&partial.vector[..slots], &live.sum[slots..]]
+                .concat()
+                .into();
+        }
+        Ok(Some(Action::Unblind(partial)))
+    }
+
+    /// Clients resend on the word of a record, so no two that this server signs may disagree.
+    fn sign(&mut self, body: &RecordBody) -> Result<Action, Refusal> {
+        let (previous, head) = (body.previous, body.head());
+        let follows = |ours: Head| ours == head || ours == previous || ours.round < previous.round;
+        Refusal::Fork.unless(previous.round < head.round && self.signed.is_none_or(follows))?;
+        self.signed = Some(head);
+        Ok(Action::Sign(self.key.sign(SIGNATURE_CONTEXT, &head.hash)))
     }
 
     /// Returns the next command that this server should execute. Call it whenever the state has
     /// changed, at [`Server::next_deadline`], and a few times per second.
     ///
-    /// An error means that the server refused to unblind the round. It then drops its sessions, and
-    /// all clients register again.
+    /// [`Refusal::Fork`] means that the server refused to sign a record that contradicts one that it
+    /// has signed. Any other error means that it refused to unblind the round. It then drops its
+    /// sessions, and all clients register again.
     pub fn poll(
         &mut self,
         committee: &Committee,
@@ -178,10 +264,7 @@ impl Server {
         leader: Option<&Leader<'_>>,
     ) -> Result<Option<Command>, Refusal> {
         self.observe(committee, now);
-        let action = self.duty(committee, now).inspect_err(|_| {
-            self.sessions.clear();
-            self.id.incarnation = self.entropy.bytes();
-        })?;
+        let action = self.duty(committee, now)?;
         let action = action.or_else(|| self.leaders_duty(committee, now, leader?));
         Ok(action.map(|action| self.command(action)))
     }
@@ -191,7 +274,7 @@ impl Server {
         self.next_opening
     }
 
-    /// Notes the start of a round, and erases the keys that are no longer needed.
+    /// Notes the start of a round and its record, and erases the keys that are no longer needed.
     fn observe(&mut self, committee: &Committee, now: Duration) {
         let latest = committee.round();
         if latest > 0 && self.opened.is_none_or(|(round, _)| round != latest) {
@@ -203,6 +286,13 @@ impl Server {
         }
         if committee.state.live.as_ref().is_some_and(Live::is_closed) {
             self.closed.get_or_insert(now);
+        }
+        if let Some(released) = self.released.as_mut().filter(|it| it.record.is_none()) {
+            let signing = committee.state.live.as_ref().and_then(Live::record);
+            let newest = signing.or(committee.records().back().map(|record| &**record));
+            let ours = (released.round, released.partial.header);
+            let record = newest.filter(|it| (it.body.round, it.body.header) == ours);
+            released.record = record.map(|record| record.body.head());
         }
         let first_needed = latest + u64::from(committee.state.live.is_none());
         let max_age = SESSION_LIFETIME + 2 * self.params.round_deadline + ADMISSION_TIMEOUT;
@@ -220,11 +310,10 @@ impl Server {
         if let Some(live) = &committee.state.live {
             match &live.stage {
                 Stage::Unblinding if live.awaited().any(|server| *server == self.id) => {
-                    let partial = self.release(&live.header, &live.participants())?;
-                    return Ok(Some(Action::Unblind(partial)));
+                    return self.unblind(live, now);
                 }
-                Stage::Signing(record, hash) if !record.signatures.contains_key(&self.id.key) => {
-                    return Ok(Some(Action::Sign(self.key.sign(SIGNATURE_CONTEXT, hash))));
+                Stage::Signing(record, _) if !record.signatures.contains_key(&self.id.key) => {
+                    return self.sign(&record.body).map(Some);
                 }
                 _ => {}
             }

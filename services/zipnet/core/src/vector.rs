@@ -1,6 +1,6 @@
 //! The layout of a round's vector: the schedule, followed by the message slots.
 //!
-//! To reserve a slot, a client writes a random *footprint* to a random entry of the schedule. If the
+//! In every round, each client writes a random *footprint* to a random entry of the schedule. If the
 //! round's record shows the footprint intact, the entry's rank among the used entries is the
 //! client's slot in the next round. Nobody else can tell whose slot it is.
 
@@ -25,8 +25,8 @@ impl Reservation {
     pub(crate) fn random(params: &Params, entropy: &mut Entropy) -> Self {
         Self {
             entry: entropy.below(params.schedule_entries() as u64) as u32,
-            // Zero would look like an unused entry.
-            footprint: 1 + entropy.below(u32::MAX.into()) as u32,
+            // Zero would look like an unused entry. The top bit also gives all one encoded size.
+            footprint: u32::from_le_bytes(entropy.bytes()) | (1 << 31),
         }
     }
 

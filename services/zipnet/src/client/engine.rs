@@ -229,7 +229,12 @@ impl Engine {
 
     async fn check(&mut self, status: &Status) {
         let (servers, clients) = (status.roster.len(), status.clients as usize);
-        if status.is_frozen {
+        let chain = self.client.chain();
+        if chain.head().is_none() && chain.is_missing_from(status.head) {
+            // Only one server's word stands behind the start, and that must not end the client.
+            self.client.start(status.head.round.saturating_add(1));
+            self.follower.leave().await;
+        } else if status.is_frozen {
             self.problem
                 .note("the deployment is frozen, and its successor is not known yet");
         } else if self.client.should_register(status) {
@@ -291,8 +296,7 @@ impl Engine {
             // Sealing would use up the attempts of a message that cannot leave the node.
             return (self.send_problem.lock()).note("cannot send: no aggregator was found");
         }
-        // One message to send, and one to reserve a slot for.
-        while self.client.queued() < 2
+        if self.client.queued() == 0
             && let Ok((id, datum)) = self.queued.try_recv()
         {
             let queued = self.client.queue(id, datum);

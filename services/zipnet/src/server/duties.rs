@@ -2,13 +2,13 @@
 
 use {
     super::Shared,
-    crate::follower::{Problem, why_paused},
+    crate::follower::{Problem, WARNING_INTERVAL, why_paused},
     bytes::Bytes,
     core::time::Duration,
     mosaik::{PeerId, deployments::Successor},
     std::{sync::Arc, time::Instant},
     tokio::time::{sleep, timeout},
-    zipnet_core::{Action, Command, Leader, Peer, Refusal},
+    zipnet_core::{Action, Command, Leader, Params, Peer, RecordBody, Refusal},
 };
 
 /// The longest time between two checks of the deadlines.
@@ -24,6 +24,35 @@ struct Reported {
     successor: Option<Bytes>,
     outage: Problem,
     pause: Problem,
+    fork: Problem,
+    old_clients: Problem,
+    next_garbled_warning: Option<Instant>,
+}
+
+impl Reported {
+    /// Nodes state no version, but the records show those that follow the earlier, weaker rules.
+    fn check_rules(&mut self, params: &Params, body: &RecordBody) {
+        // Collisions alone almost never halve the schedule.
+        if 2 * body.schedule.len() < body.participants as usize {
+            self.old_clients.note(
+                "most clients reserve no slot, so they run an earlier zipnet; upgrade them, \
+                 because they are not anonymous and do not hide the others",
+            );
+        } else {
+            self.old_clients.clear();
+        }
+        let now = Instant::now();
+        if body.garbled == params.max_participants
+            && self.next_garbled_warning.is_none_or(|at| now >= at)
+        {
+            self.next_garbled_warning = Some(now + WARNING_INTERVAL);
+            tracing::warn!(
+                round = body.round,
+                "all slots are garbled: somebody jams them, or another server runs an earlier \
+                 zipnet, which does not protect senders and must be upgraded"
+            );
+        }
+    }
 }
 
 impl Shared {
@@ -47,6 +76,18 @@ impl Shared {
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 Err(_) => return,
             };
+            let command = command.unwrap_or_else(|refusal| {
+self.meter.refused(&refusal);
+if refusal == Refusal::Fork {
+reported.fork.note(
+                        "refusing to sign a record that contradicts one that this server signed; \
+                         restart this server only if the log was rolled back on purpose",
+);
+} else {
+                    tracing::warn!(%refusal, "refused to unblind a round; all clients must register again");
+}
+None
+});
             let Some(command) = command else {
                 // The timeout is the usual way to notice a deadline.
                 drop(timeout(pause, changed.changed()).await);
@@ -77,7 +118,7 @@ impl Shared {
     }
 
     /// Returns the next command, and how long to wait if there is none.
-    fn poll(&self) -> (Option<Command>, Duration) {
+    fn poll(&self) -> (Result<Option<Command>, Refusal>, Duration) {
         let connected = self.group.is_leader().then(|| {
             let bonds = self.group.bonds().iter();
             bonds
@@ -95,23 +136,15 @@ impl Shared {
         let mut secrets = self.secrets.lock();
         let (started, now) = (Instant::now(), self.started.elapsed());
         let polled = secrets.poll(&self.replica.state.read(), now, leader.as_ref());
-        let command = polled.unwrap_or_else(|refusal| {
-            tracing::warn!(%refusal, "refused to unblind a round; all clients must register again");
-            self.meter.refused(&refusal);
-            *self.id.lock() = secrets.id();
-            None
-        });
-        if command
-            .as_ref()
-            .is_some_and(|one| matches!(one.action, Action::Unblind(_)))
-        {
+        *self.id.lock() = secrets.id();
+        if matches!(&polled, Ok(Some(one)) if matches!(one.action, Action::Unblind(_))) {
             self.meter
                 .histogram("zipnet.unblind_seconds")
                 .record(started.elapsed());
         }
         let until_opening = secrets.next_deadline().checked_sub(now);
         (
-            command,
+            polled,
             until_opening.map_or(POLL_INTERVAL, |time| time.min(POLL_INTERVAL)),
         )
     }
@@ -159,6 +192,7 @@ impl Shared {
         let counted = reported.round.replace(head).unwrap_or(head);
         let records = committee.records().iter().rev().map(|record| &record.body);
         for body in records.take_while(|body| body.round > counted) {
+            reported.check_rules(committee.params(), body);
             for (name, count) in [
                 ("zipnet.records", 1),
                 ("zipnet.messages", body.messages.len() as u64),

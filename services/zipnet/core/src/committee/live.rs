@@ -22,7 +22,7 @@ pub(crate) struct Live {
     /// The servers whose partials are missing.
     awaited: BTreeSet<ServerId>,
     /// The XOR of all aggregates and partials so far.
-    sum: Vec<u8>,
+    pub(crate) sum: Vec<u8>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ pub(crate) struct Ended {
 }
 
 impl Live {
-    pub(super) fn new(params: &Params, header: Header, recipients: Vec<Recipient>) -> Self {
+    pub(crate) fn new(params: &Params, header: Header, recipients: Vec<Recipient>) -> Self {
         Self {
             hash: header.hash(),
             awaited: header.roster.iter().copied().collect(),
@@ -60,8 +60,22 @@ impl Live {
         }
     }
 
+    /// Checks what the other methods assume of a restored round.
+    pub(super) fn is_consistent(&self, params: &Params) -> bool {
+        self.sum.len() == params.vector_bytes()
+            && self.recipients.len() == self.header.clients.len()
+    }
+
     pub(crate) const fn is_closed(&self) -> bool {
         !matches!(self.stage, Stage::Folding)
+    }
+
+    /// Returns the record that waits for signatures.
+    pub(crate) fn record(&self) -> Option<&Record> {
+        match &self.stage {
+            Stage::Signing(record, _) => Some(record),
+            Stage::Folding | Stage::Unblinding => None,
+        }
     }
 
     pub(crate) fn awaited(&self) -> impl Iterator<Item = &ServerId> {

@@ -177,12 +177,33 @@ impl Committee {
         let Some((&FORMAT, state)) = bytes.split_first() else {
             return Err(io::Error::other("the saved state has an unknown format"));
         };
-        self.state = postcard::from_bytes(state).map_err(io::Error::other)?;
+        let state: State = postcard::from_bytes(state).map_err(io::Error::other)?;
+        if !state.is_consistent(&self.params) {
+            return Err(io::Error::other("the saved state is inconsistent"));
+        }
+        self.state = state;
         Ok(())
     }
 }
 
 impl State {
+    /// A snapshot can come from a server that lies, which must not make this one panic.
+    fn is_consistent(&self, params: &Params) -> bool {
+        let signing = self.live.iter().filter_map(Live::record);
+        let records = self.records.iter().map(|record| &**record).chain(signing);
+        let mut rounds = (records.map(|record| record.body.round))
+            .chain(self.ended.iter().map(|ended| ended.round))
+            .chain(self.live.iter().map(|live| live.header.round))
+            .chain([self.head.round]);
+        rounds.all(|round| round < self.next_round)
+            && self.next_round < u64::MAX / 2
+            && self.records.len() <= params.retention as usize
+            && self.records.iter().is_sorted_by_key(|it| it.body.round)
+            && self.ended.len() <= MAX_ENDED_ROUNDS
+            && self.successors.len() <= MAX_SUCCESSORS
+            && self.live.iter().all(|live| live.is_consistent(params))
+    }
+
     fn live(&mut self) -> Result<&mut Live, Refusal> {
         self.live.as_mut().ok_or(Refusal::OtherRound)
     }

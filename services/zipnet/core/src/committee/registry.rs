@@ -171,7 +171,11 @@ impl Registry {
 
     pub(super) fn attended(&mut self, client: &ClientId, has_sent: bool) {
         if let Some(entry) = self.clients.get_mut(client) {
-            entry.missed = if has_sent { 0 } else { entry.missed + 1 };
+            entry.missed = if has_sent {
+                0
+            } else {
+                entry.missed.saturating_add(1)
+            };
             if entry.missed >= MAX_MISSED_ROUNDS {
                 self.evict(client);
             }

@@ -297,9 +297,9 @@ fn the_committee_refuses_forged_commands_and_second_partials() {
 // Guarantees: Z1
 #[test]
 fn readers_refuse_forged_replayed_and_forked_records() {
-    let histories = [1, 2].map(|number| {
-        let mut stage = Stage::new(params(), 3);
-        stage.clients[number].queue(1, datum(1)).unwrap();
+    let histories = [3, 4].map(|clients| {
+        let mut stage = Stage::new(params(), clients);
+        stage.clients[1].queue(1, datum(1)).unwrap();
         stage.round();
         stage.round();
         stage.committee.records().clone()
