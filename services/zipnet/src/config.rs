@@ -6,7 +6,8 @@ use {
         PeerId, SecretKey,
         deployments::{Access, Configuration, Instance},
         tickets::{
-            EdDsa, EdDsaSigningKey, Expiration, Jwt, JwtTicketBuilder, Ticket, TicketValidator,
+            EdDsa, EdDsaSigningKey, Expiration, Jwt, JwtTicketBuilder, Revocations, Ticket,
+            TicketValidator,
         },
     },
     serde::{Deserialize, Serialize},
@@ -135,6 +136,8 @@ pub struct Config {
     pub(crate) follows_successors: bool,
     #[not_consensus("decides only where this process goes after the deployment has ended")]
     pub(crate) successors: Vec<Config>,
+    #[not_consensus("each node has its own lists, which change while it runs")]
+    revocations: Vec<Revocations>,
 }
 
 /// The part of a configuration that is plain data, and that a successor record can carry.
@@ -198,6 +201,7 @@ impl Config {
             max_attempts: 32,
             follows_successors: true,
             successors: Vec::new(),
+            revocations: Vec::new(),
         }
     }
 
@@ -273,6 +277,14 @@ impl Config {
         self
     }
 
+    /// Refuses the tickets of the client and reader issuers that `list` revokes. Set it on all
+    /// servers and aggregators. It is not part of the deployment's id, and does not apply to the
+    /// validators of [`Config::require_ticket`], which take their own lists.
+    pub fn with_revocations(mut self, list: Revocations) -> Self {
+        self.revocations.push(list);
+        self
+    }
+
     /// Also requires a ticket that `validator` accepts of every node in `role`.
     pub fn require_ticket(mut self, role: Role, validator: impl TicketValidator) -> Self {
         let access = match role {
@@ -306,8 +318,10 @@ impl Config {
         self
     }
 
-    /// Sets in how many rounds this process sends a message before it gives up. Every further
-    /// attempt tells an attacker who disturbs rounds more about the sender. Default: 32.
+    /// Sets in how many rounds this process sends a message before it gives up. Default: 32.
+    ///
+    /// **With more than 1, an attacker that destroys a message can identify its sender** by watching
+    /// when it is sent again. With 1, a crash or a late envelope can make a message fail.
     pub const fn with_max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = attempts;
         self
@@ -350,7 +364,10 @@ impl Config {
             Role::Client => self.client_tickets.clone(),
             Role::Reader => self.reader_tickets.clone(),
         };
+        let is_issued = matches!(role, Role::Client | Role::Reader);
+        let lists = self.revocations.iter().filter(|_| is_issued).cloned();
         role.validator(self.keys(role))
+            .map(|validator| lists.fold(validator, Jwt::with_revocations))
             .into_iter()
             .fold(access, Access::require)
     }

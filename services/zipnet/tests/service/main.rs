@@ -1,9 +1,11 @@
 //! Runs deployments on real networks: in this process, and as processes of the tool.
 
+mod admission;
 mod broadcast;
 mod cluster;
 mod crashes;
 mod gating;
+mod released;
 mod succession;
 mod tool;
 mod usage;

@@ -1,7 +1,7 @@
 //! The configuration file, which all parties of a deployment share.
 
 use {
-    crate::{Failure, text},
+    crate::{Failure, revoked::RevocationFile, tdx, text},
     core::{
         fmt::{self, Display},
         marker::PhantomData,
@@ -9,9 +9,9 @@ use {
         str::FromStr,
         time::Duration,
     },
-    mosaik::{PeerId, iroh::RelayUrl, network::Preset},
+    mosaik::{PeerId, iroh::RelayUrl, network::Preset, tickets::Revocations},
     serde::{Deserialize, Deserializer, de},
-    std::path::Path,
+    std::path::{Path, PathBuf},
     toml::de::DeTable,
     zipnet::{Config, DatumType, Role, ShuffleWindow, Untyped},
 };
@@ -22,6 +22,9 @@ const MAX_NAME_BYTES: usize = 64;
 pub(crate) struct File {
     pub(crate) deployment: Untyped,
     pub(crate) network: NetworkSection,
+    /// The roles that must run in a TDX guest.
+    pub(crate) attested: Vec<Role>,
+    pub(crate) revocations: Option<RevocationFile>,
 }
 
 /// Unknown keys are errors, and the access rules have no defaults, so that a typing error cannot
@@ -43,6 +46,9 @@ struct Document {
     aggregators: Vec<Parsed<Key>>,
     client_issuers: Vec<Parsed<Key>>,
     reader_issuers: Vec<Parsed<Key>>,
+    revocations: Option<Parsed<PathBuf>>,
+    #[serde(default)]
+    tdx: tdx::Section,
     window: Window,
     #[serde(default)]
     network: NetworkSection,
@@ -169,7 +175,7 @@ impl File {
         };
         let document: Document =
             toml::from_str(&text).map_err(|error| at(error.span(), &error.message()))?;
-        let file = document.into_file();
+        let file = document.into_file(path).map_err(|why| at(None, &why))?;
         match file.deployment.validate() {
             Err(zipnet::Error::Config(invalid)) => {
                 Err(at(span_of(&text, invalid.field), &invalid).into())
@@ -189,7 +195,7 @@ fn span_of(text: &str, setting: &str) -> Option<Range<usize>> {
 }
 
 impl Document {
-    fn into_file(self) -> File {
+    fn into_file(self, path: &Path) -> Result<File, String> {
         let window = ShuffleWindow {
             round_period: Duration::from_millis(self.window.round_period_ms),
             min_participants: self.window.min_participants,
@@ -226,9 +232,26 @@ impl Document {
             message_type: self.message_type.trim().into(),
             message_size: self.message_size,
         };
-        File {
+        let list = Revocations::new();
+        let (config, attested) = self
+            .tdx
+            .apply(config.with_revocations(list.clone()), &list)?;
+        let is_open = |role| config.keys(role).is_empty();
+        if self.revocations.is_some()
+            && attested.is_empty()
+            && is_open(Role::Client)
+            && is_open(Role::Reader)
+        {
+            return Err("`revocations` has no effect without issuers or `tdx`".into());
+        }
+        Ok(File {
             deployment: Untyped::new(config, datum),
             network: self.network,
-        }
+            attested,
+            revocations: self.revocations.map(|name| RevocationFile {
+                path: path.with_file_name("").join(name.0),
+                list,
+            }),
+        })
     }
 }

@@ -60,6 +60,9 @@ impl Init {
         }
         eprintln!("  zipnet aggregator --key aggregator.key");
         eprintln!("Rounds start once three clients run `zipnet submit` or `zipnet cover`.");
+        eprintln!(
+            "Resending a destroyed message can reveal its sender. See submit --max-attempts."
+        );
         if !self.gated {
             eprintln!("Anybody can join as a client, and so jam rounds or fill them. See --gated.");
         }
@@ -126,6 +129,8 @@ aggregators = [{aggregator}]
 # The keys that issue tickets. An empty list admits everybody.
 client_issuers = [{issuer}]
 reader_issuers = []
+# Revoked tickets, in lines such as `peer KEY`. This setting alone can change at any time.
+# revocations = \"revoked.txt\"
 
 [window]
 round_period_ms = {period}

@@ -16,8 +16,10 @@ mod init;
 mod input;
 mod keys;
 mod node;
+mod revoked;
 mod roles;
 mod submit;
+mod tdx;
 mod text;
 
 use {

@@ -5,7 +5,7 @@ use {
         Failure,
         file::{File, Peer},
         init::CONFIG_FILE,
-        keys, text,
+        keys, tdx, text,
     },
     core::time::Duration,
     mosaik::{
@@ -43,11 +43,32 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Joins in `role`, or as the operator. An attested node generates a key instead of using `key`.
     pub(crate) async fn join(
         &self,
         file: &File,
+        role: Option<Role>,
         key: Option<SecretKey>,
     ) -> Result<Network, Failure> {
+        // Users check only the nodes that serve them, and need the list only if those are attested.
+        let serves = |role: &Role| matches!(role, Role::Server | Role::Aggregator);
+        if let Some(revocations) = &file.revocations
+            && role.iter().chain(&file.attested).any(serves)
+        {
+            revocations.clone().follow()?;
+        }
+        let Some(role) = role.filter(|role| file.attested.contains(role)) else {
+            return self.start(file, key).await;
+        };
+        let network = self.start(file, Some(SecretKey::generate())).await?;
+        if let Err(why) = tdx::attest(&network) {
+            network.close().await;
+            return Err(format!("every {} must run in a TDX guest: {why}", role.name()).into());
+        }
+        Ok(network)
+    }
+
+    async fn start(&self, file: &File, key: Option<SecretKey>) -> Result<Network, Failure> {
         let section = &file.network;
         let preset = match self
             .preset
@@ -126,9 +147,12 @@ impl User {
     }
 
     pub(crate) async fn join(&self, file: &File, role: Role) -> Result<Network, Failure> {
+        if self.key.is_some() && file.attested.contains(&role) {
+            return Err("an attested node makes its own key: leave out --key".into());
+        }
         let key = self.key.as_deref().map(keys::read).transpose()?;
         let ticket = self.ticket(&file.deployment, role, key.as_ref())?;
-        let network = self.node.join(file, key).await?;
+        let network = self.node.join(file, Some(role), key).await?;
         if let Some(ticket) = ticket {
             network.discovery().add_ticket(ticket);
         }

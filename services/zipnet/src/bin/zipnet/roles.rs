@@ -77,7 +77,10 @@ impl Server {
         // deployments, so that one key can serve a deployment and its successor at once.
         let node_key = Digest::from_bytes(key.to_bytes()).derive(file.deployment.deployment_id());
         let node_key = SecretKey::from_bytes(node_key.as_bytes());
-        let network = self.node.join(&file, Some(node_key)).await?;
+        let network = self
+            .node
+            .join(&file, Some(Role::Server), Some(node_key))
+            .await?;
         let settings =
             ServerSettings::new(key, secret, data_dir).with_addresses(self.committee_bind);
         let server = file.deployment.serve(&network, settings).await;
@@ -112,7 +115,7 @@ impl Aggregator {
     pub(crate) async fn run(self, attended: bool) -> Result<(), Failure> {
         let file = File::read(&self.node.config)?;
         let key = self.key.as_deref().map(keys::read).transpose()?;
-        let network = self.node.join(&file, None).await?;
+        let network = self.node.join(&file, Some(Role::Aggregator), None).await?;
         let aggregator = file.deployment.aggregate(&network, key.as_ref());
         let aggregator = aggregator.map_err(|error| naming(self.key.as_deref(), error))?;
         announce(Role::Aggregator, &file.deployment, &network);
@@ -204,7 +207,7 @@ impl Succeed {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (old, new) = (File::read(&self.node.config)?, File::read(&self.successor)?);
         let key = keys::read(&self.key)?;
-        let network = self.node.join(&old, None).await?;
+        let network = self.node.join(&old, None, None).await?;
         let record = old
             .deployment
             .succeed(&network, &new.deployment, &key)

@@ -27,6 +27,10 @@ pub(crate) struct Submit {
     /// appeared is easy to identify, and the others may be too few without it
     #[arg(long)]
     stay: bool,
+    /// Send each message in at most this many rounds. With more than 1, an attacker that destroys a
+    /// message can identify its sender by watching when it is sent again [default: 32]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    max_attempts: Option<u32>,
 }
 
 #[derive(Default)]
@@ -38,7 +42,11 @@ struct Tally {
 
 impl Submit {
     pub(crate) async fn run(self, attended: bool) -> Result<(), Failure> {
-        let file = self.user.file()?;
+        let mut file = self.user.file()?;
+        if let Some(attempts) = self.max_attempts {
+            let config = file.deployment.config().clone().with_max_attempts(attempts);
+            file.deployment = Untyped::new(config, file.deployment.datum());
+        }
         let lines = self.lines(Format::of(&file.deployment))?;
         let network = self.user.join(&file, Role::Client).await?;
         let mut tally = Tally::default();
