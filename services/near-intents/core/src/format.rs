@@ -8,7 +8,7 @@
 use {
     crate::{
         refusal::Refusal,
-        types::{AccountId, Amount, Hash},
+        types::{AccountId, Amount, Hash, Nonce},
     },
     core::fmt,
     data_encoding::BASE64_NOPAD,
@@ -39,6 +39,52 @@ pub(crate) fn extras(text: &str) -> Result<impl Iterator<Item = Extras>, Refusal
     }
     let intents = parse::<Message>(text)?.intents;
     Ok(intents.into_iter().map(|intent| intent.fields))
+}
+
+/// Fails as [`extras`] did before the [upgrade](crate::Auction::is_upgraded), when `min_gas` had to
+/// be a string and `deposit_for_account_id` had no other name.
+pub(crate) fn check_former_extras(text: &str) -> Result<(), Refusal> {
+    #[derive(Deserialize)]
+    struct Message {
+        #[serde(default)]
+        intents: Vec<Object<Former>>,
+    }
+    #[derive(Deserialize)]
+    #[serde(tag = "intent", rename_all = "snake_case")]
+    enum Former {
+        #[serde(alias = "ft_withdraw", alias = "nft_withdraw", alias = "mt_withdraw")]
+        #[serde(alias = "imt_mint", alias = "auth_call")]
+        Transfer {
+            min_gas: Option<String>,
+        },
+        StorageDeposit {
+            deposit_for_account_id: Account,
+        },
+        #[serde(other)]
+        None,
+    }
+    parse::<Message>(text).map(drop)
+}
+
+/// Returns whether a payload spells a value in a way that members from before the upgrade reject.
+pub(crate) fn has_newer_spelling(text: &str) -> bool {
+    let Ok(message) = serde_json::from_str::<serde_json::Value>(text) else {
+        return true;
+    };
+    let is_newer_deadline = |text: &str| {
+        text.starts_with('+') || matches!(text.as_bytes(), [.., b'+' | b'-', _, _, _, _])
+    };
+    let is_newer_key = |text: &str| {
+        (text.split_once(':')).is_none_or(|(curve, _)| curve.contains(char::is_uppercase))
+    };
+    let is_newer_intent = |intent: &serde_json::Value| {
+        intent["public_key"].as_str().is_some_and(is_newer_key)
+            || intent["min_gas"].is_number()
+            || intent["intent"] == "storage_deposit" && intent["deposit_for_account_id"].is_null()
+    };
+    message["deadline"].as_str().is_some_and(is_newer_deadline)
+        || (message["nonce"].as_str()).is_some_and(|text| text.len() == Nonce::UNPADDED_LEN)
+        || (message["intents"].as_array()).is_some_and(|all| all.iter().any(is_newer_intent))
 }
 
 fn parse<T: de::DeserializeOwned>(text: &str) -> Result<T, Refusal> {
@@ -76,7 +122,7 @@ pub(crate) enum Extras {
         min_gas: Option<Gas>,
     },
     StorageDeposit {
-        deposit_for_account_id: Account,
+        deposit_for_account_id: Option<Account>,
     },
     AuthCall {
         #[serde(default)]
@@ -126,16 +172,21 @@ impl TryFrom<String> for Account {
     }
 }
 
+/// An amount of gas, as a number or in decimal text.
 #[derive(Deserialize)]
-#[serde(try_from = "String")]
+#[serde(try_from = "serde_json::Value")]
 pub(crate) struct Gas;
 
-impl TryFrom<String> for Gas {
+impl TryFrom<serde_json::Value> for Gas {
     type Error = String;
 
-    fn try_from(text: String) -> Result<Self, String> {
-        let gas = text.parse::<u64>().map(|_| Self);
-        gas.map_err(|why| format!("invalid min_gas: {why}"))
+    fn try_from(value: serde_json::Value) -> Result<Self, String> {
+        let gas = match value {
+            serde_json::Value::String(text) => text.parse::<u64>(),
+            other => other.to_string().parse(),
+        };
+        gas.map(|_| Self)
+            .map_err(|why| format!("invalid min_gas: {why}"))
     }
 }
 

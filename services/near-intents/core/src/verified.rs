@@ -164,6 +164,20 @@ impl Verified {
         intents.find_map(Intent::unknown_to_first_release)
     }
 
+    /// Returns whether the message may be proposed only to an [upgraded](crate::Auction::is_upgraded)
+    /// auction, because older members would refuse it or fail to decode it.
+    pub fn needs_upgrade(&self) -> bool {
+        self.0.payload.nonce.contents().is_err() || format::has_newer_spelling(self.0.signed.text())
+    }
+
+    /// If the message has an intent of this kind, checks its extra fields as before the upgrade.
+    pub(crate) fn check_former_extras(&self, kind: fn(&Intent) -> bool) -> Result<(), Refusal> {
+        if self.has(kind) {
+            format::check_former_extras(self.0.signed.text())?;
+        }
+        Ok(())
+    }
+
     /// Returns the non-zero deposits of the message's `auth_call` intents, by the intent's index.
     pub(crate) fn attached_deposits(&self) -> Result<BTreeMap<usize, Amount>, Refusal> {
         if !self.has(|intent| matches!(intent, Intent::AuthCall { .. })) {

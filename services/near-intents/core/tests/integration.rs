@@ -8,9 +8,11 @@ mod integration {
     mod auction;
     mod cache;
     mod chain;
+    mod crowding;
     mod ledger;
     mod parsers;
     mod properties;
     mod relay;
     mod signatures;
+    mod upgrade;
 }

@@ -52,7 +52,8 @@ export class Solver {
     this.#socket = new WebSocket(`${this.client.service.gateway.replace("http:", "ws:")}/ws`);
     this.#socket.on("message", (text) => this.#receive(`${text}`));
     await once(this.#socket, "open");
-    for (const topic of ["quote", "quote_status"]) this.#send(topic, "subscribe", topic);
+    this.#send("quote", "subscribe", "quote", { tokens_in: [this.buys], tokens_out: [this.sells] });
+    this.#send("quote_status", "subscribe", "quote_status");
     await eventually(() => assert.equal(this.#subscriptions.size, 2));
   }
 
@@ -82,8 +83,8 @@ export class Solver {
   }
 
   async #quote(request: Request): Promise<void> {
-    if (request.defuse_asset_identifier_in !== this.buys) return;
-    if (request.defuse_asset_identifier_out !== this.sells) return;
+    assert.equal(request.defuse_asset_identifier_in, this.buys);
+    assert.equal(request.defuse_asset_identifier_out, this.sells);
     this.requests.push(request);
     const { exact_amount_in: exactIn, exact_amount_out: exactOut } = request;
     const gets = exactIn ? BigInt(exactIn) : (BigInt(`${exactOut}`) + PRICE - 1n) / PRICE;
@@ -101,7 +102,7 @@ export class Solver {
     });
   }
 
-  #send(id: string | number, method: string, param: unknown): void {
-    this.#socket?.send(JSON.stringify({ jsonrpc: "2.0", id, method, params: [param] }));
+  #send(id: string | number, method: string, ...params: unknown[]): void {
+    this.#socket?.send(JSON.stringify({ jsonrpc: "2.0", id, method, params }));
   }
 }

@@ -14,7 +14,7 @@ use {
         types::{Amounts, Deadline, Deltas, Hash, Intent, Payload},
         verified::Verified,
     },
-    core::cmp::Reverse,
+    core::{cmp::Reverse, slice},
 };
 
 /// The maximum number of opposite intents to try when matching an intent. More than one may be
@@ -36,22 +36,24 @@ pub(super) struct Match {
     quotes: Vec<Hash>,
 }
 
-/// Returns the bonus that the signer of `payload` gets from the counterparty's message `other` and
-/// from the trade's `surplus`, in the token by which quotes are compared. Returns `None` if `other`
-/// violates the terms.
+/// Returns the bonus that the signer of `payload` gets from the counterparty's messages `others` and
+/// from the trade's `surplus`, in the token by which quotes are compared. Returns `None` if they
+/// violate the terms.
 pub(super) fn gain(
     payload: &Payload,
     terms: &Terms,
-    other: &Payload,
+    others: &[Verified],
     surplus: &Amounts,
 ) -> Option<u128> {
     let account = &payload.signer_id;
-    if other.signer_id == *account || !terms.admit(&other.signer_id) {
-        return None;
-    }
-    let (trades, mut gifts) = (payload.trades()?, other.gifts_to(account)?);
-    for (token, amount) in surplus.iter() {
-        gifts.add(token, amount)?;
+    let (trades, mut gifts) = (payload.trades()?, surplus.clone());
+    for other in others.iter().map(Verified::payload) {
+        if other.signer_id == *account || !terms.admit(&other.signer_id) {
+            return None;
+        }
+        for (token, amount) in other.gifts_to(account)?.iter() {
+            gifts.add(token, amount)?;
+        }
     }
     let enough = terms.min_out.iter().all(|(token, min)| {
         let signed = trades.get(token).max(0).unsigned_abs();
@@ -71,7 +73,7 @@ pub(super) fn gain(
 
 fn accept_each_other(one: &Pending, other: &Pending) -> bool {
     let accepts = |one: &Pending, other: &Pending| {
-        let (payload, other) = (one.signed.payload(), other.signed.payload());
+        let (payload, other) = (one.signed.payload(), slice::from_ref(&other.signed));
         gain(payload, &one.terms, other, &Amounts::default()).is_some()
     };
     accepts(one, other) && accepts(other, one)
@@ -151,11 +153,16 @@ impl Auction {
     pub(super) fn is_plain(&self, messages: &[Verified]) -> bool {
         let intents = || messages.iter().flat_map(|one| &one.payload().intents);
         let bytes = messages.iter().map(|one| one.signed().text().len());
+        let is_transfer = |it: &Intent| matches!(it, Intent::Transfer { .. });
+        let may_be_refunded = |one: &Verified| {
+            one.may_be_refunded()
+                || !self.is_upgraded() && one.check_former_extras(is_transfer).is_err()
+        };
         self.state.chain.is_none()
             || intents().all(|it| matches!(it, Intent::TokenDiff { .. } | Intent::Transfer { .. }))
                 && intents().count().max(messages.len()) <= MAX_PLAIN_INTENTS
                 && bytes.sum::<usize>() <= MAX_PLAIN_BYTES
-                && !messages.iter().any(Verified::may_be_refunded)
+                && !messages.iter().any(may_be_refunded)
     }
 
     /// Returns the match of a batch with the quotes that its terms name: all of them together, or
@@ -178,7 +185,7 @@ impl Auction {
             let surplus = surplus.ok_or(Refusal::DoesNotMatch)?;
             let mut best = 0;
             for quote in &quotes {
-                let gain = gain(payload, terms, quote.signed.payload(), &surplus);
+                let gain = gain(payload, terms, self.state.route(&quote.signed), &surplus);
                 best = best.max(gain.ok_or(Refusal::Excluded)?);
             }
             let found = self.with_quotes(messages, imbalance, &quotes);
@@ -217,13 +224,14 @@ impl Auction {
         let imbalances = quotes.iter().map(|quote| &quote.imbalance);
         let surplus = self.surplus(imbalances.chain([imbalance]))?;
         let mut members = messages.to_vec();
-        members.extend(quotes.iter().map(|quote| quote.signed.clone()));
+        let routes = quotes.iter().flat_map(|one| self.state.route(&one.signed));
+        members.extend(routes.clone().cloned());
         if !surplus.is_empty() {
             let user = &main_intent(messages).payload().signer_id;
             let (ledger, now_ms) = (&self.state.ledger, self.state.now_ms);
             members.push(surplus::message(&members, user, &surplus, ledger, now_ms)?);
         }
-        let quotes = quotes.iter().map(|quote| quote.signed.hash()).collect();
+        let quotes = routes.map(Verified::hash).collect();
         Some(Match { members, quotes })
     }
 
@@ -277,7 +285,7 @@ impl Auction {
             && pending.terms.not_before_ms <= self.state.now_ms
     }
 
-    fn expires_soon(&self, messages: &[Verified]) -> bool {
+    pub(super) fn expires_soon(&self, messages: &[Verified]) -> bool {
         let soonest = self.soonest_deadline();
         messages.iter().any(|one| one.payload().deadline <= soonest)
     }
@@ -290,7 +298,7 @@ impl Auction {
             .filter(|quote| self.check_live(quote).is_ok())
             .filter_map(|quote| {
                 let surplus = self.surplus([&pending.imbalance, &quote.imbalance])?;
-                let gain = gain(payload, terms, quote.signed.payload(), &surplus)?;
+                let gain = gain(payload, terms, self.state.route(&quote.signed), &surplus)?;
                 Some((Reverse(gain), quote))
             })
             .collect();
@@ -301,7 +309,11 @@ impl Auction {
     /// Checks that a stored quote can still be matched. A solver may sign several quotes with one
     /// nonce, in which case matching one invalidates the rest.
     fn check_live(&self, quote: &Quote) -> Result<(), Refusal> {
-        let payload = quote.signed.payload();
+        let mut route = self.state.route(&quote.signed).iter();
+        route.try_for_each(|one| self.check_payload_live(one.payload()))
+    }
+
+    fn check_payload_live(&self, payload: &Payload) -> Result<(), Refusal> {
         if payload.deadline <= self.soonest_deadline() {
             return Err(Refusal::Expired);
         }
@@ -340,7 +352,8 @@ impl Auction {
             .filter_map(|quote| {
                 let (amount_in, amount_out) = self.offer(&asked.request, &quote.imbalance)?;
                 let (quote, sequence) = (&quote.signed, quote.sequence);
-                let mut deadline = quote.payload().deadline;
+                let route = self.state.route(quote).iter();
+                let mut deadline = route.map(|one| one.payload().deadline).min()?;
                 if self.state.chain.is_some() {
                     let kept_ms = asked.keeps_quotes_until_ms(&self.config);
                     deadline = deadline.min(Deadline::from_millis(kept_ms));

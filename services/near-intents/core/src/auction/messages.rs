@@ -67,6 +67,20 @@ pub enum Command {
     /// Reads from the chain, or tracks a settlement on it.
     #[cfg(feature = "chain")]
     Chain(ChainCommand),
+    /// Switches an auction that follows the chain to the newer rules; see
+    /// [`Auction::is_upgraded`](super::Auction::is_upgraded).
+    #[cfg(feature = "chain")]
+    Upgrade,
+    /// Offers a trade that executes only together with other quotes. Refused before the upgrade.
+    #[cfg(feature = "chain")]
+    RoutedQuote {
+        /// The request's id or the intent's hash.
+        subject: Hash,
+        /// The routing solver's message.
+        signed: Verified,
+        /// The hashes of stored quotes, which execute in this order before `signed`.
+        others: Vec<Hash>,
+    },
 }
 
 /// A request for quotes.

@@ -25,17 +25,19 @@
 mod chain;
 mod clearing;
 mod config;
+mod crowding;
 mod index;
 mod messages;
 mod open;
 mod publishing;
+mod routes;
 mod state;
 mod surplus;
 
 use {
     crate::{
         fee::Fee,
-        ledger::Ledger,
+        ledger::{Ledger, Rules},
         refusal::Refusal,
         types::{Deadline, Deltas, Hash},
         verified::Verified,
@@ -52,7 +54,7 @@ pub use {
     config::{Config, Limits, Signatures},
     messages::{Command, Event, Exact, News, Offer, Progress, Request, Settlement, Status, Terms},
     open::{Open, Subject},
-    publishing::{MAX_BATCH, MAX_CANCELLATIONS},
+    publishing::{CANCELLATIONS_PER_SETTLEMENT, MAX_BATCH, MAX_CANCELLATIONS},
 };
 
 pub(crate) use index::exchange;
@@ -117,7 +119,19 @@ impl Auction {
         match command {
             Command::Tick => {}
             Command::Ask(request) => self.ask(request),
-            Command::Quote { subject, signed } => self.quote(subject, signed),
+            Command::Quote { subject, signed } => self.quote(subject, signed, &[]),
+            #[cfg(feature = "chain")]
+            Command::RoutedQuote {
+                subject,
+                signed,
+                others,
+            } => self.quote(subject, signed, &others),
+            #[cfg(feature = "chain")]
+            Command::Upgrade => {
+                if self.state.chain.is_some() {
+                    self.state.routes.get_or_insert_default();
+                }
+            }
             Command::Publish { signed, terms } => self.publish(vec![signed], terms),
             #[cfg(feature = "chain")]
             Command::PublishBatch { messages, terms } => self.publish(messages, terms),
@@ -230,7 +244,7 @@ impl Auction {
         }
     }
 
-    fn quote(&mut self, subject: Hash, signed: Verified) {
+    fn quote(&mut self, subject: Hash, signed: Verified, others: &[Hash]) {
         let hash = signed.hash();
         if self
             .quotes_for(&subject)
@@ -238,8 +252,11 @@ impl Auction {
         {
             return;
         }
-        match self.check_quote(&subject, &signed) {
-            Ok(imbalance) => {
+        match self.check_route(&subject, &signed, others) {
+            Ok((imbalance, route)) => {
+                if let Some(routes) = self.state.routes.as_mut().filter(|_| route.len() > 1) {
+                    routes.insert(hash, route);
+                }
                 let sequence = self.state.next_sequence();
                 if let Some(chain) = &mut self.state.chain {
                     let solver = &signed.payload().signer_id;
@@ -297,6 +314,9 @@ impl Auction {
             if quote.uses == 0 {
                 let quote = self.state.quotes.remove(&hash).expect("found above");
                 self.index.remove_quote(&quote.signed);
+                if let Some(routes) = &mut self.state.routes {
+                    routes.remove(&hash);
+                }
             }
         }
     }
@@ -325,19 +345,36 @@ impl Auction {
     /// Checks whether the auction would accept the quote now. Returns the quote's net balance
     /// changes after fees, which a counterparty must offset.
     pub fn check_quote(&self, subject: &Hash, signed: &Verified) -> Result<Deltas, Refusal> {
-        let limits = &self.config.limits;
-        let payload = signed.payload();
-        let imbalance = self
-            .state
-            .ledger
-            .fee()
-            .imbalance(payload)
-            .ok_or(Refusal::Balance)?;
-        if !self.is_plain(core::slice::from_ref(signed)) {
+        self.check_routed_quote(subject, signed, &[])
+    }
+
+    /// Like [`Self::check_quote`], for a quote that executes together with the stored quotes
+    /// `others`. The result includes their balance changes.
+    pub fn check_routed_quote(
+        &self,
+        subject: &Hash,
+        signed: &Verified,
+        others: &[Hash],
+    ) -> Result<Deltas, Refusal> {
+        let checked = self.check_route(subject, signed, others);
+        checked.map(|(imbalance, _)| imbalance)
+    }
+
+    fn check_route(
+        &self,
+        subject: &Hash,
+        signed: &Verified,
+        others: &[Hash],
+    ) -> Result<(Deltas, Vec<Verified>), Refusal> {
+        let (limits, payload) = (&self.config.limits, signed.payload());
+        let route = self.plan_route(signed, others)?;
+        let payloads = || route.iter().map(Verified::payload);
+        let imbalance = imbalance(self.state.ledger.fee(), &route).ok_or(Refusal::Balance)?;
+        if !route.chunks(1).all(|one| self.is_plain(one)) {
             let why = "a quote that is not a short list of trades and plain transfers";
             return Err(Refusal::Unsupported(why.into()));
         }
-        if let Some(until) = self.suspension(&payload.signer_id) {
+        if let Some(until) = payloads().find_map(|one| self.suspension(&one.signer_id)) {
             return Err(Refusal::Suspended(until));
         }
         if let Some(asked) = self.state.requests.get(subject) {
@@ -347,18 +384,18 @@ impl Auction {
             let valid_until = asked
                 .opened_ms
                 .saturating_add(asked.request.min_deadline_ms);
-            if payload.deadline < Deadline::from_millis(valid_until) {
+            if payloads().any(|one| one.deadline < Deadline::from_millis(valid_until)) {
                 return Err(Refusal::Expired);
             }
             self.offer(&asked.request, &imbalance)
                 .ok_or(Refusal::DoesNotMatch)?;
         } else if let Some(pending) = self.state.pending.get(subject) {
-            if payload.deadline <= self.soonest_deadline() {
+            if self.expires_soon(&route) {
                 return Err(Refusal::Expired);
             }
             let surplus = self.surplus([&pending.imbalance, &imbalance]);
             let surplus = surplus.ok_or(Refusal::DoesNotMatch)?;
-            clearing::gain(pending.signed.payload(), &pending.terms, payload, &surplus)
+            clearing::gain(pending.signed.payload(), &pending.terms, &route, &surplus)
                 .ok_or(Refusal::Excluded)?;
         } else {
             return Err(Refusal::NotOpen);
@@ -372,8 +409,8 @@ impl Auction {
             }
         }
         self.check_signature(signed)?;
-        self.simulate(core::slice::from_ref(signed))?;
-        Ok(imbalance)
+        self.simulate(&route)?;
+        Ok((imbalance, route))
     }
 
     /// Runs messages against the ledger without changing it. Returns their imbalance.
@@ -381,7 +418,12 @@ impl Auction {
         self.check_locks(messages)?;
         // Stored logs must replay as they did, and older members may still be in the group.
         let (ledger, is_old) = (&self.state.ledger, self.state.chain.is_none());
-        let outcome = ledger.simulate_as(is_old, messages, self.state.now_ms)?;
+        let rules = match (is_old, self.is_upgraded()) {
+            (true, _) => Rules::FirstRelease,
+            (false, false) => Rules::BeforeUpgrade,
+            (false, true) => Rules::Current,
+        };
+        let outcome = ledger.simulate_as(rules, messages, self.state.now_ms)?;
         match messages
             .iter()
             .filter(|_| is_old)
@@ -511,6 +553,14 @@ impl Auction {
         if free {
             self.state.lease = Some((relayer, now_ms.saturating_add(LEASE_MS)));
         }
+    }
+
+    /// Returns whether the auction has applied `Command::Upgrade`.
+    ///
+    /// The upgrade allows routed quotes and the messages that [need it](Verified::needs_upgrade).
+    /// Until then, commands and snapshots mean what they do to members that lack these features.
+    pub fn is_upgraded(&self) -> bool {
+        self.state.routes.is_some()
     }
 
     /// Returns the auction's clock: the latest commit time among the applied commands, in

@@ -21,7 +21,7 @@ pub const MAX_BATCH: usize = 20;
 pub const MAX_CANCELLATIONS: usize = 400;
 /// Cancellations are settled in groups of this size, because NEAR limits a transaction's logs to
 /// 16 KiB.
-const CANCELLATIONS_PER_SETTLEMENT: usize = 40;
+pub const CANCELLATIONS_PER_SETTLEMENT: usize = 40;
 
 /// The most JSON in a batch, or in a group of cancellations.
 const MAX_BATCH_BYTES: usize = 2 * MAX_SIGNED_BYTES;
@@ -56,6 +56,17 @@ impl Auction {
     /// Returns whether all the messages are pending, on their way to the chain or settled.
     pub fn has_accepted(&self, messages: &[Verified]) -> bool {
         !messages.is_empty() && messages.iter().all(|one| self.is_accepted(&one.hash()))
+    }
+
+    /// Returns whether the ledger shows that the message's key controls an account with funds.
+    pub fn is_funded(&self, message: &Verified) -> bool {
+        let (ledger, signer) = (&self.state.ledger, &message.payload().signer_id);
+        ledger.has_funds(signer) && ledger.has_key(signer, &message.key())
+    }
+
+    /// Returns whether the message has no intents, and the nonce of a pending intent.
+    pub fn cancels_pending(&self, message: &Verified) -> bool {
+        is_cancellation(message) && self.index.pending_with_nonce(message.payload()).is_some()
     }
 
     pub(super) fn is_accepted(&self, hash: &Hash) -> bool {

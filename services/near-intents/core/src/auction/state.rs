@@ -6,6 +6,7 @@ use {
         chain::Chain,
         index::Index,
         messages::{Request, Settlement, Status, Terms},
+        routes::Routes,
     },
     crate::{
         ledger::{Effects, Ledger},
@@ -36,6 +37,9 @@ pub(super) struct State {
     /// books writes snapshots of version 1.
     #[serde(skip)]
     pub(super) chain: Option<Chain>,
+    /// `None` until the upgrade. Saved last, and only if present.
+    #[serde(skip)]
+    pub(super) routes: Option<Routes>,
 }
 
 /// The period during which quotes are accepted.
@@ -73,6 +77,7 @@ pub(super) struct Pending {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Quote {
     pub(super) signed: Verified,
+    /// The net balance changes of the quote and its legs.
     pub(super) imbalance: Deltas,
     pub(super) sequence: u64,
     /// The number of requests and intents that reference this quote.
@@ -126,6 +131,7 @@ impl State {
             decided: BTreeMap::new(),
             settlements: BTreeMap::new(),
             chain: None,
+            routes: None,
         }
     }
 
@@ -181,6 +187,7 @@ impl State {
                 .all(|(hash, pending)| *hash == pending.signed.hash())
             && self.settlements.iter().all(settled)
             && self.adds_up()
+            && (self.routes.iter().flatten()).all(|(hash, _)| self.quotes.contains_key(hash))
             && (self.chain.as_ref()).is_none_or(|chain| chain.is_consistent(self))
     }
 }
@@ -189,13 +196,20 @@ impl State {
 const OWN_BOOKS: u16 = 1;
 /// The snapshot format of an auction that follows the chain: the [`State`], then its [`Chain`].
 const ON_CHAIN: u16 = 2;
+/// The snapshot format of an upgraded auction: the [`State`], its [`Chain`] and its [`Routes`].
+const UPGRADED: u16 = 3;
 
 impl Auction {
     /// Writes the whole state. Members with the same state write the same bytes.
     pub fn save(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let saved = match &self.state.chain {
-            None => postcard::to_io(&(OWN_BOOKS.to_le_bytes(), &self.state), out),
-            Some(chain) => postcard::to_io(&(ON_CHAIN.to_le_bytes(), &self.state, chain), out),
+        let saved = match (&self.state.chain, &self.state.routes) {
+            (None, _) => postcard::to_io(&(OWN_BOOKS.to_le_bytes(), &self.state), out),
+            (Some(chain), None) => {
+                postcard::to_io(&(ON_CHAIN.to_le_bytes(), &self.state, chain), out)
+            }
+            (Some(chain), Some(routes)) => {
+                postcard::to_io(&(UPGRADED.to_le_bytes(), &self.state, chain, routes), out)
+            }
         };
         saved.map(drop).map_err(io::Error::other)
     }
@@ -212,6 +226,13 @@ impl Auction {
                 chain: Some(chain),
                 ..state
             }),
+            Some((UPGRADED, rest)) => {
+                postcard::from_bytes(rest).map(|(state, chain, routes)| State {
+                    chain: Some(chain),
+                    routes: Some(routes),
+                    ..state
+                })
+            }
             _ => return Err(invalid("unsupported snapshot version")),
         };
         let state: State = state.map_err(|why| invalid(&why.to_string()))?;

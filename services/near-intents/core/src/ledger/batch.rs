@@ -1,7 +1,7 @@
 //! [`Batch`]: runs signed messages against a ledger without changing it.
 
 use {
-    super::{Ledger, account::Account},
+    super::{Ledger, Rules, account::Account},
     crate::{
         refusal::Refusal,
         types::{AccountId, Amount, Amounts, Deadline, Deltas, Intent, Nonce, PublicKey, TokenId},
@@ -57,8 +57,7 @@ pub(super) struct Batch<'l> {
     executed: Vec<Verified>,
     unmatched: Deltas,
     effects: Effects,
-    /// Whether to refuse the intents that the first release did not execute, exactly as it did.
-    pub(super) is_first_release: bool,
+    pub(super) rules: Rules,
 }
 
 impl<'l> Batch<'l> {
@@ -70,7 +69,7 @@ impl<'l> Batch<'l> {
             executed: Vec::new(),
             unmatched: Deltas::default(),
             effects: Effects::default(),
-            is_first_release: false,
+            rules: Rules::Current,
         }
     }
 
@@ -78,8 +77,11 @@ impl<'l> Batch<'l> {
     pub(super) fn execute(&mut self, signed: &Verified) -> Result<(), Refusal> {
         let (payload, key) = (signed.payload(), signed.key());
         let signer = &payload.signer_id;
-        let attached = (!self.is_first_release).then(|| signed.attached_deposits());
+        let attached = (self.rules != Rules::FirstRelease).then(|| signed.attached_deposits());
         let attached = attached.transpose()?.unwrap_or_default();
+        if self.rules == Rules::BeforeUpgrade {
+            signed.check_former_extras(|it| matches!(it, Intent::AuthCall { .. }))?;
+        }
         if payload.verifying_contract != self.ledger.contract {
             return Err(Refusal::WrongContract);
         }
@@ -91,7 +93,7 @@ impl<'l> Batch<'l> {
         }
         self.use_nonce(signer, payload.nonce, payload.deadline)?;
         for (index, intent) in payload.intents.iter().enumerate() {
-            if self.is_first_release
+            if self.rules == Rules::FirstRelease
                 && let Some(kind) = intent.unknown_to_first_release()
             {
                 return Err(Refusal::Unsupported(kind.into()));
@@ -158,7 +160,11 @@ impl<'l> Batch<'l> {
         nonce: Nonce,
         until: Deadline,
     ) -> Result<(), Refusal> {
-        if let Some(nonce) = nonce.contents().map_err(|_| Refusal::InvalidNonce)? {
+        let contents = nonce.contents();
+        if contents.is_err() && self.rules != Rules::Current {
+            return Err(Refusal::InvalidNonce);
+        }
+        if let Ok(Some(nonce)) = contents {
             let salts = &self.ledger.former_salts;
             if nonce.salt != self.ledger.salt && !salts.contains(&nonce.salt) {
                 return Err(Refusal::InvalidSalt);

@@ -27,6 +27,16 @@ pub use {
     report::{Executed, InvariantViolated, Report, State},
 };
 
+/// The versions of the ledger's rules. Each accepts all that the earlier ones do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rules {
+    /// Refuses the intents that the first release did not execute.
+    FirstRelease,
+    /// Refuses nonces of unknown versions, and some spellings beside an `auth_call`.
+    BeforeUpgrade,
+    Current,
+}
+
 /// Accounts with their balances, keys and used nonces, and the rules of the contract.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
@@ -132,6 +142,11 @@ impl Ledger {
             .map_or(0, |account| account.balances.get(token))
     }
 
+    /// Returns whether the account has a balance of any token.
+    pub(crate) fn has_funds(&self, account: &AccountId) -> bool {
+        (self.accounts.get(account)).is_some_and(|account| !account.balances.is_empty())
+    }
+
     /// Returns all balances of the account.
     pub fn balances(&self, account: &AccountId) -> Amounts {
         self.accounts
@@ -190,18 +205,18 @@ impl Ledger {
 
     /// Simulates a batch at `now_ms` without changing the ledger. The batch need not sum to zero.
     pub fn simulate(&self, batch: &[Verified], now_ms: u64) -> Result<Outcome, Refusal> {
-        self.simulate_as(false, batch, now_ms)
+        self.simulate_as(Rules::Current, batch, now_ms)
     }
 
     /// Like [`Self::simulate`], optionally with the rules by which stored logs were first applied.
     pub(crate) fn simulate_as(
         &self,
-        first_release: bool,
+        rules: Rules,
         batch: &[Verified],
         now_ms: u64,
     ) -> Result<Outcome, Refusal> {
         let mut run = Batch::new(self, Deadline::from_millis(now_ms));
-        run.is_first_release = first_release;
+        run.rules = rules;
         for signed in batch {
             run.execute(signed)?;
         }

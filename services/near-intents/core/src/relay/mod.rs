@@ -8,6 +8,7 @@
 //! to the caller.
 
 mod calls;
+mod filter;
 mod quotes;
 pub mod rpc;
 mod solvers;

@@ -3,6 +3,7 @@
 use {
     super::{
         calls::signed_data,
+        filter::Filter,
         quotes::MIN_DEADLINE_MS,
         rpc::{self, Incoming, Method, Problem, Request},
     },
@@ -93,12 +94,15 @@ impl Event {
     }
 }
 
+const NO_GUARANTEES: &str = "guaranteed delivery is not supported: subscribe without the third \
+                             parameter, and call `get_status` with a quote's hash after reconnecting";
+
 /// The subscriptions of one solver connection.
 #[derive(Clone, Debug, Default)]
 pub struct Session {
     shapes: Shapes,
     next: u64,
-    subscriptions: BTreeMap<String, Topic>,
+    subscriptions: BTreeMap<String, (Topic, Filter)>,
 }
 
 /// The action that the caller must take for a solver's message.
@@ -108,7 +112,8 @@ pub enum Step {
     Answer(String),
     /// Do nothing: the message was a notification.
     Done,
-    /// Submit this quote to the auction, then build the response with [`Reply::decided`].
+    /// Submit this quote and [`Reply::other_quotes`] to the auction, then build the response with
+    /// [`Reply::decided`].
     Quote {
         /// The handle for responding to the solver.
         reply: Reply,
@@ -121,12 +126,16 @@ pub enum Step {
 
 /// A handle for responding to a solver's request. It produces no response for a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reply(Option<Value>);
+pub struct Reply {
+    id: Option<Value>,
+    other_quotes: Vec<Hash>,
+}
 
 #[derive(Deserialize)]
 struct Response {
     quote_id: Hash,
     signed_data: Value,
+    other_quote_hashes: Option<Vec<Hash>>,
 }
 
 impl Session {
@@ -147,10 +156,10 @@ impl Session {
             Incoming::Batch(_) => {
                 let why = "batches are not supported: send one message per request";
                 let problem = Problem::new(Problem::INVALID_REQUEST, why);
-                return Reply(Some(Value::Null)).with(Err(problem));
+                return Reply::new(Some(Value::Null)).with(Err(problem));
             }
         };
-        let reply = Reply(id);
+        let reply = Reply::new(id);
         let method = match method {
             Ok(method) => method,
             Err(problem) => return reply.with(Err(problem)),
@@ -159,24 +168,36 @@ impl Session {
             "subscribe" => self.subscribe(&method),
             "unsubscribe" => self.unsubscribe(&method),
             "quote_response" => match quote(method) {
-                Ok((request, signed)) => {
+                Ok((request, signed, other_quotes)) => {
                     return Step::Quote {
-                        reply,
+                        reply: Reply {
+                            other_quotes,
+                            ..reply
+                        },
                         request,
                         signed: Box::new(signed),
                     };
                 }
                 Err(problem) => Err(problem),
             },
+            "acknowledge" => Err(Problem::new(Problem::METHOD_NOT_FOUND, NO_GUARANTEES)),
             _ => Err(method.unknown()),
         };
         reply.with(done)
     }
 
     fn subscribe(&mut self, method: &Method) -> Result<Value, Problem> {
-        let topic = match method.text()? {
-            "quote" => Topic::Requests,
-            "quote_status" => Topic::Settlements,
+        let params = &method.params;
+        if params[2] == true {
+            return Err(Problem::params(NO_GUARANTEES));
+        }
+        if !matches!(params[2], Value::Null | Value::Bool(_)) || params.get(3).is_some() {
+            return Err(Problem::params("expected a topic and an optional filter"));
+        }
+        let filter = Filter::read(&params[1])?;
+        let topic = match params[0].as_str() {
+            Some("quote") => Topic::Requests,
+            Some("quote_status") => Topic::Settlements,
             _ => return Err(Problem::params("expected `quote` or `quote_status`")),
         };
         if self.subscriptions.len() >= Self::MAX {
@@ -186,7 +207,7 @@ impl Session {
         self.next += 1;
         // Format the counter as a UUID, because some clients parse subscription ids that way.
         let id = format!("00000000-0000-0000-0000-{:012x}", self.next);
-        self.subscriptions.insert(id.clone(), topic);
+        self.subscriptions.insert(id.clone(), (topic, filter));
         Ok(id.into())
     }
 
@@ -202,7 +223,7 @@ impl Session {
         let subscribed = self
             .subscriptions
             .iter()
-            .filter(|(_, topic)| **topic == event.topic);
+            .filter(|(_, (topic, filter))| *topic == event.topic && filter.passes(&event.data));
         let messages = subscribed.flat_map(|(id, _)| {
             let mut flat = event.data.clone();
             flat["subscription"] = json!(id);
@@ -220,14 +241,15 @@ impl Session {
     }
 }
 
-/// Parses the parameters of `quote_response`, keeping only the quote id and the signed message.
-fn quote(method: Method) -> Result<(Hash, Signed), Problem> {
+/// Parses the parameters of `quote_response`, except the amounts, which are not signed.
+fn quote(method: Method) -> Result<(Hash, Signed, Vec<Hash>), Problem> {
     let Response {
         quote_id,
         signed_data: data,
+        other_quote_hashes,
     } = method.object()?;
     let signed = signed_data(&data).map_err(|why| refused(&why))?;
-    Ok((quote_id, signed))
+    Ok((quote_id, signed, other_quote_hashes.unwrap_or_default()))
 }
 
 fn refused(why: &Refusal) -> Problem {
@@ -235,6 +257,16 @@ fn refused(why: &Refusal) -> Problem {
 }
 
 impl Reply {
+    fn new(id: Option<Value>) -> Self {
+        let other_quotes = Vec::new();
+        Self { id, other_quotes }
+    }
+
+    /// Returns the request's `other_quote_hashes`: the quotes that must execute with this one.
+    pub fn other_quotes(&self) -> &[Hash] {
+        &self.other_quotes
+    }
+
     /// Builds the response for a quote that the auction accepted or refused.
     pub fn decided(self, verdict: Result<(), Refusal>) -> Option<String> {
         let result = verdict.map(|()| "OK".into()).map_err(|why| refused(&why));
@@ -247,7 +279,7 @@ impl Reply {
     }
 
     fn text(self, result: Result<Value, Problem>) -> Option<String> {
-        self.0.map(|id| rpc::answer(&id, result).to_string())
+        self.id.map(|id| rpc::answer(&id, result).to_string())
     }
 
     fn with(self, result: Result<Value, Problem>) -> Step {

@@ -12,7 +12,8 @@ use {
 /// A point in time, to the nanosecond.
 ///
 /// In JSON, it is read from an RFC 3339 string or from `{"timestamp": <seconds>}`, because wallets
-/// use both. It is always written as RFC 3339.
+/// use both. Like the contract, the parser also takes an offset without a colon (`+0000`) and an
+/// expanded year (`+010000`). A deadline is always written as RFC 3339.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Deadline {
     /// Seconds since the Unix epoch.
@@ -28,6 +29,9 @@ impl Deadline {
     const MAX_SECONDS: i64 = 253_402_300_799;
     /// The earliest time that RFC 3339 can express.
     const MIN_SECONDS: i64 = -62_167_219_200;
+
+    /// The latest year that the contract reads.
+    const MAX_YEAR: i64 = 262_142;
 
     /// Creates a deadline from seconds since the Unix epoch, clamped to the years 0 to 9999.
     pub fn from_seconds(seconds: i64) -> Self {
@@ -92,8 +96,14 @@ impl Deadline {
         if !text.is_ascii() {
             return None;
         }
-        let (date_time, rest) = text.split_at_checked(19)?;
-        let marks = [(4, "-"), (7, "-"), (10, "Tt "), (13, ":"), (16, ":")];
+        let (year, text) = text.split_once('-')?;
+        let year = match year.strip_prefix('+') {
+            Some(year) if year.len() >= 4 => number(year).filter(|it| *it <= Self::MAX_YEAR)?,
+            None if year.len() == 4 => number(year)?,
+            _ => return None,
+        };
+        let (date_time, rest) = text.split_at_checked(14)?;
+        let marks = [(2, "-"), (5, "Tt "), (8, ":"), (11, ":")];
         let bytes = date_time.as_bytes();
         if !marks
             .iter()
@@ -102,8 +112,8 @@ impl Deadline {
             return None;
         }
         let field = |from: usize, to: usize| number(&date_time[from..to]);
-        let (year, month, day) = (field(0, 4)?, field(5, 7)?, field(8, 10)?);
-        let (hour, minute, second) = (field(11, 13)?, field(14, 16)?, field(17, 19)?);
+        let (month, day) = (field(0, 2)?, field(3, 5)?);
+        let (hour, minute, second) = (field(6, 8)?, field(9, 11)?, field(12, 14)?);
         let days = Self::days(year, month, day);
         // Convert back to reject dates such as February 30. Allow second 60 for leap seconds.
         let exists = (1..=12).contains(&month) && Self::date(days) == (year, month, day);
@@ -122,8 +132,8 @@ impl Deadline {
         };
         let east = match zone.as_bytes() {
             [b'Z' | b'z'] => 0,
-            [sign @ (b'+' | b'-'), _, _, b':', _, _] => {
-                let (hours, minutes) = (number(&zone[1..3])?, number(&zone[4..6])?);
+            [sign @ (b'+' | b'-'), _, _, b':', _, _] | [sign @ (b'+' | b'-'), _, _, _, _] => {
+                let (hours, minutes) = (number(&zone[1..3])?, number(&zone[zone.len() - 2..])?);
                 if hours > 23 || minutes > 59 {
                     return None;
                 }
@@ -247,6 +257,7 @@ mod tests {
     fn time_zones_fractions_and_leap_days_are_parsed() {
         for (text, nanos) in [
             ("1970-01-01T00:00:00Z", 0),
+            ("+001970-01-01T01:30:00+0130", 0),
             ("1969-12-31T23:59:59.999999999Z", -1),
             ("2000-02-29t12:00:00.5+01:30", 951_820_200_500_000_000),
             ("2016-12-31 23:59:60-00:00", 1_483_228_800_000_000_000),
@@ -261,6 +272,8 @@ mod tests {
         for bad in [
             "",
             "2025",
+            "10000-01-01T00:00:00Z",
+            "+262143-01-01T00:00:00Z",
             "2025-02-29T00:00:00Z",
             "2025-13-01T00:00:00Z",
             "2025-00-01T00:00:00Z",

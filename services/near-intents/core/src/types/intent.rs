@@ -125,8 +125,7 @@ pub enum Intent {
     StorageDeposit {
         /// The contract.
         contract_id: AccountId,
-        /// The account whose storage is paid for. In JSON, `account_id` is read as well, but the
-        /// contract does not accept that name.
+        /// The account whose storage is paid for. In JSON, `account_id` is read as well.
         #[serde(rename = "deposit_for_account_id")]
         account_id: AccountId,
         /// The amount, in yoctoNEAR.

@@ -1,4 +1,6 @@
 //! Keys and signatures, written `<curve>:<base58>`.
+//!
+//! Like the contract, the parser ignores the case of the curve's name, which defaults to `ed25519`.
 
 use {
     super::{AccountId, Malformed},
@@ -86,8 +88,9 @@ macro_rules! curves {
             type Err = Malformed;
 
             fn from_str(text: &str) -> Result<Self, Malformed> {
-                let (curve, bytes) = text.split_once(':').ok_or(Malformed::$name)?;
-                let curve = Curve::ALL.into_iter().find(|(_, name)| *name == curve);
+                let (curve, bytes) = text.split_once(':').unwrap_or(("ed25519", text));
+                let mut curves = Curve::ALL.into_iter();
+                let curve = curves.find(|(_, name)| name.eq_ignore_ascii_case(curve));
                 match curve.ok_or(Malformed::$name)?.0 {
                     Curve::Ed25519 => text::base58(bytes).map(Self::Ed25519),
                     Curve::Secp256k1 => text::base58(bytes).map(Self::Secp256k1),

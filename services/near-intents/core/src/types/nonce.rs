@@ -33,6 +33,9 @@ const MAGIC: [u8; 4] = [0x56, 0x28, 0xf6, 0xc6];
 const V1: u8 = 0;
 
 impl Nonce {
+    /// The length of a nonce in base64 without padding.
+    pub(crate) const UNPADDED_LEN: usize = 43;
+
     /// Creates a versioned nonce. `random` distinguishes nonces with the same deadline.
     ///
     /// The deadline is stored as 64-bit nanoseconds and saturates in the year 2262.
@@ -47,7 +50,7 @@ impl Nonce {
     }
 
     /// Returns the fields of a versioned nonce, or `None` for a random nonce. Fails if the version
-    /// is unknown.
+    /// is unknown; the contract treats such a nonce as random.
     pub fn contents(&self) -> Result<Option<Versioned>, Malformed> {
         let Some((version, rest)) = self.0.strip_prefix(&MAGIC).and_then(<[u8]>::split_first)
         else {
@@ -69,6 +72,10 @@ impl FromStr for Nonce {
     type Err = Malformed;
 
     fn from_str(text: &str) -> Result<Self, Malformed> {
+        // The contract does not require the padding.
+        if text.len() == Self::UNPADDED_LEN && !text.contains('=') {
+            return format!("{text}=").parse();
+        }
         let mut bytes = [0; 33];
         if BASE64.decode_len(text.len()) != Ok(bytes.len()) {
             return Err(Malformed::Nonce);

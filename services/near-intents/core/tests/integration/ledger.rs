@@ -295,13 +295,6 @@ fn refusals_have_the_phrases_that_clients_look_for() {
             "deadline is greater than nonce",
         ),
         (
-            Payload {
-                nonce: unknown_version,
-                ..fine()
-            },
-            "invalid nonce",
-        ),
-        (
             with(vec![diff(&[(&usdc(), -1001), (&near(), 1)])]),
             "insufficient balance or overflow",
         ),
@@ -325,6 +318,12 @@ fn refusals_have_the_phrases_that_clients_look_for() {
             .unwrap_err();
         assert!(why.to_string().contains(phrase), "{why}, not {phrase}");
         assert_eq!(ledger, before);
+    }
+    // The contract takes a nonce of an unknown version for a random one.
+    let odd = [sign(&alice, &payload(&alice, unknown_version, vec![])).unwrap()];
+    let mut copy = ledger.clone();
+    for expected in [None, Some(Refusal::NonceUsed)] {
+        assert_eq!(copy.execute(&odd, START_MS).err(), expected);
     }
     let good = Payload {
         nonce: versioned(SALT, START_MS + 60_000),

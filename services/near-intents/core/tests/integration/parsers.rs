@@ -109,8 +109,8 @@ fn optional_fields_are_checked_only_where_the_contract_reads_them() {
         ),
         (
             "min_gas",
-            json!(["18446744073709551615", null]),
-            json!(["18446744073709551616", "lots", "", 1]),
+            json!(["18446744073709551615", 1, null]),
+            json!(["18446744073709551616", "lots", "", -1, 1.5, true]),
         ),
         (
             "attached_deposit",
@@ -187,9 +187,9 @@ fn messages_that_the_contract_cannot_parse_stay_readable_but_fail_the_check() {
         ),
         (
             with_intents(&[
-                json!({ "intent": "storage_deposit", "contract_id": "a.near", "account_id": "b.near", "amount": "1" }),
+                json!({ "intent": "storage_deposit", "contract_id": "a.near", "account_id": "b.near", "deposit_for_account_id": "B", "amount": "1" }),
             ]),
-            "missing field `deposit_for_account_id`",
+            "the Account ID contains an invalid character",
         ),
         (
             with_intents(&[json!(["storage_deposit", "a.near", "b.near", "1"])]),

@@ -441,3 +441,48 @@ fn a_solver_receives_subscribed_events_and_request_errors() {
     let silent = json!({ "jsonrpc": "2.0", "method": "subscribe", "params": ["quote"] });
     assert_eq!(session.take(silent.to_string().as_bytes()), Step::Done);
 }
+
+#[test]
+fn a_filter_selects_requests_by_both_tokens() {
+    let mut trade = near_intents_core::Deltas::default();
+    trade.add(&usdc(), -5).and(trade.add(&near(), 5)).unwrap();
+    let event = Event::intent(Hash::default(), &trade, Fee::ZERO).unwrap();
+    let invalid = Err(i64::from(Problem::INVALID_PARAMS));
+    for (filter, expected) in [
+        (json!(null), Ok(1)),
+        (json!({ "tokens_in": [], "other": 1 }), Ok(1)),
+        (
+            json!({ "tokens_in": ["unknown:kind", near(), usdc()], "tokens_out": [near()] }),
+            Ok(1),
+        ),
+        (
+            json!({ "tokens_in": [usdc()], "tokens_out": [usdc()] }),
+            Ok(0),
+        ),
+        (json!({ "tokens_in": [near()] }), Ok(0)),
+        (json!({ "tokens_in": usdc() }), invalid),
+        (json!({ "tokens_out": [1] }), invalid),
+        (json!({ "tokens_out": vec![""; 2001] }), invalid),
+        (json!([usdc()]), invalid),
+    ] {
+        let mut session = Session::new(Shapes::Event);
+        let answer = answered(session.take(&say("subscribe", &json!(["quote", filter, false]))));
+        assert_eq!(
+            answer.map(|_| session.tell(&event).len()),
+            expected,
+            "{filter}"
+        );
+    }
+}
+
+#[test]
+fn guaranteed_delivery_is_refused_by_name() {
+    for (method, params) in [
+        ("subscribe", json!(["quote_status", null, true])),
+        ("acknowledge", json!(["id", 1])),
+    ] {
+        let step = Session::default().take(&say(method, &params));
+        assert!(format!("{step:?}").contains("guaranteed delivery is not supported"));
+        answered(step).unwrap_err();
+    }
+}

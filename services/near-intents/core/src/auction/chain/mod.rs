@@ -217,8 +217,11 @@ impl Auction {
                 pending.imbalance = imbalance;
             }
         }
-        for quote in self.state.quotes.values_mut() {
-            if let Some(imbalance) = fee.imbalance(quote.signed.payload()) {
+        let hashes: Vec<_> = self.state.quotes.keys().copied().collect();
+        for hash in hashes {
+            let route = self.state.route(&self.state.quotes[&hash].signed);
+            if let Some(imbalance) = super::imbalance(fee, route) {
+                let quote = self.state.quotes.get_mut(&hash).expect("listed above");
                 quote.imbalance = imbalance;
             }
         }

@@ -137,7 +137,8 @@ impl Auction {
     /// Returns the facts that decide whether `messages` can execute with the given `quotes`.
     pub fn needs(&self, messages: &[Verified], quotes: &[Hash]) -> Needs {
         let quotes = quotes.iter().filter_map(|hash| self.state.quotes.get(hash));
-        let mut needs = Needs::of(messages.iter().chain(quotes.map(|quote| &quote.signed)));
+        let routes = quotes.flat_map(|quote| self.state.route(&quote.signed));
+        let mut needs = Needs::of(messages.iter().chain(routes));
         let versioned = |one: &Verified| one.payload().nonce.contents().ok().flatten();
         let salts = messages.iter().filter_map(versioned).map(|one| one.salt);
         (needs.salts).extend(salts.filter(|salt| !self.state.ledger.is_valid_salt(*salt)));
