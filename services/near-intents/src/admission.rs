@@ -4,11 +4,19 @@
 //! authenticates both the request and the answer.
 
 use {
-    crate::{Failure, council::Council, machine::Proposal},
+    crate::{
+        Failure,
+        council::Council,
+        machine::{Assessment, Proposal},
+        market::Asset,
+        quota::{self, Quota},
+        upgrade,
+    },
     mosaik::UniqueId,
     near_intents_core::{
         Hash, Refusal, Signed, Verified,
         auction::{ChainCommand, Command, Needs},
+        gas::TGAS,
     },
     std::time::{Duration, Instant},
 };
@@ -23,6 +31,8 @@ const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUIRED_TIMEOUT: Duration = Duration::from_secs(20);
 /// Clients read the salt from the newest block, which becomes final about this much later.
 const FINALITY_DELAY: Duration = Duration::from_millis(2500);
+/// How many of the market's tokens are read to find out whether an account has funds.
+const MAX_LISTED_TOKENS: usize = 32;
 
 /// When to read a message's accounts from the chain.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,34 +49,62 @@ pub(crate) fn verify(signed: Signed) -> Result<Verified, Refusal> {
     verified.check_format().map(|()| verified)
 }
 
-/// Returns whether the auction would accept `proposal`. Fails if that depends
-/// on a chain that cannot be read.
+/// Refuses a proposal that must stay out of the log, whatever the auction would say about it.
+pub(crate) async fn screen(
+    council: &Council,
+    proposal: &Proposal,
+) -> Result<Result<(), Refusal>, Failure> {
+    let gas = quota::transactions(proposal.messages()).max().unwrap_or(0);
+    let (tgas, max) = (gas.div_ceil(TGAS), council.market.gas_tgas);
+    if tgas > max {
+        let why = format!("it needs about {tgas} Tgas, but a transaction gets at most {max}");
+        return Ok(Err(Refusal::Unsupported(why)));
+    }
+    upgrade::prepare(council, proposal).await
+}
+
+/// Returns whether the auction would accept `proposal`. Fails if that depends on a chain that cannot
+/// be read, or on a reading that exceeds the `quota`.
 pub(crate) async fn check(
     council: &Council,
     proposal: &Proposal,
     read: Read,
-) -> Result<Result<(), Refusal>, Failure> {
-    let mut verdict = council.check(proposal.clone()).await?;
+    quota: &Quota,
+) -> Result<Assessment, Failure> {
+    let mut assessment = council.assess(proposal.clone()).await?;
     for attempt in 0..2 {
-        let must_read = match &verdict {
+        let must_read = match &assessment.verdict {
             Ok(()) => read == Read::Always,
             Err(why) => why.may_be_stale(),
         };
         if !must_read || council.overview(0).await?.chain.is_none() {
             break;
         }
-        let needs = council.needs(proposal.clone()).await?;
+        let mut needs = council.needs(proposal.clone()).await?;
         if needs.calls() > Needs::MAX_CALLS {
-            return Ok(Err(Refusal::TooLarge));
+            assessment.verdict = Err(Refusal::TooLarge);
+            break;
         }
-        want(council, needs, verdict.is_ok()).await?;
-        verdict = council.check(proposal.clone()).await?;
-        if verdict != Err(Refusal::InvalidSalt) || read != Read::Always || attempt > 0 {
+        // A cancellation names no token, so look for its signer's funds among the market's tokens.
+        if let (None, [first, ..]) = (&assessment.funded, proposal.messages())
+            && first.tokens().is_empty()
+        {
+            let listed = council.market.assets.iter().take(MAX_LISTED_TOKENS);
+            (needs.account(&first.payload().signer_id).tokens).extend(listed.map(Asset::token));
+        }
+        let is_optional = assessment.verdict.is_ok();
+        match quota.take_reading(needs.calls()).await {
+            Ok(_permit) => want(council, needs, is_optional).await?,
+            Err(_) if is_optional => {}
+            Err(why) => return Err(why.into()),
+        }
+        assessment = council.assess(proposal.clone()).await?;
+        if assessment.verdict != Err(Refusal::InvalidSalt) || read != Read::Always || attempt > 0 {
             break;
         }
         tokio::time::sleep(FINALITY_DELAY).await;
     }
-    Ok(verdict)
+    Ok(assessment)
 }
 
 /// Has a relayer read `needs` into the ledger.

@@ -13,6 +13,7 @@ use {
         messages::{Ask, Bid, Open, Order, Update},
         meter,
         node::Node,
+        quota::Streams,
     },
     mosaik::{
         Group, Weak,
@@ -26,10 +27,7 @@ use {
     },
     std::{sync::Arc, time::Duration},
     tokio::{
-        sync::{
-            Semaphore,
-            broadcast::{Receiver, error::RecvError},
-        },
+        sync::broadcast::{Receiver, error::RecvError},
         task::JoinSet,
     },
 };
@@ -41,9 +39,6 @@ const TICK_INTERVAL: Duration = Duration::from_millis(20);
 const FOLLOWER_DELAY: Duration = Duration::from_millis(500);
 /// How long the log must be idle before the state digest is printed.
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
-/// The most messages for which the chain is read at once. Anybody who knows the network's name can
-/// send messages, and each reading costs several RPC calls.
-const MAX_READINGS: usize = 16;
 /// The maximum number of messages processed concurrently. Receiving pauses at this limit.
 const MAX_MESSAGES: usize = 10_000;
 
@@ -74,7 +69,7 @@ impl core::fmt::Display for State {
 struct Auctioneer {
     group: Group<Machine>,
     council: Council,
-    readings: Arc<Semaphore>,
+    quotas: Arc<Streams>,
     opened: Producer<Open>,
     asks: Producer<Ask>,
     updates: Producer<Update>,
@@ -95,7 +90,7 @@ pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
     let node = Auctioneer {
         group: council.group.clone(),
         council,
-        readings: Arc::new(Semaphore::new(MAX_READINGS)),
+        quotas: Arc::new(Streams::new(market.client_tgas_per_hour)),
         opened: served.opened.clone(),
         asks: served.asks.clone(),
         updates: served.updates.clone(),
@@ -209,7 +204,10 @@ impl Auctioneer {
                 .propose(hash, signed, Purpose::Publish(order.terms))
                 .await;
         }
-        if let Some(intent) = intent {
+        // Anybody can resend an order, and every solver hears the announcement.
+        if let Some(intent) = intent
+            && self.quotas.strangers.take_messages(1).is_ok()
+        {
             self.announce(&intent);
         }
         self.update(hash, status);
@@ -255,12 +253,18 @@ impl Auctioneer {
             Purpose::Publish(terms) => Proposal::Publish(vec![signed], terms),
             Purpose::Quote(subject) => Proposal::Quote(subject, signed),
         };
-        let verdict = self.council.check(proposal.clone()).await?;
-        if verdict.is_err_and(|why| why.may_be_stale()) {
-            let _permit = self.readings.acquire().await?;
-            // The message is committed whatever the verdict, so that the group records a refusal.
-            let _ = admission::check(&self.council, &proposal, Read::IfRefused).await?;
+        if let Err(why) = admission::screen(&self.council, &proposal).await? {
+            self.update(hash, Status::Refused(why));
+            return Ok(());
         }
+        let mut assessment = self.council.assess(proposal.clone()).await?;
+        if (assessment.verdict.as_ref()).is_err_and(Refusal::may_be_stale) {
+            let quota = self.quotas.of(&assessment);
+            assessment = admission::check(&self.council, &proposal, Read::IfRefused, quota).await?;
+        }
+        // The sender hears nothing of an exceeded quota: another auctioneer may still accept the message.
+        self.quotas.take(&proposal, &assessment)?;
+        // The message is committed whatever the verdict, so that the group records a refusal.
         let done = self.group.execute(proposal.into()).await;
         done.map(drop).map_err(|why| why.to_string().into())
     }

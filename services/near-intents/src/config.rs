@@ -2,7 +2,9 @@
 
 use {
     crate::{
-        Failure, file,
+        Failure,
+        auctioneer_key::AuctioneerKey,
+        file,
         market::{ASSETS, Asset, Market},
         near::Endpoints,
         simulated,
@@ -25,6 +27,8 @@ struct File {
     rpc: Vec<String>,
     rpc_timeout_ms: Option<u64>,
     gas_tgas: Option<u64>,
+    client_tgas_per_hour: Option<u64>,
+    auctioneer_key: Option<AuctioneerKey>,
     max_in_flight: Option<u64>,
     window_ms: Option<u64>,
     margin_ms: Option<u64>,
@@ -88,7 +92,14 @@ fn parse(text: &str) -> Result<Market, String> {
         name: Some(name.to_owned()),
         is_simulated: chain_id == simulated::CHAIN_ID,
         rpc: Endpoints::parse(&file.rpc, chain_id, Duration::from_millis(timeout_ms))?,
-        gas_tgas: within("gas_tgas", file.gas_tgas, 300, 1..=1000)?,
+        gas_tgas: within("gas_tgas", file.gas_tgas, 1000, 1..=1000)?,
+        client_tgas_per_hour: within(
+            "client_tgas_per_hour",
+            file.client_tgas_per_hour,
+            25_000,
+            1000..=1_000_000_000,
+        )?,
+        auctioneer_key: file.auctioneer_key,
         max_in_flight: within("max_in_flight", file.max_in_flight, 32, 1..=1000)? as usize,
         rules,
         chain,
@@ -159,6 +170,10 @@ mod tests {
     fn errors_name_the_cause_and_hide_api_keys() {
         for (more, cause) in [
             ("gas = 1", "line 4: unknown field `gas`"),
+            (
+                "auctioneer_key = 'SECRET'",
+                "line 4: `auctioneer_key` must be",
+            ),
             ("gas_tgas = 0", "`gas_tgas` must be 1 to 1000"),
             ("rpc = ['ftp://a.example/SECRET']", "address 1 in `rpc`"),
             ("rpc = ['a.example/SECRET']", "address 1 in `rpc`"),

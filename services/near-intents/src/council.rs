@@ -3,13 +3,13 @@
 use {
     crate::{
         Failure,
-        machine::{Announced, Machine, Overview, Proposal, Question, Reply},
+        machine::{Announced, Assessment, Machine, Overview, Proposal, Question, Reply},
         market::Market,
         waiters::Waiters,
     },
-    mosaik::{Consistency, Group, Strong, Weak, groups::CommandError},
+    mosaik::{Consistency, Group, Strong, Weak, discovery::Discovery, groups::CommandError},
     near_intents_core::{
-        AccountId, Hash, Ledger, Refusal, Verified,
+        AccountId, Hash, Ledger, Verified,
         auction::{
             Command, Needs, Offer, Open, Parameters, Reputation, Settlement, Status, Submission,
         },
@@ -29,6 +29,7 @@ const PAGE_SIZE: usize = 100;
 pub(crate) struct Council {
     pub(crate) group: Group<Machine>,
     pub(crate) market: Arc<Market>,
+    pub(crate) discovery: Discovery,
     /// Woken when a reading is answered, or a request gets a quote or closes.
     pub(crate) waiters: Waiters,
 }
@@ -79,8 +80,9 @@ impl Council {
         /// Returns a request's offers, and whether it still accepts quotes.
         fn offers(id: Hash) -> (Vec<Offer>, bool) =
             Weak Question::Offers(id) => Reply::Offers(offers, is_open) => (offers, is_open);
-        fn check(proposal: Proposal) -> Result<(), Refusal> =
-            Weak Question::Check(proposal) => Reply::Check(verdict) => verdict;
+        fn assess(proposal: Proposal) -> Assessment =
+            Weak Question::Assess(proposal) => Reply::Assessment(assessment) => assessment;
+        fn is_upgraded() -> bool = Weak Question::IsUpgraded => Reply::Is(upgraded) => upgraded;
         fn needs(proposal: Proposal) -> Needs =
             Weak Question::Needs(proposal) => Reply::Needs(needs) => needs;
         fn stale(max: usize) -> Needs = Weak Question::Stale(max) => Reply::Needs(needs) => needs;

@@ -5,10 +5,13 @@
 use {
     crate::{
         Failure,
+        auctioneer_key::AuctioneerKey,
         market::{self, ACCOUNTS, AUCTIONEERS},
+        node,
         nodes::{Nodes, OutputLine},
         user::SWAPS,
     },
+    mosaik::UniqueId,
     std::{sync::mpsc::Receiver, time::Duration},
 };
 
@@ -24,17 +27,23 @@ pub(crate) fn run(stay: bool) -> Result<(), Failure> {
     // Declared first, so that it is removed only after the nodes have stopped.
     let directory = tempfile::TempDir::with_prefix("near-intents-")?;
     let path = |name: &str| directory.path().join(name).into_os_string().into_string();
-    let (Ok(config), Ok(credentials)) = (path("market.toml"), path("relayer.json")) else {
+    let paths = ["market.toml", "relayer.json", "group.secret"].map(path);
+    let [Ok(config), Ok(credentials), Ok(secret)] = paths else {
         return Err("the temporary directory's path is not valid UTF-8".into());
     };
     let (mut nodes, output) = Nodes::new();
     let url = start_chain(&mut nodes, &output, &credentials)?;
+    std::fs::write(
+        &secret,
+        data_encoding::HEXLOWER.encode(UniqueId::random().as_bytes()),
+    )?;
+    let key = AuctioneerKey::of(&node::read_secret(secret.as_ref())?);
     let text = format!(
         "name = 'demo'\nchain_id = 'simulated'\ncontract = 'intents.near'\n\
-         rpc = ['{url}']\nrpc_timeout_ms = 1000\n"
+         rpc = ['{url}']\nrpc_timeout_ms = 1000\n{key}\n"
     );
     std::fs::write(&config, text)?;
-    nodes.share(&["--config", &config]);
+    nodes.share(&["--config", &config, "--group-secret", &secret]);
     for number in 1..=AUCTIONEERS {
         nodes.start(&format!("auctioneer {number}"), &["auctioneer"])?;
     }

@@ -6,15 +6,19 @@
 use {
     crate::{
         Failure,
+        auctioneer_key::AuctioneerKey,
         market::Market,
         messages::{Ask, Asks, Bid, Bids, Open, Opened, Order, Orders, Update, Updates},
     },
     mosaik::{
-        Criteria, Network, StreamConsumer, StreamProducer,
+        Criteria, Datum, Network, StreamConsumer, StreamProducer,
         deployments::{BindError, Configuration, Deployment, Instance},
-        streams::{Consumer, Producer},
+        streams::{Consumer, Producer, producer::BuilderError},
     },
 };
+
+const NO_KEY: &str = "warning: the configuration has no `auctioneer_key`, so any node on the network can \
+                      read signed orders and quotes; `near-intents auctioneer-key` prints the line to add";
 
 /// The settings that all nodes of a market must share.
 #[derive(Clone, Configuration)]
@@ -40,6 +44,17 @@ mosaik::declare::deployment! {
     stream to_users opened = Open;
     stream to_users asks = Ask;
     stream to_users updates = Update;
+}
+
+/// The streams of [`Service`], in the order of their declaration. Its generated methods cannot
+/// require a ticket that is not part of the deployment's id, so [`Bound`] opens them by position.
+#[derive(Clone, Copy)]
+enum Item {
+    Orders,
+    Bids,
+    Opened,
+    Asks,
+    Updates,
 }
 
 impl Identity {
@@ -83,6 +98,9 @@ pub(crate) fn serve(network: &Network, market: &Market) -> Result<Served, Failur
             _server: None,
         });
     };
+    if market.auctioneer_key.is_none() {
+        eprintln!("{NO_KEY}");
+    }
     let server = Service::serve(network, &identity)?;
     Ok(Served {
         orders: server.orders(),
@@ -98,6 +116,7 @@ pub(crate) fn serve(network: &Network, market: &Market) -> Result<Served, Failur
 pub(crate) struct Bound<'n> {
     network: &'n Network,
     handles: Option<ServiceHandles>,
+    key: Option<AuctioneerKey>,
 }
 
 /// Waits for an auctioneer of a configured market, and logs why there is none yet.
@@ -117,30 +136,55 @@ pub(crate) async fn bind<'n>(network: &'n Network, market: &Market) -> Result<Bo
             }
         }
     }
-    Ok(Bound { network, handles })
+    Ok(Bound {
+        network,
+        handles,
+        key: market.auctioneer_key,
+    })
 }
 
 impl Bound<'_> {
+    /// Opens a stream that only auctioneers may read. Returns `None` for the built-in market.
+    fn producer<D: Datum>(&self, item: Item) -> Option<Producer<D>> {
+        let surface = self.handles.as_ref()?.binding().surface();
+        let mut builder = surface.producer(item as usize);
+        if let Some(key) = self.key {
+            builder = builder.require_ticket(key.validator());
+        } else {
+            eprintln!("{NO_KEY}");
+        }
+        let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) = builder.build();
+        Some(producer)
+    }
+
+    /// Subscribes to a stream of the auctioneers only. Returns `None` for the built-in market.
+    fn consumer<D: Datum>(&self, item: Item, filter: &Criteria) -> Option<Consumer<D>> {
+        let surface = self.handles.as_ref()?.binding().surface();
+        let mut builder = surface.consumer(item as usize);
+        if let Some(key) = self.key {
+            builder = builder.require_ticket(key.validator());
+        }
+        Some(builder.with_criteria(filter.clone()).build())
+    }
+
     pub(crate) fn orders(&self) -> Producer<Order> {
-        let built_in = || Orders::producer(self.network);
-        (self.handles.as_ref()).map_or_else(built_in, ServiceHandles::orders)
+        (self.producer(Item::Orders)).unwrap_or_else(|| Orders::producer(self.network))
     }
 
     pub(crate) fn updates(&self) -> Consumer<Update> {
-        let built_in = || Updates::consumer(self.network);
-        (self.handles.as_ref()).map_or_else(built_in, ServiceHandles::updates)
+        let updates = self.consumer(Item::Updates, &Criteria::default());
+        updates.unwrap_or_else(|| Updates::consumer(self.network))
     }
 
     pub(crate) fn bids(&self) -> Producer<Bid> {
-        let built_in = || Bids::producer(self.network);
-        (self.handles.as_ref()).map_or_else(built_in, ServiceHandles::bids)
+        (self.producer(Item::Bids)).unwrap_or_else(|| Bids::producer(self.network))
     }
 
-    /// Subscribes to open intents and requests. The auctioneers of the built-in market apply
-    /// `filter`; a deployment's handles take no criteria, so the caller must filter too.
+    /// Subscribes to the open intents and requests that pass `filter`.
     pub(crate) fn subjects(&self, filter: &Criteria) -> (Consumer<Open>, Consumer<Ask>) {
-        if let Some(handles) = &self.handles {
-            return (handles.opened(), handles.asks());
+        let opened = self.consumer(Item::Opened, filter);
+        if let Some(both) = opened.zip(self.consumer(Item::Asks, filter)) {
+            return both;
         }
         let streams = self.network.streams();
         let opened = streams.consumer().with_stream_id("near-intents.open");

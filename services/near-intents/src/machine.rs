@@ -98,7 +98,7 @@ pub(crate) enum Question {
     /// The quotes for a request.
     Offers(Hash),
     /// Whether the auction would accept this proposal. Nothing is written to the log.
-    Check(Proposal),
+    Assess(Proposal),
     /// The facts on the chain that decide about this proposal.
     Needs(Proposal),
     /// The facts to read periodically, for up to the given count of pending intents.
@@ -109,6 +109,7 @@ pub(crate) enum Question {
     Agrees(Option<Parameters>),
     /// The suspended solvers and those with the most wins, up to the given count.
     Solvers(usize),
+    IsUpgraded,
 }
 
 /// A command submitted on behalf of a client outside the group.
@@ -117,6 +118,39 @@ pub(crate) enum Proposal {
     Ask(Request),
     Quote(Hash, Verified),
     Publish(Vec<Verified>, Terms),
+    /// A quote with the hashes of the quotes that it needs.
+    RoutedQuote(Hash, Verified, Vec<Hash>),
+}
+
+/// Whether the auction would accept a proposal, and what decides how it is charged.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Assessment {
+    pub(crate) verdict: Result<(), Refusal>,
+    /// The first signer that is known to have funds.
+    pub(crate) funded: Option<AccountId>,
+    /// Whether every message cancels a pending intent.
+    pub(crate) cancels_pending: bool,
+    /// Whether the proposal would take room that is kept for messages that do not stay long.
+    pub(crate) crowds: bool,
+}
+
+impl Proposal {
+    pub(crate) fn messages(&self) -> &[Verified] {
+        match self {
+            Self::Ask(_) => &[],
+            Self::Quote(_, signed) | Self::RoutedQuote(_, signed, _) => slice::from_ref(signed),
+            Self::Publish(messages, _) => messages,
+        }
+    }
+
+    /// Returns the stored quotes that would execute with the messages.
+    fn quotes(&self) -> &[Hash] {
+        match self {
+            Self::Ask(_) | Self::Quote(..) => &[],
+            Self::RoutedQuote(.., others) => others,
+            Self::Publish(_, terms) => &terms.quotes,
+        }
+    }
 }
 
 impl From<Proposal> for Command {
@@ -124,6 +158,11 @@ impl From<Proposal> for Command {
         match proposal {
             Proposal::Ask(request) => Self::Ask(request),
             Proposal::Quote(subject, signed) => Self::Quote { subject, signed },
+            Proposal::RoutedQuote(subject, signed, others) => Self::RoutedQuote {
+                subject,
+                signed,
+                others,
+            },
             // Older members understand only the command for a single message.
             Proposal::Publish(messages, terms) => match <[Verified; 1]>::try_from(messages) {
                 Ok([signed]) => Self::Publish { signed, terms },
@@ -149,7 +188,7 @@ pub(crate) enum Reply {
     Settlement(Option<Box<(Settlement, Option<Submission>)>>),
     /// The offers, and whether the request still accepts quotes.
     Offers(Vec<Offer>, bool),
-    Check(Result<(), Refusal>),
+    Assessment(Assessment),
 }
 
 /// The capacity of the notice channel. A lagging receiver misses the oldest notices, and users
@@ -191,6 +230,36 @@ impl Machine {
         })
     }
 
+    fn assess(&self, proposal: &Proposal) -> Assessment {
+        let (auction, messages) = (&self.auction, proposal.messages());
+        let verdict = match proposal {
+            Proposal::Ask(request) => auction.check_request(request),
+            Proposal::Quote(subject, signed) | Proposal::RoutedQuote(subject, signed, _) => auction
+                .check_routed_quote(subject, signed, proposal.quotes())
+                .map(drop),
+            Proposal::Publish(messages, terms) => auction.check_batch(messages, terms),
+        };
+        let funded = messages.iter().find(|one| auction.is_funded(one));
+        Assessment {
+            verdict,
+            crowds: match proposal {
+                Proposal::Ask(_) => false,
+                Proposal::Quote(subject, _) | Proposal::RoutedQuote(subject, ..) => {
+                    auction.quote_would_crowd(subject)
+                }
+                Proposal::Publish(messages, terms) => auction.would_crowd(messages, terms),
+            },
+            funded: funded.map(|one| one.payload().signer_id.clone()),
+            cancels_pending: messages.iter().all(|one| auction.cancels_pending(one)),
+        }
+    }
+
+    /// Returns whether a member of a settlement may be a quote. A routing solver need not sell.
+    fn may_be_quote(&self, member: &Verified) -> bool {
+        let signer = &member.payload().signer_id;
+        market::sells(member) || self.auction.solvers().any(|(solver, _)| solver == signer)
+    }
+
     fn notify(&self, event: Event) {
         // Ignore send errors, which only mean that no task is listening.
         let notify = |notice| drop(self.notices.send(notice));
@@ -214,7 +283,7 @@ impl Machine {
                     match (&settlement.progress, &settlement.members[..]) {
                         (Progress::Matched, _) => notify(Notice::Matched),
                         (Progress::Settled(transaction), [intent, others @ ..]) => {
-                            for quote in others.iter().filter(|other| market::sells(other)) {
+                            for quote in others.iter().filter(|other| self.may_be_quote(other)) {
                                 notify(Notice::Settled {
                                     intent: intent.hash(),
                                     quote: quote.hash(),
@@ -296,18 +365,11 @@ impl StateMachine for Machine {
                 let is_open = self.auction.request(&id).is_some_and(|(_, open)| open);
                 Reply::Offers(self.auction.offers(&id), is_open)
             }
-            Question::Check(proposal) => Reply::Check(match &proposal {
-                Proposal::Ask(request) => self.auction.check_request(request),
-                Proposal::Quote(subject, signed) => {
-                    self.auction.check_quote(subject, signed).map(drop)
-                }
-                Proposal::Publish(messages, terms) => self.auction.check_batch(messages, terms),
-            }),
-            Question::Needs(proposal) => Reply::Needs(match &proposal {
-                Proposal::Ask(_) => Needs::default(),
-                Proposal::Quote(_, signed) => self.auction.needs(slice::from_ref(signed), &[]),
-                Proposal::Publish(messages, terms) => self.auction.needs(messages, &terms.quotes),
-            }),
+            Question::Assess(proposal) => Reply::Assessment(self.assess(&proposal)),
+            Question::Needs(proposal) => {
+                Reply::Needs(self.auction.needs(proposal.messages(), proposal.quotes()))
+            }
+            Question::IsUpgraded => Reply::Is(self.auction.is_upgraded()),
             Question::Stale(max) => Reply::Needs(self.auction.stale(max)),
             Question::Witnesses(mut needs) => {
                 self.auction.add_witnesses(&mut needs);

@@ -34,6 +34,8 @@ macro_rules! eprintln {
 
 mod admission;
 mod auctioneer;
+mod auctioneer_key;
+mod bucket;
 mod config;
 mod council;
 mod credentials;
@@ -51,17 +53,20 @@ mod near;
 mod node;
 mod nodes;
 mod outcome;
+mod quota;
 mod relayer;
 mod simulated;
 mod solver;
+mod upgrade;
 mod user;
 mod waiters;
 
 use {
+    auctioneer_key::AuctioneerKey,
     clap::{Parser, Subcommand},
     mosaik::futures::future::OptionFuture,
     node::Node,
-    std::{process::ExitCode, time::Duration},
+    std::{io::Write, path::PathBuf, process::ExitCode, time::Duration},
     tracing_subscriber::EnvFilter,
 };
 
@@ -96,6 +101,12 @@ enum Role {
     Auctioneer {
         #[command(flatten)]
         node: Node,
+    },
+    /// Print the line for the market's file that keeps orders and quotes from other nodes
+    AuctioneerKey {
+        /// A file containing the secret of the auction's group
+        #[arg(long, value_name = "FILE")]
+        group_secret: PathBuf,
     },
     /// Run a demo solver that bids on intents at fixed prices
     Solver {
@@ -163,6 +174,10 @@ async fn main() -> ExitCode {
                 kill_leader_every,
             } => load::run(&plan, kill_leader_every),
             Role::Auctioneer { node } => auctioneer::run(&node).await,
+            Role::AuctioneerKey { group_secret } => {
+                let key = AuctioneerKey::of(&node::read_secret(&group_secret)?);
+                Ok(writeln!(std::io::stdout(), "{key}")?)
+            }
             Role::Solver { node, name } => solver::run(&node, &name).await,
             Role::Relayer { node, relayer } => relayer::run(&node, &relayer).await,
             Role::Gateway { node, gateway } => gateway::run(&node, &gateway).await,

@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        auctioneer_key::AuctioneerKey,
         deployment::{Identity, Service},
         near::Endpoints,
         simulated,
@@ -25,8 +26,11 @@ pub(crate) struct Market {
     pub(crate) chain: ChainConfig,
     pub(crate) is_simulated: bool,
     pub(crate) rpc: Endpoints,
-    /// The gas attached to each transaction.
+    /// The most gas that is attached to one transaction.
     pub(crate) gas_tgas: u64,
+    /// The gas that a gateway or auctioneer lets one client cause.
+    pub(crate) client_tgas_per_hour: u64,
+    pub(crate) auctioneer_key: Option<AuctioneerKey>,
     /// The most settlements that a relayer works on at once.
     pub(crate) max_in_flight: usize,
     /// The tokens that are shown by symbol. Others can be traded too.
@@ -126,7 +130,10 @@ impl Market {
                 chain_id: simulated::CHAIN_ID.into(),
                 timeout: Duration::from_secs(10),
             },
-            gas_tgas: 300,
+            gas_tgas: 1000,
+            // Gas costs nothing on the built-in chain.
+            client_tgas_per_hour: u64::MAX,
+            auctioneer_key: None,
             max_in_flight: 64,
             assets: ASSETS.to_vec(),
         }

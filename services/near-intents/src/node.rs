@@ -2,15 +2,24 @@
 
 use {
     crate::{
-        Failure, config,
+        Failure,
+        auctioneer_key::AuctioneerKey,
+        config,
         council::Council,
         deployment, file,
         machine::{Machine, Notice, Seat},
         market::{self, Market},
+        upgrade,
         waiters::Waiters,
     },
     mosaik::{Group, GroupKey, Network, groups::ConsensusConfig, network::Preset},
-    std::{net::SocketAddr, num::NonZero, path::PathBuf, sync::Arc, time::Duration},
+    std::{
+        net::SocketAddr,
+        num::NonZero,
+        path::{Path, PathBuf},
+        sync::Arc,
+        time::Duration,
+    },
     tokio::sync::broadcast::Receiver,
 };
 
@@ -73,7 +82,9 @@ impl Node {
         }
         // This future is large, so box it to keep the futures of all callers small.
         let network = Box::pin(builder.build()).await?;
-        network.discovery().add_tags([role, FOLLOWS_CHAIN]);
+        network
+            .discovery()
+            .add_tags([role, FOLLOWS_CHAIN, upgrade::TAG]);
         network.discovery().add_tags(market.tag());
         Ok(network)
     }
@@ -86,7 +97,17 @@ impl Node {
         seat: Seat,
     ) -> Result<(Council, Receiver<Notice>), Failure> {
         let key = self.key(market)?;
-        if seat != Seat::Auctioneer {
+        if market
+            .auctioneer_key
+            .is_some_and(|it| it != AuctioneerKey::of(&key))
+        {
+            return Err(
+                "`auctioneer_key` in the configuration does not belong to --group-secret".into(),
+            );
+        }
+        if seat == Seat::Auctioneer {
+            AuctioneerKey::prove(&key, network);
+        } else {
             // Binding names the settings that differ. The group would only wait in silence.
             deployment::bind(network, market).await?;
         }
@@ -102,6 +123,7 @@ impl Node {
         let council = Council {
             group: builder.with_state_machine(machine).join(),
             market: Arc::clone(market),
+            discovery: network.discovery().clone(),
             waiters,
         };
         tokio::spawn(explain_waiting(council.group.clone()));
@@ -116,17 +138,21 @@ impl Node {
             }
             return Ok(GroupKey::from_secret(self.network.as_str()));
         };
-        let secret = file::read("the group secret", path)?;
-        let secret = secret.trim();
-        if secret.len() < MIN_SECRET_BYTES {
-            let why = format!(
-                "the group secret in {} is shorter than {MIN_SECRET_BYTES} characters",
-                path.display()
-            );
-            return Err(why.into());
-        }
-        Ok(GroupKey::from_secret(secret))
+        read_secret(path)
     }
+}
+
+pub(crate) fn read_secret(path: &Path) -> Result<GroupKey, Failure> {
+    let secret = file::read("the group secret", path)?;
+    let secret = secret.trim();
+    if secret.len() < MIN_SECRET_BYTES {
+        let why = format!(
+            "the group secret in {} is shorter than {MIN_SECRET_BYTES} characters",
+            path.display()
+        );
+        return Err(why.into());
+    }
+    Ok(GroupKey::from_secret(secret))
 }
 
 /// Nodes with another secret or configuration are in another group, and cannot tell each other so.

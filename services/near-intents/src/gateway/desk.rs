@@ -8,6 +8,7 @@ use {
         council::Council,
         machine::{Notice, Proposal},
         market,
+        quota::{Exceeded, Quota},
     },
     mosaik::UniqueId,
     near_intents_core::{
@@ -16,7 +17,7 @@ use {
         relay::{self, Ask, Basis, Call, Event, Publish, rpc::Problem},
     },
     serde_json::Value,
-    std::{sync::Arc, time::Duration},
+    std::{collections::HashMap, sync::Arc, time::Duration},
     tokio::{
         sync::broadcast::{self, error::RecvError},
         time::Instant,
@@ -31,17 +32,31 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const EVENT_CAPACITY: usize = 1000;
 /// Caps the `min_wait_ms` that a client requests. The cap is longer than any quote window.
 const MAX_WAIT_MS: u64 = 60_000;
+/// The most readings of the chain in progress for one client: half of what a relayer runs at once.
+const MAX_READINGS: usize = 32;
 
 #[derive(Clone)]
 pub(super) struct Desk {
     council: Council,
+    quotas: Arc<HashMap<Client, Quota>>,
     events: broadcast::Sender<Arc<Event>>,
 }
 
 impl Desk {
-    pub(super) fn new(council: Council, notices: broadcast::Receiver<Notice>) -> Self {
+    pub(super) fn new(
+        council: Council,
+        notices: broadcast::Receiver<Notice>,
+        clients: &[Client],
+        rate: u32,
+    ) -> Self {
+        let quota = || Quota::new(rate, MAX_READINGS, council.market.client_tgas_per_hour);
+        let quotas = Arc::new(clients.iter().map(|client| (*client, quota())).collect());
         let (events, _) = broadcast::channel(EVENT_CAPACITY);
-        let desk = Self { council, events };
+        let desk = Self {
+            council,
+            quotas,
+            events,
+        };
         tokio::spawn(desk.clone().follow(notices));
         desk
     }
@@ -81,7 +96,7 @@ impl Desk {
     ) -> Result<Value, Problem> {
         match call {
             Call::Quote(ask) => self.quote(client, &ask, basis).await,
-            Call::Publish(publish) => self.publish(publish).await.map_err(internal),
+            Call::Publish(publish) => self.publish(client, publish).await.map_err(problem),
             Call::Status(intent) => {
                 let status = self.status(intent).await.map_err(internal)?;
                 Ok(relay::status(intent, &status))
@@ -96,7 +111,9 @@ impl Desk {
         let request = ask.request(Hash(client), random, basis, fee)?;
         let id = request.id();
         let waiter = self.council.waiters.register(id);
-        let asked = self.propose(Proposal::Ask(request), Read::IfRefused).await;
+        let asked = self
+            .propose(client, Proposal::Ask(request), Read::IfRefused)
+            .await;
         if let Err(why) = asked.map_err(internal)? {
             return Err(Problem::new(Problem::REFUSED, why.to_string()));
         }
@@ -117,7 +134,7 @@ impl Desk {
         }
     }
 
-    async fn publish(&self, publish: Publish) -> Result<Value, Failure> {
+    async fn publish(&self, client: Client, publish: Publish) -> Result<Value, Failure> {
         let Publish {
             signed,
             quotes,
@@ -127,9 +144,13 @@ impl Desk {
             Ok(signed) => signed,
             Err(why) => return Ok(relay::published(&[], Some(&why), many)),
         };
+        self.quotas[&client].take_messages(signed.len())?;
         let hashes: Vec<_> = signed.iter().map(Signed::hash).collect();
         let refused = match signed.into_iter().map(admission::verify).collect() {
-            Ok(messages) => self.publish_batch(self.needed(messages), quotes).await?,
+            Ok(messages) => {
+                self.publish_batch(client, self.needed(messages), quotes)
+                    .await?
+            }
             Err(why) => Some(why),
         };
         Ok(relay::published(&hashes, refused.as_ref(), many))
@@ -152,6 +173,7 @@ impl Desk {
 
     async fn publish_batch(
         &self,
+        client: Client,
         messages: Vec<Verified>,
         quotes: Vec<Hash>,
     ) -> Result<Option<Refusal>, Failure> {
@@ -164,7 +186,7 @@ impl Desk {
             ..Terms::default()
         };
         let proposal = Proposal::Publish(messages.clone(), terms);
-        if let Err(why) = self.propose(proposal, Read::Always).await? {
+        if let Err(why) = self.propose(client, proposal, Read::Always).await? {
             return Ok(Some(why));
         }
         // Another command may have come between the check and the commit.
@@ -184,8 +206,10 @@ impl Desk {
     /// Submits a solver's quote. The inner result says whether the auction accepted it.
     pub(super) async fn bid(
         &self,
+        client: Client,
         subject: Hash,
         signed: Signed,
+        others: Vec<Hash>,
     ) -> Result<Result<(), Refusal>, Problem> {
         let signed = match admission::verify(signed) {
             Ok(signed) => signed,
@@ -193,7 +217,12 @@ impl Desk {
         };
         let hash = signed.hash();
         let knows = async || self.council.knows(hash).await.map_err(internal);
-        let proposed = self.propose(Proposal::Quote(subject, signed), Read::IfRefused);
+        let proposal = match others.len() {
+            0 => Proposal::Quote(subject, signed),
+            1..=Terms::MAX_ENTRIES => Proposal::RoutedQuote(subject, signed, others),
+            _ => return Ok(Err(Refusal::TooLarge)),
+        };
+        let proposed = self.propose(client, proposal, Read::IfRefused);
         let verdict = proposed.await.map_err(internal)?;
         match verdict {
             // A repeated quote is not an error, even if its window has closed since.
@@ -227,14 +256,31 @@ impl Desk {
     /// invalid proposals out of the log.
     async fn propose(
         &self,
+        client: Client,
         proposal: Proposal,
         read: Read,
     ) -> Result<Result<(), Refusal>, Failure> {
-        if let Err(why) = admission::check(&self.council, &proposal, read).await? {
+        if let Err(why) = admission::screen(&self.council, &proposal).await? {
             return Ok(Err(why));
         }
+        let quota = &self.quotas[&client];
+        let assessment = admission::check(&self.council, &proposal, read, quota).await?;
+        if assessment.verdict.is_err() {
+            return Ok(assessment.verdict);
+        }
+        quota.take_gas(&proposal, &assessment)?;
         let done = self.council.execute(proposal.into(), COMMAND_TIMEOUT).await;
         done.map(Ok)
+    }
+}
+
+/// Gas and room return too slowly for a client to repeat its call, as it does after an internal error.
+fn problem(why: Failure) -> Problem {
+    match why.downcast_ref() {
+        Some(Exceeded::Gas | Exceeded::Unfunded | Exceeded::Crowded) => {
+            Problem::new(Problem::LIMIT, why.to_string())
+        }
+        _ => internal(why),
     }
 }
 

@@ -1,23 +1,18 @@
-//! [`Guard`]: API keys, rate limits and allowed origins.
+//! [`Guard`]: API keys, rate limits, and allowed origins and hosts.
 
 use {
-    crate::{Failure, file},
-    std::{
-        collections::HashMap,
-        net::IpAddr,
-        path::Path,
-        sync::{Mutex, PoisonError},
-        time::Instant,
-    },
+    crate::{Failure, bucket::Bucket, file},
+    hyper::Uri,
+    std::{collections::HashMap, net::IpAddr, path::Path, time::Instant},
 };
 
 /// Authenticates and rate-limits requests. Without API keys, all clients share one rate limit.
 pub(super) struct Guard {
     /// Each client's rate limiter, keyed by the hash of its API key to prevent timing attacks.
-    keys: Option<HashMap<[u8; 32], TokenBucket>>,
-    anybody: TokenBucket,
+    keys: Option<HashMap<[u8; 32], Bucket>>,
+    anybody: Bucket,
     origins: Vec<String>,
-    rate: f64,
+    hosts: Vec<String>,
 }
 
 /// A client's identity: the hash of its API key, or all zeros if no keys are configured.
@@ -53,41 +48,45 @@ pub(super) fn read_keys(path: &Path) -> Result<Vec<String>, Failure> {
     Ok(keys)
 }
 
-/// A rate limiter that stores the time of its last refill and the tokens left. It starts full.
-#[derive(Default)]
-struct TokenBucket(Mutex<Option<(Instant, f64)>>);
-
-impl TokenBucket {
-    fn take(&self, now: Instant, rate: f64) -> bool {
-        // Ignore poisoning, because nothing can panic while the lock is held.
-        let mut bucket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let most = (rate * BURST_SECONDS).max(1.0);
-        let left = bucket.map_or(most, |(then, left)| {
-            let grown = now.saturating_duration_since(then).as_secs_f64() * rate;
-            (left + grown).min(most)
-        });
-        let may = left >= 1.0;
-        *bucket = Some((now, if may { left - 1.0 } else { left }));
-        may
-    }
-}
-
 impl Guard {
     /// Creates a guard that allows `rate` requests per second for each key, or in total if there
     /// are no keys.
     pub(super) fn new(keys: Option<Vec<String>>, origins: Vec<String>, rate: u32) -> Self {
+        let bucket = || Bucket::new(rate.into(), f64::from(rate) * BURST_SECONDS);
         let keys = keys.map(|keys| {
             let hashes = keys
                 .iter()
                 .map(|key| *blake3::hash(key.as_bytes()).as_bytes());
-            hashes.map(|hash| (hash, TokenBucket::default())).collect()
+            hashes.map(|hash| (hash, bucket())).collect()
         });
         Self {
             keys,
-            anybody: TokenBucket::default(),
+            anybody: bucket(),
             origins,
-            rate: f64::from(rate),
+            hosts: Vec::new(),
         }
+    }
+
+    /// Allows further host names, as [`host_name`] returns them.
+    pub(super) fn with_hosts(self, hosts: Vec<String>) -> Self {
+        Self { hosts, ..self }
+    }
+
+    /// Returns every client that can be admitted.
+    pub(super) fn clients(&self) -> Vec<Client> {
+        match &self.keys {
+            Some(keys) => keys.keys().copied().collect(),
+            None => vec![Client::default()],
+        }
+    }
+
+    /// Returns whether the gateway answers to this `Host` header.
+    ///
+    /// A website that rebinds its own name to a loopback address sends no `Origin` with `GET`, but
+    /// it cannot change `Host`. It has no API key either, so a gateway with keys needs no check.
+    pub(super) fn serves(&self, host: &str) -> bool {
+        let is_allowed = |name: String| is_loopback(&name) || self.hosts.contains(&name);
+        self.has_keys() || host_name(host).is_ok_and(is_allowed)
     }
 
     pub(super) fn has_keys(&self) -> bool {
@@ -109,7 +108,7 @@ impl Guard {
             None => &self.anybody,
             Some(keys) => keys.get(client).ok_or(Denied::Key)?,
         };
-        if bucket.take(now, self.rate) {
+        if bucket.take(1.0, now) {
             Ok(())
         } else {
             Err(Denied::Rate)
@@ -124,15 +123,24 @@ impl Guard {
         if self.origins.iter().any(|allowed| allowed == origin) {
             return true;
         }
-        let host = origin.split_once("://").map_or("", |(_, rest)| rest);
-        let host = match host.strip_prefix('[') {
-            Some(address) => address.split(']').next(),
-            None => host.split(':').next(),
-        };
-        host.is_some_and(|host| {
-            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-        })
+        origin.contains("://") && host_name(origin).is_ok_and(|name| is_loopback(&name))
     }
+}
+
+/// Returns the name or address in a `Host` header or a URL, in lower case and without the port.
+pub(super) fn host_name(text: &str) -> Result<String, &'static str> {
+    let uri = text.trim().parse::<Uri>().ok();
+    let host = uri.as_ref().and_then(Uri::host);
+    let host = host.filter(|_| !text.contains(['@', '*', ',']));
+    let host = host.ok_or("expected one host name, such as `gateway.example`")?;
+    Ok(host
+        .trim_matches(['[', ']'])
+        .trim_end_matches('.')
+        .to_ascii_lowercase())
+}
+
+fn is_loopback(name: &str) -> bool {
+    name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -158,6 +166,26 @@ mod tests {
             assert_eq!(guard.admit(key, start), Err(Denied::Key));
         }
         assert!(Guard::new(None, Vec::new(), 10).admit(None, start).is_ok());
+    }
+
+    #[test]
+    fn only_a_gateway_without_keys_checks_the_host() {
+        let hosts = vec![host_name(" https://Relay.example:8443/ ").unwrap()];
+        let open = Guard::new(None, Vec::new(), 10).with_hosts(hosts);
+        let keyed = Guard::new(Some(vec!["key".to_owned()]), Vec::new(), 10);
+        for host in ["LOCALHOST", "127.0.0.1:1", "[::1]:1", "relay.example.:80"] {
+            assert!(open.serves(host), "{host}");
+        }
+        for host in [
+            "",
+            "a.example",
+            "localhost.a.example",
+            "127.0.0.1.a.example",
+            "a.relay.example",
+            "a@localhost",
+        ] {
+            assert!(!open.serves(host) && keyed.serves(host), "{host}");
+        }
     }
 
     #[test]

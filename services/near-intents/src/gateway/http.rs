@@ -10,6 +10,7 @@
 
 use {
     super::{
+        connections::{Connections, Slot},
         desk::{self, Desk},
         guard::{Client, Denied, Guard},
         page::{self, Page},
@@ -76,7 +77,7 @@ impl Server {
     }
 
     pub(super) async fn serve(self, listener: TcpListener) {
-        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let mut connections = Connections::new(MAX_CONNECTIONS, &self.0.guard.clients());
         let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
         loop {
             let stream = match listener.accept().await {
@@ -87,25 +88,30 @@ impl Server {
                     continue;
                 }
             };
-            if let Ok(permit) = Arc::clone(&permits).try_acquire_owned() {
-                tokio::spawn(self.clone().connection(stream, Arc::new(permit)));
+            if let Some(slot) = connections.reserve().await {
+                connections.spawn(slot, |slot| self.clone().connection(stream, slot));
             } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
                 tokio::spawn(refuse(stream, permit));
             }
         }
     }
 
-    async fn connection(self, stream: TcpStream, permit: Arc<OwnedSemaphorePermit>) {
+    async fn connection(self, stream: TcpStream, slot: Arc<Slot>) {
         let service = service_fn(|request| {
-            let (server, permit) = (self.clone(), Arc::clone(&permit));
-            async move { Ok::<_, Infallible>(server.answer(request, permit).await) }
+            let (server, slot) = (self.clone(), Arc::clone(&slot));
+            async move { Ok::<_, Infallible>(server.answer(request, slot).await) }
         });
         let connection = builder().serve_connection(TokioIo::new(stream), service);
         // A connection error affects only this client, so it is not reported.
         let _ = connection.with_upgrades().await;
     }
 
-    async fn answer(self, request: Request<Body>, permit: Arc<OwnedSemaphorePermit>) -> Answer {
+    async fn answer(self, request: Request<Body>, slot: Arc<Slot>) -> Answer {
+        let serves = |host: &HeaderValue| self.0.guard.serves(host.to_str().unwrap_or_default());
+        if !request.headers().get_all(header::HOST).iter().all(serves) {
+            let why = "unknown Host: start the gateway with --allow-host or --api-keys";
+            return refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, why);
+        }
         let origin = request.headers().get(header::ORIGIN).cloned();
         if let Some(origin) = &origin
             && !origin.to_str().is_ok_and(|text| self.0.guard.trusts(text))
@@ -113,7 +119,7 @@ impl Server {
             let why = "web pages of this origin may not use this gateway";
             return refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, why);
         }
-        let mut answer = self.route(request, permit).await;
+        let mut answer = self.route(request, slot).await;
         meter::answered(answer.status().as_u16());
         let headers = answer.headers_mut();
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, value("nosniff"));
@@ -124,7 +130,7 @@ impl Server {
         answer
     }
 
-    async fn route(&self, request: Request<Body>, permit: Arc<OwnedSemaphorePermit>) -> Answer {
+    async fn route(&self, request: Request<Body>, slot: Arc<Slot>) -> Answer {
         let path = request.uri().path().to_owned();
         let settlement = path.strip_prefix("/settlements/");
         let expected = match path.as_str() {
@@ -159,9 +165,12 @@ impl Server {
             Ok(client) => client,
             Err(denied) => return deny(denied),
         };
+        if !slot.claim(&client) {
+            return unavailable("this client has too many connections");
+        }
         match path.as_str() {
             "/rpc" => self.rpc(client, request).await,
-            "/ws" => self.upgrade(client, request, permit),
+            "/ws" => self.upgrade(client, request, slot),
             "/state" => match self.0.page.state().await {
                 Ok(state) => json(StatusCode::OK, state),
                 Err(why) => unavailable(&why.to_string()),
@@ -245,12 +254,7 @@ impl Server {
         request.id.map(|id| rpc::answer(&id, result))
     }
 
-    fn upgrade(
-        &self,
-        client: Client,
-        mut request: Request<Body>,
-        permit: Arc<OwnedSemaphorePermit>,
-    ) -> Answer {
+    fn upgrade(&self, client: Client, mut request: Request<Body>, slot: Arc<Slot>) -> Answer {
         let shapes = match parameter(&request, "events") {
             None => Shapes::Both,
             Some("subscribe") => Shapes::Subscribe,
@@ -276,7 +280,7 @@ impl Server {
                 let Inner { desk, guard, .. } = &*server.0;
                 socket::serve(TokioIo::new(stream), desk, guard, client, shapes).await;
             }
-            drop(permit);
+            drop(slot);
         });
         Response::builder()
             .status(StatusCode::SWITCHING_PROTOCOLS)

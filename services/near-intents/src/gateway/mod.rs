@@ -2,7 +2,8 @@
 //!
 //! | module | responsibility |
 //! |---|---|
-//! | `guard` | API keys, rate limits and allowed origins |
+//! | `guard` | API keys, rate limits, and allowed origins and hosts |
+//! | `connections` | sharing the connections among clients |
 //! | `http` | HTTP routes for JSON-RPC, settlements and the status page |
 //! | `socket` | WebSocket connections of solvers |
 //! | `desk` | turning client calls into auction commands and queries |
@@ -14,6 +15,7 @@
 //! auctioneers need not. It has no state of its own apart from WebSocket sessions, so any number
 //! of gateways can serve one auction, and HTTP clients can switch between them at any time.
 
+mod connections;
 mod desk;
 mod guard;
 mod http;
@@ -40,6 +42,9 @@ pub(crate) struct Settings {
     /// Let web pages of this origin use the gateway, such as `https://wallet.example`
     #[arg(long, value_name = "ORIGIN")]
     allow_origin: Vec<String>,
+    /// Answer to this host name too. Without API keys, the default is loopback only. Can be repeated
+    #[arg(long, value_name = "HOST", value_parser = guard::host_name)]
+    allow_host: Vec<String>,
     /// The maximum number of requests per second for each client
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
@@ -52,7 +57,8 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         keys.transpose()?,
         settings.allow_origin.clone(),
         settings.rate,
-    );
+    )
+    .with_hosts(settings.allow_host.clone());
     if !settings.listen.ip().is_loopback() && !guard.has_keys() {
         let why = format!(
             "{} is not a loopback address, so --api-keys is required",
@@ -67,7 +73,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     let network = node.join(&market, "gateway").await?;
     let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
     let group = council.group.clone();
-    let desk = Desk::new(council.clone(), notices);
+    let desk = Desk::new(council.clone(), notices, &guard.clients(), settings.rate);
     group.when().online().await;
     println!("serves http://{}", listener.local_addr()?);
     let server = http::Server::new(

@@ -135,7 +135,10 @@ async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
                     Step::Done => continue,
                     Step::Quote { reply, request, signed } => {
                         let desk = desk.clone();
-                        quotes.spawn(async move { (reply, desk.bid(request, *signed).await) });
+                        quotes.spawn(async move {
+                            let others = reply.other_quotes().to_vec();
+                            (reply, desk.bid(client, request, *signed, others).await)
+                        });
                         continue;
                     }
                 }

@@ -8,8 +8,11 @@ mod market;
 mod nodes;
 mod proxy;
 
+mod answers;
 mod changes;
+mod costs;
 mod gateway;
+mod guards;
 mod kills;
 mod mistakes;
 mod neighbours;

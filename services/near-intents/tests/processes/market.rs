@@ -12,12 +12,15 @@ use {
 };
 
 pub(crate) const AUCTIONEERS: [&str; 3] = ["0", "1", "2"];
+pub(crate) const SECRET: &str = "the secret of the test's group";
 
 pub(crate) struct Market {
     pub(crate) nodes: Nodes,
-    network: String,
+    pub(crate) network: String,
     /// The settings of `--config`, without the RPC endpoints.
     config: Option<String>,
+    /// Options that every node gets.
+    shared: Vec<String>,
     /// Holds each auctioneer's data under its name.
     pub(crate) directory: TempDir,
 }
@@ -29,6 +32,7 @@ impl Market {
             nodes: Nodes::new(),
             network: network.to_owned(),
             config: None,
+            shared: Vec::new(),
             directory: TempDir::new("market"),
         }
     }
@@ -48,6 +52,17 @@ impl Market {
         self.config = self.config.as_ref().map(|text| text.replace(from, to));
     }
 
+    /// Gives all nodes [`SECRET`], and adds the auctioneers' key to the configuration.
+    pub(crate) fn protect(&mut self) {
+        let file = self.directory.file("secret");
+        fs::write(&file, format!("\u{feff}{SECRET}\r\n")).unwrap();
+        let option = format!("--group-secret={}", file.display());
+        self.nodes.start("key", &["auctioneer-key", &option]);
+        let line = self.nodes.wait_for_line("key", "auctioneer_key");
+        self.replace_in_config("contract", &format!("{line}\ncontract"));
+        self.shared.push(option);
+    }
+
     /// Starts a node. Only a relayer uses `rpc`, which lists addresses separated by spaces.
     pub(crate) fn start(&mut self, name: &str, role: &str, rpc: &str, options: &[String]) {
         let mut arguments = vec![role.to_owned(), self.network.clone()];
@@ -58,6 +73,7 @@ impl Market {
             arguments.push(format!("--config={}", file.display()));
         }
         arguments.extend_from_slice(options);
+        arguments.extend_from_slice(&self.shared);
         self.nodes.start(name, &arguments);
     }
 

@@ -1,6 +1,10 @@
 //! Tests compatibility with the data of a released version.
 //!
 //! `fixtures/market-bc0eff1.txz` was written by commit `bc0eff1`, with `fixtures/write-market.rs`.
+//!
+//! `fixtures/market-e3556a92.txz` holds the data directories that commit `e3556a92` wrote for a market
+//! on the simulated chain. Its log has a batch, trades with a user and with a solver, a cancelled
+//! intent, 22 cancellations without funds, and refusals for a balance and for a nonce's version.
 
 use {
     crate::{
@@ -25,8 +29,12 @@ const ARCHIVE: &str = concat!(
 const ETHER: &str = "nep141:eth.bridge.near";
 
 fn unpack(into: &Path, members: &[&str]) {
+    unpack_from(Path::new(ARCHIVE), into, members);
+}
+
+fn unpack_from(packed: &Path, into: &Path, members: &[&str]) {
     // `tar` would need the program `xz`, which not every machine has.
-    let (packed, archive) = (fs::read(ARCHIVE).unwrap(), into.join("market.tar"));
+    let (packed, archive) = (fs::read(packed).unwrap(), into.join("market.tar"));
     let mut bytes = Vec::new();
     lzma_rs::xz_decompress(&mut packed.as_slice(), &mut bytes).unwrap();
     fs::write(&archive, bytes).unwrap();
@@ -59,6 +67,20 @@ fn a_released_snapshot_and_log_give_the_same_state_and_trading_continues() {
     });
     let client = market.start_gateway("", 100_000);
     assert_trading_continues(&mut market, &client, &expected);
+}
+
+#[test]
+fn a_released_market_on_a_chain_keeps_its_state_when_it_gains_an_auctioneer_key() {
+    let mut market = Market::configured("released", "main", "simulated");
+    market.network = "released-chain".into();
+    let archive = Path::new(ARCHIVE).with_file_name("market-e3556a92.txz");
+    unpack_from(&archive, market.directory.path(), &[]);
+    market.protect();
+    market.start_auctioneers("127.0.0.1:0");
+    let state = Some("159 commands: state 7kk1Nb9HCBRaCBr6QxWwCTxWyZyJb3WwbRg2roKsQRmW");
+    until("the state that the released version printed", || {
+        (market.states().iter().all(|one| one.as_deref() == state)).then_some(())
+    });
 }
 
 #[test]

@@ -1,0 +1,334 @@
+//! Tests what strangers, greedy clients and older members can and cannot do to a market.
+
+use {
+    crate::{
+        account::{self, Account, NEAR, USDC, diff, halves, transfer},
+        chain::{Chain, SALT, sign},
+        client::{self, Client, KEYS, Status},
+        http,
+        market::{AUCTIONEERS, Market, SECRET},
+        nodes::until,
+    },
+    mosaik::{
+        GroupKey, Network, UniqueId, deployments,
+        futures::{SinkExt, StreamExt},
+        groups::{
+            ApplyContext, ConsensusConfig, LeadershipPreference, LogReplaySync, StateMachine,
+        },
+        network::Preset,
+    },
+    near_intents_core::{
+        Hash, Nep413, Nonce,
+        auction::{Command, Terms},
+    },
+    serde::{Deserialize, Serialize},
+    serde_json::{Value, json},
+    std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpStream,
+        num::NonZero,
+    },
+    testkit::seconds,
+    tokio::time::timeout,
+    tokio_websockets::Message,
+};
+
+// The ids that commit `e3556a92` gives to the market of these tests.
+const DEPLOYMENT: &str = "870db4e1a6e4e50c22c96255385231f1d2363cfb6d57438800a1915ea97bbbd8";
+const GROUP: &str = "00f3c14ee1fcf525d4b46bb78243d9d6c211f34ea3594d1624effbb4ce8d6c57";
+const ORDERS: &str = "1d3aaf930028c366fa2b4c09ced731b55b9cf93b322b0a28152c4511029961f1";
+const BIDS: &str = "86decc8d484771c9f962cf7503ceef628530f52eddc1cac80a838d8c97a101c6";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Order {
+    signed: String,
+    terms: Terms,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Bid {
+    intent: Hash,
+    signed: String,
+}
+
+async fn join(market: &Market) -> Network {
+    let builder = Network::builder(market.network.as_str()).with_preset(Preset::Local);
+    Box::pin(builder.build()).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_auctioneer_key_keeps_strangers_from_orders_and_bids_and_changes_no_id() {
+    for has_key in [false, true] {
+        let mut market = Market::configured(&format!("key-{has_key}"), "main", "simulated");
+        market.protect();
+        if !has_key {
+            market.replace_in_config("auctioneer_key", "#");
+        }
+        let unused_rpc = "127.0.0.1:0";
+        market.start("auctioneer", "auctioneer", unused_rpc, &[]);
+        market.start("solver", "solver", unused_rpc, &["north".into()]);
+        market.start("user", "user", unused_rpc, &[]);
+        let stranger = join(&market).await;
+        until("the released ids", || {
+            let catalog = stranger.discovery().catalog();
+            let served = deployments::advertised(&catalog).pop()?;
+            assert_eq!(served.id.as_bytes(), UniqueId::from(DEPLOYMENT).as_bytes());
+            let group = catalog.iter().find_map(|peer| peer.groups().first())?;
+            assert_eq!(*group, UniqueId::from(GROUP));
+            Some(())
+        });
+        let streams = stranger.streams();
+        let orders = streams.consumer::<Order>().with_stream_id(ORDERS).build();
+        let bids = streams.consumer::<Bid>().with_stream_id(BIDS).build();
+        for when in [orders.when(), bids.when()] {
+            if has_key {
+                // A consumer is offline only while all producers refuse it.
+                timeout(seconds(60), when.offline()).await.unwrap();
+            } else {
+                timeout(seconds(60), when.subscribed()).await.unwrap();
+            }
+        }
+        if has_key {
+            std::fs::write(
+                market.directory.file("secret"),
+                "the secret of another group",
+            )
+            .unwrap();
+            market.start("other", "auctioneer", unused_rpc, &[]);
+            market.nodes.wait_for_failure("other");
+            market
+                .nodes
+                .wait_for_line("other", "does not belong to --group-secret");
+        } else {
+            for name in ["auctioneer", "solver", "user"] {
+                market.nodes.wait_for_line(name, "has no `auctioneer_key`");
+            }
+        }
+    }
+}
+
+/// Publishes a message as the second client, and returns the response.
+fn publish_greedily(client: &Client, signed: &Value) -> Value {
+    let body = client::request("publish_intent", &json!([{ "signed_data": signed }]));
+    let headers = format!("{}x-api-key: {}\r\n", http::JSON, KEYS[1]);
+    client
+        .request("POST", "/rpc", &headers, &body.to_string())
+        .1
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_uses_up_only_its_own_quotas() {
+    let accounts = ["alice", "bob"].map(Account::named);
+    let ([alice, bob], chain) = (&accounts, Chain::start(&accounts));
+    let mut market = Market::configured("quotas", "main", "simulated");
+    market.replace_in_config("contract", "client_tgas_per_hour = 1000\ncontract");
+    let client = market.open(&chain, &chain.address, 0);
+    let call = |tgas: u64| json!({ "intent": "auth_call", "contract_id": "app.near", "msg": "", "min_gas": format!("{tgas}000000000000") });
+    client.assert_refused(&sign(alice, call(1000)), "a transaction gets at most 1000");
+    client.assert_settles(&sign(alice, transfer(bob, USDC, 1)));
+
+    // Each of these needs no funds, and comes from a new account.
+    let free = |number: u8| {
+        let intents = [vec![], vec![call(1)], vec![diff([(USDC, 1), (NEAR, 1)])]];
+        Account::implicit(number).sign(account::nonce(SALT), &intents[usize::from(number % 3)])
+    };
+    let accepts = |signed: Value, otherwise: &str| {
+        let answer = publish_greedily(&client, &signed);
+        let is_accepted = answer["result"]["status"] == "OK";
+        assert!(
+            is_accepted || answer["error"].to_string().contains(otherwise),
+            "{answer}"
+        );
+        is_accepted
+    };
+    assert_eq!(
+        (0..23)
+            .filter(|it| accepts(free(*it), "without funds"))
+            .count(),
+        20
+    );
+    let cancel = |nonce| accepts(bob.sign(nonce, &[]), "used up its gas");
+    assert!(cancel(account::nonce(SALT)), "the chain shows Bob's funds");
+    let pending = account::nonce(SALT);
+    assert!(accepts(bob.sign(pending, &halves(1000)[..1]), ""));
+    for tgas in [512, 256, 128, 64, 32, 16, 8, 0] {
+        accepts(sign(bob, call(tgas)), "used up its gas");
+    }
+    assert!((0..20).any(|_| !cancel(account::nonce(SALT))));
+    assert!(cancel(pending));
+    client.assert_settles(&sign(alice, transfer(bob, USDC, 1)));
+
+    let stranger = join(&market).await;
+    let mut orders = stranger
+        .streams()
+        .producer()
+        .with_stream_id(ORDERS)
+        .build()
+        .unwrap();
+    timeout(seconds(60), orders.when().subscribed().minimum_of(3))
+        .await
+        .unwrap();
+    let mut hashes = Vec::new();
+    for signed in (100..200)
+        .map(free)
+        .chain([sign(alice, transfer(bob, USDC, 1))])
+    {
+        hashes.push(account::parse(&signed).hash());
+        let (signed, terms) = (signed.to_string(), Terms::default());
+        orders.send(Order { signed, terms }).await.unwrap();
+    }
+    client.settled(hashes.pop().unwrap());
+    for name in AUCTIONEERS {
+        market.nodes.wait_for_line(name, "accounts without funds");
+    }
+    let accepted = client
+        .statuses(&hashes)
+        .into_iter()
+        .filter(|it| *it != Status::Unknown);
+    assert!(accepted.count() <= 20 * AUCTIONEERS.len());
+
+    let options = ["--listen=127.0.0.1:0", "--allow-host=relay.example"].map(String::from);
+    market.start("open", "gateway", &chain.address, &options);
+    let open = market.nodes.address("open");
+    for (address, host, status) in [
+        (&open, "other.example", " 403 "),
+        (&open, "relay.example:80", " 200 "),
+        (&client.address, "other.example", " 200 "),
+    ] {
+        let mut stream = TcpStream::connect(address).unwrap();
+        write!(stream, "GET / HTTP/1.1\r\nhost: {host}\r\n\r\n").unwrap();
+        let line = BufReader::new(stream).lines().next().unwrap().unwrap();
+        assert!(line.contains(status), "{host}: {line}");
+    }
+}
+
+/// A member that does not advertise the upgrade, like a gateway of commit `e3556a92`.
+struct Older(UniqueId);
+
+impl StateMachine for Older {
+    type Command = Command;
+    type Query = ();
+    type QueryResult = ();
+    type StateSync = LogReplaySync<Self>;
+
+    fn signature(&self) -> UniqueId {
+        self.0
+    }
+
+    fn apply(&mut self, _: Command, _: &dyn ApplyContext) {}
+
+    fn query(&self, (): ()) {}
+
+    fn state_sync(&self) -> LogReplaySync<Self> {
+        LogReplaySync::default()
+    }
+
+    fn leadership_preference(&self) -> LeadershipPreference {
+        LeadershipPreference::Observer
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn newer_forms_and_routed_quotes_settle_once_no_older_member_is_left() {
+    let accounts = ["alice", "maker"].map(Account::named);
+    let ([alice, maker], chain) = (&accounts, Chain::start(&accounts));
+    let mut market = Market::configured("upgrade", "main", "simulated");
+    market.protect();
+    let client = market.open(&chain, &chain.address, 0);
+    let older = join(&market).await;
+    let served = until("the market", || {
+        deployments::advertised(&older.discovery().catalog()).pop()
+    });
+    let signature = UniqueId::from("near-intents.auction.1").derive(served.id.to_string());
+    let config = ConsensusConfig::builder()
+        .with_min_voters(3)
+        .with_digest_interval(NonZero::new(10_000));
+    let group = older
+        .groups()
+        .with_key(GroupKey::from_secret(SECRET))
+        .with_consensus_config(config.build().unwrap());
+    let group = group.with_state_machine(Older(signature)).join();
+    timeout(seconds(60), group.when().online()).await.unwrap();
+    client.assert_settles(&sign(alice, transfer(maker, USDC, 1)));
+
+    let Nonce(mut nonce) = account::nonce(SALT);
+    nonce[4] = 1;
+    let message = json!({ "signer_id": alice.id, "deadline": "+010000-01-01T00:00:00+0000", "intents": [transfer(maker, USDC, 1)] });
+    let newer = json!(alice.wallet.sign_message(Nep413 {
+        message: message.to_string(),
+        nonce: Nonce(nonce),
+        recipient: "intents.near".into(),
+        callback_url: None,
+    }));
+    client.assert_refused(&newer, "until all auctioneers, gateways and relayers");
+    group.leave().await;
+    older.close().await;
+    client.settled(until("the upgrade", || client.publish(&newer).ok()));
+
+    // The router has no funds. It gets a quote for another intent, which never takes it.
+    let router = Account::implicit(9);
+    let stranger = join(&market).await;
+    let mut orders = stranger
+        .streams()
+        .producer()
+        .with_stream_id(ORDERS)
+        .build()
+        .unwrap();
+    let [wanted, offered] = halves(1000);
+    let (waiting, leg) = (sign(alice, wanted), sign(maker, offered));
+    let terms = Terms {
+        not_before_ms: u64::MAX,
+        ..Terms::default()
+    };
+    let signed = waiting.to_string();
+    orders.send(Order { signed, terms }).await.unwrap();
+    let hash = |signed| account::parse(signed).hash();
+    until("the waiting intent", || {
+        (client.status(hash(&waiting)) == Status::Pending).then_some(())
+    });
+    let intent = client
+        .publish(&sign(alice, diff([(USDC, -1000), (NEAR, 990)])))
+        .unwrap();
+    let routed = sign(
+        &router,
+        json!({ "intent": "token_diff", "diff": { NEAR: "9" } }),
+    );
+    let mut socket = client.connect().await;
+    for (method, params) in [
+        ("subscribe", json!(["quote_status"])),
+        (
+            "quote_response",
+            json!([{ "quote_id": hash(&waiting), "signed_data": leg }]),
+        ),
+        (
+            "quote_response",
+            json!([{ "quote_id": intent, "signed_data": routed, "other_quote_hashes": [hash(&leg)] }]),
+        ),
+    ] {
+        socket
+            .send(Message::text(client::request(method, &params).to_string()))
+            .await
+            .unwrap();
+        let answer = next_json(&mut socket).await;
+        assert!(answer["result"].is_string(), "{answer}");
+    }
+    client.settled(intent);
+    assert_eq!(chain.balances(&router), [0, 9]);
+    for quote in [&leg, &routed] {
+        let event = next_json(&mut socket).await;
+        assert_eq!(event["params"]["data"]["quote_hash"], json!(hash(quote)));
+    }
+}
+
+async fn next_json(
+    socket: &mut (impl StreamExt<Item = Result<Message, tokio_websockets::Error>> + Unpin),
+) -> Value {
+    let text = async {
+        loop {
+            if let Some(text) = socket.next().await.unwrap().unwrap().as_text() {
+                return text.parse().unwrap();
+            }
+        }
+    };
+    timeout(seconds(60), text).await.unwrap()
+}
