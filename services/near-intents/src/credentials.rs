@@ -2,7 +2,7 @@
 
 use {
     crate::{Failure, file},
-    near_intents_core::{AccountId, Wallet},
+    near_intents_core::{AccountId, PublicKey, Wallet},
     serde_json::{Value, json},
     std::{fs::OpenOptions, io::Write, path::Path},
 };
@@ -36,6 +36,10 @@ impl Credentials {
         let file = options.write(true).create_new(true).open(path);
         file.and_then(|mut file| file.write_all(format!("{fields:#}\n").as_bytes()))
             .map_err(|why| describe(path, &why.to_string()))
+    }
+
+    pub(crate) fn access_key(&self) -> (AccountId, PublicKey) {
+        (self.account.clone(), self.wallet.public_key())
     }
 
     fn parse(text: &str, path: &Path, account: Option<&AccountId>) -> Result<Self, String> {

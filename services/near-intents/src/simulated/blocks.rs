@@ -6,15 +6,17 @@
 use {
     super::{
         Genesis,
-        contract::{self, At, Contract, MAX_GAS, Nonces, Trap, View},
+        contract::{self, At, Contract, Nonces, Trap, View},
         errors::Error,
         faults::Faults,
+        gas::{self, MAX_ATTACHED, TGAS},
+        payers::{self, Payers},
     },
     near_intents_core::{AccountId, Hash, PublicKey, SignedTransaction, Transaction, Verified},
     serde::Deserialize,
     serde_json::{Value, json},
     std::{
-        collections::{BTreeMap, HashMap, VecDeque},
+        collections::{HashMap, VecDeque},
         mem,
         sync::Arc,
     },
@@ -66,8 +68,7 @@ pub(super) enum BlockId {
 #[derive(Clone)]
 pub(super) struct State {
     pub(super) contract: Arc<Contract>,
-    /// The nonce of each access key.
-    pub(super) keys: Arc<BTreeMap<(AccountId, PublicKey), u64>>,
+    pub(super) payers: Arc<Payers>,
 }
 
 /// A transaction with a valid signature.
@@ -86,8 +87,8 @@ impl Sent {
         let ((transaction, key), signature) =
             verified.ok_or_else(|| Error::invalid_transaction(&json!("InvalidSignature")))?;
         let call = &transaction.call;
-        if call.gas > MAX_GAS {
-            let info = json!({ "total_prepaid_gas": call.gas, "limit": MAX_GAS });
+        if call.gas > MAX_ATTACHED {
+            let info = json!({ "total_prepaid_gas": call.gas, "limit": MAX_ATTACHED });
             let why = json!({ "ActionsValidation": { "TotalPrepaidGasExceeded": info } });
             return Err(Error::invalid_transaction(&why));
         }
@@ -108,11 +109,12 @@ impl Sent {
     }
 
     pub(super) fn gas_burnt(&self) -> u64 {
-        match &self.messages {
-            Ok(messages) => contract::gas_cost(messages),
-            Err(Trap::Gas) => self.transaction.call.gas,
-            Err(_) => contract::gas_cost(&[]),
-        }
+        let needed = match &self.messages {
+            Ok(messages) => gas::execution(messages),
+            Err(Trap::Gas) => u64::MAX,
+            Err(_) => gas::work(&[]),
+        };
+        needed.min(self.transaction.call.gas)
     }
 
     /// Estimates the memory for the arguments, their parsed form and the logs.
@@ -121,7 +123,7 @@ impl Sent {
         1024 + call.method.len() + 4 * call.arguments.len()
     }
 
-    fn access_key(&self) -> (AccountId, PublicKey) {
+    pub(super) fn access_key(&self) -> (AccountId, PublicKey) {
         (self.transaction.signer.clone(), self.key)
     }
 }
@@ -130,18 +132,44 @@ impl Sent {
 struct Included {
     sent: Arc<Sent>,
     number: u64,
-    /// The logs or the failure of its receipt, once that has run.
-    result: Option<Result<Vec<String>, Trap>>,
+    stage: Stage,
+}
+
+/// How far an included transaction has come.
+#[derive(Clone)]
+pub(super) enum Stage {
+    /// Its chunk is stored, but was never applied.
+    Stranded,
+    /// It had this `InvalidTxError` when its chunk was applied.
+    Invalid(Value),
+    Queued,
+    /// Its call ran in the block with this number, and wrote these logs or failed.
+    Ran(u64, Result<Vec<String>, Trap>),
+}
+
+/// Totals since the first block.
+#[derive(Default, serde::Serialize)]
+pub(super) struct Counts {
+    /// The calls of NEAR's methods, and those among them that met the rate limit.
+    pub(super) calls: u64,
+    pub(super) limited: u64,
+    /// The transactions that paid for gas, and the gas that they attached.
+    transactions: u64,
+    attached_tgas: u64,
+    /// The transactions that lost their nonce to another while they were in the pool.
+    overtaken: u64,
+    stranded: u64,
+    lost: u64,
 }
 
 /// What a node knows about an included transaction.
 pub(super) struct Progress {
     pub(super) sent: Arc<Sent>,
-    /// How many blocks follow the one that includes it.
+    /// How many blocks follow the one that includes it, not counting those in which it was held.
     pub(super) depth: u64,
     /// The hashes of the blocks with the transaction, its receipt and the refund of its gas.
     pub(super) blocks: Vec<Hash>,
-    pub(super) result: Option<Result<Vec<String>, Trap>>,
+    pub(super) stage: Stage,
 }
 
 /// A message that was executed.
@@ -154,6 +182,7 @@ pub(super) struct Execution {
 
 pub(super) struct Blocks {
     pub(super) faults: Faults,
+    pub(super) counts: Counts,
     block_ms: u64,
     /// The number of the latest block.
     latest: u64,
@@ -165,8 +194,12 @@ pub(super) struct Blocks {
     nonces: Nonces,
     pool: HashMap<Hash, Arc<Sent>>,
     pool_bytes: usize,
+    /// The transaction that is kept from the pool.
+    lost: Option<Hash>,
     /// The transactions of the latest block, whose receipts run in the next.
     receipts: Vec<Arc<Sent>>,
+    /// The transactions whose unused gas returns in the next block.
+    refunds: Vec<Arc<Sent>>,
     included: HashMap<Hash, Included>,
     included_order: VecDeque<Arc<Sent>>,
     included_bytes: usize,
@@ -177,16 +210,14 @@ impl Blocks {
     pub(super) fn new(genesis: Genesis, faults: Faults, now_ms: u64) -> Self {
         let height = now_ms / HEIGHT_MS;
         // As on NEAR, a key's nonce starts high. It stays exact as a JavaScript number.
-        let keys = genesis
-            .access_keys
-            .into_iter()
-            .map(|key| (key, height * 1000));
+        let payers = Payers::new(genesis.access_keys, height * 1000);
         let state = State {
             contract: Arc::new(Contract::new(genesis.ledger.clone())),
-            keys: Arc::new(keys.collect()),
+            payers: Arc::new(payers),
         };
         Self {
             faults,
+            counts: Counts::default(),
             block_ms: genesis.block_ms,
             latest: 0,
             headers: [Header::new(height, now_ms, Hash::default())].into(),
@@ -195,7 +226,9 @@ impl Blocks {
             nonces: Nonces::new(genesis.ledger),
             pool: HashMap::new(),
             pool_bytes: 0,
+            lost: None,
             receipts: Vec::new(),
+            refunds: Vec::new(),
             included: HashMap::new(),
             included_order: VecDeque::new(),
             included_bytes: 0,
@@ -247,6 +280,11 @@ impl Blocks {
         Arc::make_mut(&mut self.next.contract)
     }
 
+    /// Returns the payers for a change that takes effect in the next block.
+    pub(super) fn payers_mut(&mut self) -> &mut Payers {
+        Arc::make_mut(&mut self.next.payers)
+    }
+
     pub(super) fn is_known(&self, hash: Hash) -> bool {
         self.pool.contains_key(&hash) || self.included.contains_key(&hash)
     }
@@ -256,40 +294,31 @@ impl Blocks {
         if !self.is_known(sent.hash) {
             let valid = self.validate(sent, head);
             valid.map_err(|why| Error::invalid_transaction(&why))?;
-            self.pool_bytes += sent.bytes();
-            self.pool.insert(sent.hash, Arc::clone(sent));
+            if mem::take(&mut self.faults.conditions.lose) {
+                self.lost = Some(sent.hash);
+                self.counts.lost += 1;
+            } else if self.lost != Some(sent.hash) {
+                self.pool_bytes += sent.bytes();
+                self.pool.insert(sent.hash, Arc::clone(sent));
+            }
         }
         Ok(())
     }
 
     fn validate(&mut self, sent: &Sent, head: u64) -> Result<(), Value> {
-        let Transaction {
-            signer,
-            nonce,
-            block,
-            call,
-            ..
-        } = &sent.transaction;
+        let Transaction { nonce, block, .. } = &sent.transaction;
         let known = self.find(BlockId::Hash(*block), head);
         let (header, state) = known
             .and(self.header(head))
             .zip(self.state(head))
             .ok_or("Expired")?;
-        let Some(key_nonce) = state.keys.get(&sent.access_key()) else {
-            let info = json!({ "account_id": signer, "public_key": sent.key });
-            return Err(json!({ "InvalidAccessKeyError": { "AccessKeyNotFound": info } }));
-        };
-        if nonce <= key_nonce {
-            return Err(json!({ "InvalidNonce": { "tx_nonce": nonce, "ak_nonce": key_nonce } }));
-        }
+        state.payers.check(sent)?;
         let bound = header.at.height * 1_000_000;
         if *nonce >= bound {
             return Err(json!({ "NonceTooLarge": { "tx_nonce": nonce, "upper_bound": bound } }));
         }
         if self.faults.conditions.no_gas_money {
-            let cost = super::outcome::price(call.gas);
-            let info = json!({ "signer_id": signer, "balance": "0", "cost": cost });
-            return Err(json!({ "NotEnoughBalance": info }));
+            return Err(payers::not_enough_balance(sent, 0));
         }
         if self.pool_bytes + sent.bytes() > MAX_POOL_BYTES || self.faults.is_congested() {
             return Err(json!({ "ShardCongested": { "shard_id": 0, "congestion_level": 1.0 } }));
@@ -301,13 +330,24 @@ impl Blocks {
     pub(super) fn progress(&self, hash: Hash, head: u64) -> Option<Progress> {
         let included = self.included.get(&hash)?;
         let depth = head.checked_sub(included.number)?;
-        let blocks =
-            (0..=depth.min(2)).map(|later| Some(self.header(included.number + later)?.hash));
+        let mut numbers = vec![included.number];
+        let (stage, depth) = match &included.stage {
+            stage @ Stage::Ran(number, _) if *number <= head => {
+                numbers.extend(*number..=head.min(number + 1));
+                let is_held = self.faults.conditions.hold_final;
+                let most = if is_held { FINALITY } else { u64::MAX };
+                (stage.clone(), most.min(head - number + 1))
+            }
+            Stage::Ran(..) | Stage::Queued => (Stage::Queued, 0),
+            Stage::Stranded => (Stage::Stranded, 0),
+            stage @ Stage::Invalid(_) => (stage.clone(), depth),
+        };
+        let blocks = numbers.iter().map(|at| Some(self.header(*at)?.hash));
         Some(Progress {
             sent: Arc::clone(&included.sent),
             depth,
             blocks: blocks.collect::<Option<_>>()?,
-            result: included.result.clone().filter(|_| depth > 0),
+            stage,
         })
     }
 
@@ -338,14 +378,18 @@ impl Blocks {
     }
 
     fn run_receipts(&mut self, at: At) {
-        if self.receipts.is_empty() {
+        for sent in mem::take(&mut self.refunds) {
+            self.payers_mut().refund(&sent);
+        }
+        if self.receipts.is_empty() || self.faults.conditions.hold_calls {
             return;
         }
         for sent in mem::take(&mut self.receipts) {
             let result = self.execute(&sent, at);
             if let Some(included) = self.included.get_mut(&sent.hash) {
-                included.result = Some(result);
+                included.stage = Stage::Ran(self.latest, result);
             }
+            self.refunds.push(sent);
         }
         self.contract_mut().compact();
     }
@@ -355,6 +399,10 @@ impl Blocks {
             return Err(Trap::NoAccount);
         }
         let messages = sent.messages.as_ref().map_err(Trap::clone)?;
+        let extra = u64::from(self.faults.conditions.extra_tgas) * TGAS;
+        if gas::execution(messages).saturating_add(extra) > sent.transaction.call.gas {
+            return Err(Trap::Gas);
+        }
         if self.faults.execution_fails() {
             return Err(Trap::panic("simulated failure"));
         }
@@ -373,22 +421,43 @@ impl Blocks {
         let mut pool: Vec<_> = self.pool.drain().map(|(_, sent)| sent).collect();
         self.pool_bytes = 0;
         pool.sort_unstable_by_key(|sent| (sent.transaction.nonce, sent.hash));
+        if self.faults.conditions.reorder {
+            pool.reverse();
+        }
         for sent in pool {
-            let nonce = Arc::make_mut(&mut self.next.keys).get_mut(&sent.access_key());
-            // A transaction whose nonce was overtaken in the meantime is dropped without a trace.
-            let Some(nonce) = nonce.filter(|nonce| **nonce < sent.transaction.nonce) else {
+            let Some(stage) = self.convert(&sent) else {
                 continue;
             };
-            *nonce = sent.transaction.nonce;
             let included = Included {
                 sent: Arc::clone(&sent),
                 number: self.latest,
-                result: None,
+                stage,
             };
             self.included.insert(sent.hash, included);
             self.included_bytes += sent.bytes();
-            self.included_order.push_back(Arc::clone(&sent));
-            self.receipts.push(sent);
+            self.included_order.push_back(sent);
+        }
+    }
+
+    /// Turns a transaction into a receipt. Returns `None` if it is dropped without a trace.
+    fn convert(&mut self, sent: &Arc<Sent>) -> Option<Stage> {
+        if self.faults.conditions.strand > 0 {
+            self.faults.conditions.strand -= 1;
+            self.counts.stranded += 1;
+            return Some(Stage::Stranded);
+        }
+        match self.payers_mut().charge(sent) {
+            Ok(()) => {
+                self.counts.transactions += 1;
+                self.counts.attached_tgas += sent.transaction.call.gas.div_ceil(TGAS);
+                self.receipts.push(Arc::clone(sent));
+                Some(Stage::Queued)
+            }
+            Err(why) if why.get("InvalidNonce").is_some() => {
+                self.counts.overtaken += 1;
+                None
+            }
+            Err(why) => Some(Stage::Invalid(why)),
         }
     }
 

@@ -78,8 +78,7 @@ fn access_key(path: &Path) -> Result<(AccountId, PublicKey), Failure> {
         let account = format!("relayer-{:.12}.near", wallet.account()).parse()?;
         Credentials { account, wallet }.write(path)?;
     }
-    let Credentials { account, wallet } = Credentials::read(path, None)?;
-    Ok((account, wallet.public_key()))
+    Ok(Credentials::read(path, None)?.access_key())
 }
 
 fn account_key(text: &str) -> Result<(AccountId, PublicKey), Failure> {

@@ -1,8 +1,9 @@
 //! [`Contract`]: the verifier's methods, limits and panic messages, on top of a [`Ledger`].
 
 use {
+    super::gas,
     near_intents_core::{
-        AccountId, Deadline, Intent, Ledger, Nonce, PublicKey, Refusal, Salt, Signed, Verified,
+        AccountId, Deadline, Ledger, Nonce, PublicKey, Refusal, Salt, Signed, Verified,
         ledger::{InvariantViolated, Outcome, Report},
     },
     serde::Deserialize,
@@ -13,15 +14,6 @@ use {
     },
 };
 
-pub(super) const TGAS: u64 = 1_000_000_000_000;
-/// The most gas that a transaction may attach, and that a view may burn.
-pub(super) const MAX_GAS: u64 = 300 * TGAS;
-/// The gas for loading the contract. Like the costs below, it is an estimate.
-const CALL_GAS: u64 = 3 * TGAS;
-const MESSAGE_GAS: u64 = 2 * TGAS;
-const INTENT_GAS: u64 = 2 * TGAS;
-/// The gas that a withdrawal forwards to the token and to its callback.
-const WITHDRAWAL_GAS: u64 = 20 * TGAS;
 const MAX_LOG_BYTES: usize = 16_384;
 /// The size of a message's entry in the event `intents_executed`, without the account.
 const MESSAGE_LOG_BYTES: usize = 134;
@@ -76,7 +68,7 @@ impl From<Refusal> for Trap {
 }
 
 /// Parses and verifies the arguments of `execute_intents` or `simulate_intents`.
-pub(super) fn messages(arguments: &[u8], gas: u64) -> Result<Vec<Verified>, Trap> {
+pub(super) fn messages(arguments: &[u8], limit: u64) -> Result<Vec<Verified>, Trap> {
     #[derive(Deserialize)]
     struct Arguments {
         signed: Vec<Signed>,
@@ -84,27 +76,15 @@ pub(super) fn messages(arguments: &[u8], gas: u64) -> Result<Vec<Verified>, Trap
     let Arguments { signed } =
         serde_json::from_slice(arguments).map_err(|why| Trap::arguments(&why))?;
     // Checking this first limits the number of signatures to verify.
-    if signed.len() as u64 > gas / MESSAGE_GAS {
+    if signed.len() as u64 > limit / gas::PER_MESSAGE {
         return Err(Trap::Gas);
     }
     let messages = signed.into_iter().map(crate::admission::verify);
     let messages = messages.collect::<Result<Vec<_>, Refusal>>()?;
-    if gas_cost(&messages) > gas {
+    if gas::work(&messages) > limit {
         return Err(Trap::Gas);
     }
     Ok(messages)
-}
-
-pub(super) fn gas_cost(messages: &[Verified]) -> u64 {
-    let intents = messages.iter().flat_map(|signed| &signed.payload().intents);
-    let intents = intents.map(|intent| match intent {
-        Intent::FtWithdraw { .. }
-        | Intent::NftWithdraw { .. }
-        | Intent::MtWithdraw { .. }
-        | Intent::NativeWithdraw { .. } => WITHDRAWAL_GAS,
-        _ => INTENT_GAS,
-    });
-    CALL_GAS + MESSAGE_GAS * messages.len() as u64 + intents.sum::<u64>()
 }
 
 /// A call of a read-only method.
@@ -150,7 +130,7 @@ impl View {
             "current_salt" => Ok(Self::CurrentSalt),
             "fee" => Ok(Self::Fee),
             "fee_collector" => Ok(Self::FeeCollector),
-            "simulate_intents" => messages(arguments, MAX_GAS).map(Self::SimulateIntents),
+            "simulate_intents" => messages(arguments, gas::MAX_IN_VIEW).map(Self::SimulateIntents),
             "mt_balance_of"
             | "mt_batch_balance_of"
             | "has_public_key"

@@ -38,6 +38,13 @@ impl Error {
         Self { status, object }
     }
 
+    pub(super) fn without_cause(mut self) -> Self {
+        if let Some(Value::Object(fields)) = &mut self.object {
+            fields.retain(|name, _| name != "cause" && name != "name");
+        }
+        self
+    }
+
     pub(super) fn timeout() -> Self {
         Self::handler("TIMEOUT_ERROR", &Value::Null, "Timeout")
     }

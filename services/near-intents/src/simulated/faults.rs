@@ -7,6 +7,7 @@ const MAX_LAG: u64 = 1000;
 
 /// How unreliable the chain is. By default, nothing goes wrong.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "the faults are independent")]
 pub(crate) struct Conditions {
     /// The share of calls that hang or fail. Half of the transactions among them still execute
     #[arg(long, value_name = "PERCENT", default_value_t = 0)]
@@ -29,6 +30,30 @@ pub(crate) struct Conditions {
     /// Whether new transactions are refused because their signers cannot pay for gas.
     #[arg(skip)]
     pub(crate) no_gas_money: bool,
+    /// How many of the next transactions stay `INCLUDED` for good, as after a lost fork.
+    #[arg(skip)]
+    pub(crate) strand: u64,
+    /// Whether the next transaction never reaches the pool, however often it is sent.
+    #[arg(skip)]
+    pub(crate) lose: bool,
+    /// How much more gas each execution needs, as after an upgrade of the contract.
+    #[arg(skip)]
+    pub(crate) extra_tgas: u16,
+    /// Whether the node does not track the senders' shard, and reports every transaction as `NONE`.
+    #[arg(skip)]
+    pub(crate) untracked: bool,
+    /// Whether errors have only `code`, `message` and `data`.
+    #[arg(skip)]
+    pub(crate) causeless: bool,
+    /// Whether a block takes a key's highest nonce first, and so drops the others.
+    #[arg(skip)]
+    pub(crate) reorder: bool,
+    /// Whether included transactions stay `Started`, as on a congested shard.
+    #[arg(skip)]
+    pub(crate) hold_calls: bool,
+    /// Whether transactions stay below `FINAL`, as while a bridge's receipts are pending.
+    #[arg(skip)]
+    pub(crate) hold_final: bool,
 }
 
 impl Conditions {

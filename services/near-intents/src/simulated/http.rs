@@ -105,8 +105,11 @@ async fn read(request: Request<Incoming>) -> Result<Value, Error> {
 }
 
 fn respond(status: StatusCode, kind: &str, body: String) -> Response<Full<Bytes>> {
-    Response::builder()
-        .status(status)
+    let mut response = Response::builder().status(status);
+    if status == StatusCode::TOO_MANY_REQUESTS {
+        response = response.header(header::RETRY_AFTER, 1);
+    }
+    response
         .header(header::CONTENT_TYPE, kind)
         .body(Full::new(body.into()))
         .expect("a valid answer")

@@ -1,16 +1,19 @@
 //! A simulated NEAR chain with the verifier contract, served over NEAR's JSON-RPC on loopback.
 //!
 //! The simulation reproduces what makes a real chain hard to use: delayed finality, skipped
-//! heights, gas and log limits and, on request, unreliable nodes. It does not model forks, shards,
-//! other contracts or the delivery of withdrawals, and it stores nothing on disk.
+//! heights, the price of gas, gas and log limits and, on request, unreliable nodes. Of forks, shards
+//! and other contracts, it models only how they affect a transaction's status. It stores nothing on
+//! disk.
 
 mod blocks;
 mod command;
 mod contract;
 mod errors;
 mod faults;
+mod gas;
 mod http;
 mod outcome;
+mod payers;
 mod rpc;
 #[cfg(test)]
 mod tests;

@@ -2,19 +2,15 @@
 
 use {
     super::{
-        blocks::{FINALITY, Progress, Sent},
-        contract::TGAS,
+        blocks::{FINALITY, Progress, Sent, Stage},
+        gas::BURN_PRICE,
+        payers::CONVERSION_GAS,
     },
     data_encoding::BASE64,
     near_intents_core::{AccountId, Hash, Signature},
     serde::{Deserialize, Serialize},
     serde_json::{Value, json},
 };
-
-/// The price of gas, in yoctoNEAR.
-const GAS_PRICE: u128 = 100_000_000;
-/// The gas for turning a transaction into a receipt.
-const CONVERSION_GAS: u64 = TGAS / 3;
 
 /// The values of `wait_until` and `final_execution_status`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +40,7 @@ impl Level {
 
 /// Returns the price of `gas`, in yoctoNEAR.
 pub(super) fn price(gas: u64) -> String {
-    (u128::from(gas) * GAS_PRICE).to_string()
+    (u128::from(gas) * BURN_PRICE).to_string()
 }
 
 pub(super) fn describe(progress: &Progress) -> Value {
@@ -52,16 +48,24 @@ pub(super) fn describe(progress: &Progress) -> Value {
         sent,
         depth,
         blocks,
-        result,
+        stage,
     } = progress;
     let level = [Level::Final, Level::Executed, Level::ExecutedOptimistic]
         .into_iter()
         .find(|level| level.depth() <= *depth);
     let mut answer = json!({ "final_execution_status": level.unwrap_or(Level::Included) });
-    let (Some(result), [included, executed, refunded @ ..]) = (result, &blocks[..]) else {
+    let (signer, receiver) = (&sent.transaction.signer, &sent.transaction.receiver);
+    let (Stage::Ran(_, result), [included, executed, refunded @ ..]) = (stage, &blocks[..]) else {
+        if let Stage::Invalid(why) = stage {
+            let status = json!({ "Failure": { "InvalidTxError": why } });
+            answer["status"] = status.clone();
+            answer["transaction_outcome"] = step(sent.hash, blocks[0], signer, 0, &[], status);
+            answer["receipts_outcome"] = json!([]);
+        } else if matches!(stage, Stage::Queued) {
+            answer["status"] = "Started".into();
+        }
         return answer;
     };
-    let (signer, receiver) = (&sent.transaction.signer, &sent.transaction.receiver);
     let derive = |hash: Hash| Hash(*blake3::hash(&hash.0).as_bytes());
     let receipt = derive(sent.hash);
     let refund = derive(receipt);

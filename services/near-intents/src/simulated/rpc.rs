@@ -65,7 +65,20 @@ impl Rpc {
         if method.starts_with("sim_") {
             return self.control(method, params).await;
         }
-        let fate = self.blocks().faults.fate(now_ms);
+        let (fate, is_causeless) = {
+            let mut blocks = self.blocks();
+            let fate = blocks.faults.fate(now_ms);
+            blocks.counts.calls += 1;
+            blocks.counts.limited += u64::from(fate == Fate::Limited);
+            (fate, blocks.faults.conditions.causeless)
+        };
+        match self.answer(method, params, fate).await {
+            Err(why) if is_causeless => Err(why.without_cause()),
+            answer => answer,
+        }
+    }
+
+    async fn answer(&self, method: &str, params: &Value, fate: Fate) -> Answer {
         match fate {
             Fate::Down => Err(Error::proxy(StatusCode::SERVICE_UNAVAILABLE)),
             Fate::Limited => Err(Error::proxy(StatusCode::TOO_MANY_REQUESTS)),
@@ -133,10 +146,12 @@ impl Rpc {
     fn query(&self, params: &Value, lag: u64) -> Answer {
         let account: AccountId = field(params, "account_id")?;
         enum Request {
+            Account,
             Key(PublicKey),
             Call(Result<View, super::contract::Trap>),
         }
         let request = match params["request_type"].as_str() {
+            Some("view_account") => Request::Account,
             Some("view_access_key") => Request::Key(field(params, "public_key")?),
             Some("call_function") => {
                 let method: String = field(params, "method_name")?;
@@ -144,7 +159,7 @@ impl Rpc {
             }
             _ => {
                 return Err(Error::parse(
-                    "`request_type` must be `call_function` or `view_access_key`",
+                    "`request_type` must be `call_function`, `view_account` or `view_access_key`",
                 ));
             }
         };
@@ -169,24 +184,29 @@ impl Rpc {
             let why = format!("block #{} is garbage collected", header.at.height);
             return fail("GARBAGE_COLLECTED_BLOCK", json!({}), why);
         };
+        let no_account = || {
+            let why = format!("account {account} does not exist while viewing");
+            let info = json!({ "requested_account_id": account });
+            fail("UNKNOWN_ACCOUNT", info, why)
+        };
         match request {
+            Request::Account => match state.payers.balances.get(&account) {
+                Some(balance) => {
+                    let is_empty = blocks.faults.conditions.no_gas_money;
+                    let amount = Amount(if is_empty { 0 } else { *balance });
+                    let fields = json!({ "amount": amount, "locked": "0", "storage_usage": 182 });
+                    Ok(in_block(fields))
+                }
+                None => no_account(),
+            },
             Request::Key(key) => {
-                if let Some(nonce) = state.keys.get(&(account, key)) {
-                    return Ok(in_block(
-                        json!({ "nonce": nonce, "permission": "FullAccess" }),
-                    ));
+                if let Some(found) = state.payers.keys.get(&(account.clone(), key)) {
+                    return Ok(in_block(json!(found)));
                 }
                 let why = format!("access key {key} does not exist while viewing");
                 fail_either_way("UNKNOWN_ACCESS_KEY", json!({ "public_key": key }), why)
             }
-            Request::Call(_) if account != *state.contract.ledger.contract() => {
-                let why = format!("account {account} does not exist while viewing");
-                fail(
-                    "UNKNOWN_ACCOUNT",
-                    json!({ "requested_account_id": account }),
-                    why,
-                )
-            }
+            Request::Call(_) if account != *state.contract.ledger.contract() => no_account(),
             Request::Call(view) => match view.and_then(|view| blocks.view(&view, state, header.at))
             {
                 Ok(result) => {
@@ -230,7 +250,13 @@ impl Rpc {
         let params = named(params, &["tx_hash", "sender_account_id"]);
         let hash: Hash = field(&params, "tx_hash")?;
         let sender: AccountId = field(&params, "sender_account_id")?;
+        let level = level(&params)?;
+        if level == Level::None && self.blocks().faults.conditions.untracked {
+            return Ok(json!({ "final_execution_status": Level::None }));
+        }
         let check = |blocks: &mut Blocks, head| match blocks.progress(hash, head) {
+            // The transaction may still arrive.
+            None if level != Level::None => Ok(()),
             Some(progress) if progress.sent.transaction.signer == sender => Ok(()),
             _ => {
                 let info = json!({ "requested_transaction_hash": hash });
@@ -238,7 +264,7 @@ impl Rpc {
                 Err(Error::handler("UNKNOWN_TRANSACTION", &info, why))
             }
         };
-        self.wait(hash, level(&params)?, lag, check).await
+        self.wait(hash, level, lag, check).await
     }
 
     /// Waits until a transaction reaches `level`, or until `check` fails for the node's head.
@@ -255,8 +281,13 @@ impl Rpc {
                 let progress = {
                     let mut blocks = self.blocks();
                     let head = blocks.head(lag);
-                    check(&mut blocks, head)?;
-                    blocks.progress(hash, head)
+                    let checked = check(&mut blocks, head);
+                    if blocks.faults.conditions.untracked {
+                        None
+                    } else {
+                        checked?;
+                        blocks.progress(hash, head)
+                    }
                 };
                 if let Some(progress) = progress.filter(|now| now.depth >= level.depth()) {
                     return Ok(outcome::describe(&progress));
@@ -274,6 +305,7 @@ impl Rpc {
                 let executions = self.blocks().executions();
                 return Ok(json!(executions));
             }
+            "sim_counts" => return Ok(json!(self.blocks().counts)),
             "sim_conditions" => set_conditions(&mut self.blocks().faults.conditions, params)?,
             _ => {
                 let number = change(&mut self.blocks(), method, params)?;
@@ -286,7 +318,7 @@ impl Rpc {
     }
 }
 
-/// Changes the contract, and returns the number of the first block that has the change.
+/// Changes the state, and returns the number of the first block that has the change.
 fn change(blocks: &mut Blocks, method: &str, params: &Value) -> Result<u64, Error> {
     let contract = blocks.contract_mut();
     let ledger = &mut contract.ledger;
@@ -317,6 +349,16 @@ fn change(blocks: &mut Blocks, method: &str, params: &Value) -> Result<u64, Erro
                 ledger.revoke_salt(previous);
             }
         }
+        "sim_set_gas_money" => {
+            let Amount(amount) = field(params, "amount")?;
+            blocks.payers_mut().balances.insert(account()?, amount);
+        }
+        "sim_set_permission" => {
+            let key = (account()?, field(params, "public_key")?);
+            let key = blocks.payers_mut().keys.get_mut(&key);
+            let key = key.ok_or_else(|| Error::parse("the account has no such access key"))?;
+            key.permission = field(params, "permission")?;
+        }
         "sim_pause" => contract.paused = field(params, "paused")?,
         _ => return Err(Error::no_method(method)),
     }
@@ -333,6 +375,14 @@ fn set_conditions(conditions: &mut Conditions, params: &Value) -> Result<(), Err
             "lag" => new.lag = field(params, name)?,
             "rate" => new.rate = field(params, name)?,
             "failures" => new.failures = field(params, name)?,
+            "strand" => new.strand = field(params, name)?,
+            "extra_tgas" => new.extra_tgas = field(params, name)?,
+            "untracked" => new.untracked = field(params, name)?,
+            "causeless" => new.causeless = field(params, name)?,
+            "reorder" => new.reorder = field(params, name)?,
+            "hold_calls" => new.hold_calls = field(params, name)?,
+            "hold_final" => new.hold_final = field(params, name)?,
+            "lose" => new.lose = field(params, name)?,
             "down" => new.down = field(params, name)?,
             "no_gas_money" => new.no_gas_money = field(params, name)?,
             _ => return Err(Error::parse(format!("unknown condition `{name}`"))),

@@ -1,13 +1,13 @@
 //! Tests the chain through its methods. Blocks are produced on demand, with a simulated clock.
 
 use {
-    super::{Chain, Conditions, Genesis, contract::TGAS, errors::Error, rpc::Rpc},
+    super::{Chain, Conditions, Genesis, errors::Error, gas::TGAS, rpc::Rpc},
     crate::market::{self, ASSETS},
     data_encoding::BASE64,
     mosaik::futures::FutureExt,
     near_intents_core::{
-        FunctionCall, Intent, Ledger, Salt, Signed, SignedTransaction, Transaction, Verified,
-        Wallet,
+        FunctionCall, Intent, Ledger, Nep413, Salt, Signed, SignedTransaction, Transaction,
+        Verified, Wallet, gas,
     },
     serde_json::{Value, json},
     std::{cell::Cell, collections::BTreeSet, pin::pin},
@@ -38,6 +38,19 @@ fn genesis() -> Genesis {
 fn message(intents: Value) -> Signed {
     let intents: Vec<Intent> = serde_json::from_value(intents).unwrap();
     wallet().sign(&market::Market::built_in().payload(&wallet(), intents, 60_000))
+}
+
+/// Unlike [`message`], this keeps the fields that [`Intent`] drops.
+fn verbatim(intents: &[Value]) -> Signed {
+    let payload = market::Market::built_in().payload(&wallet(), Vec::new(), 60_000);
+    let (signer, deadline) = (payload.signer_id, payload.deadline);
+    let text = json!({ "signer_id": signer, "deadline": deadline, "intents": intents });
+    wallet().sign_message(Nep413 {
+        message: text.to_string(),
+        nonce: payload.nonce,
+        recipient: payload.verifying_contract.to_string(),
+        callback_url: None,
+    })
 }
 
 fn transfer(amount: u32) -> Signed {
@@ -234,7 +247,10 @@ async fn invalid_transactions_are_refused_with_their_cause() {
         &send(|it| it.signer = it.receiver.clone()),
         "InvalidAccessKeyError",
     );
-    assert_mentions(&send(|it| it.call.gas += 1), "TotalPrepaidGasExceeded");
+    assert_mentions(
+        &send(|it| it.call.gas = 1000 * TGAS + 1),
+        "TotalPrepaidGasExceeded",
+    );
     assert_mentions(&send(|it| it.call.gas = TGAS), "Exceeded the prepaid gas");
     assert_mentions(
         &send(|it| it.call.arguments = b"[]".into()),
@@ -416,4 +432,124 @@ async fn the_chain_serves_on_loopback_until_it_is_dropped() {
     tokio::time::timeout(testkit::seconds(10), talk)
         .await
         .unwrap();
+}
+
+#[test]
+fn the_estimate_and_the_chain_follow_the_figures_of_the_real_contract() {
+    let trade = json!({ "diff": { "nep141:a.near": "-1", "nep141:b.near": "1" } });
+    for (kind, mut intent, ggas) in [
+        ("token_diff", trade, 1850),
+        ("ft_withdraw", json!({ "min_gas": "1" }), 22_000),
+        ("ft_withdraw", json!({ "min_gas": 37 * TGAS }), 44_000),
+        ("ft_withdraw", json!({ "msg": "" }), 57_000),
+        ("ft_withdraw", json!({ "storage_deposit": "1" }), 49_000),
+        ("mt_withdraw", json!({ "msg": "" }), 62_000),
+        (
+            "mt_withdraw",
+            json!({ "msg": "", "min_gas": "91300000000000" }),
+            103_300,
+        ),
+        ("native_withdraw", json!({}), 22_000),
+        ("storage_deposit", json!({}), 27_000),
+        ("transfer", json!({ "msg": "", "tokens": {} }), 42_000),
+        ("auth_call", json!({ "msg": "" }), 11_000),
+        (
+            "auth_call",
+            json!({ "msg": "", "min_gas": u64::MAX }),
+            u64::MAX,
+        ),
+    ] {
+        for name in [
+            "token",
+            "receiver_id",
+            "contract_id",
+            "deposit_for_account_id",
+        ] {
+            intent[name] = "a.near".into();
+        }
+        (intent["intent"], intent["amount"]) = (kind.into(), "1".into());
+        (intent["token_ids"], intent["amounts"]) = (json!(["1"]), json!(["1"]));
+        let batch = [Verified::new(verbatim(&[intent])).unwrap()];
+        let expected = ggas.saturating_add(2900).saturating_mul(TGAS / 1000);
+        assert_eq!(gas::estimate(&batch), expected, "{batch:?}");
+        let simulated = super::gas::execution(&batch);
+        assert!(simulated.abs_diff(expected) < TGAS / 5, "{batch:?}");
+    }
+}
+
+#[tokio::test]
+async fn withdrawals_pass_the_simulation_and_run_out_of_gas() {
+    let chain = Bench::new(genesis());
+    let withdrawal = json!({
+        "intent": "ft_withdraw", "token": "wrap.near", "receiver_id": "bob.near", "amount": "1",
+        "min_gas": (100 * TGAS).to_string(),
+    });
+    let signed = [verbatim(&vec![withdrawal; 3])];
+    let arguments = json!({ "signed": signed });
+    chain.view("simulate_intents", &arguments).unwrap();
+    assert_mentions(&chain.execute(&signed), "Exceeded the prepaid gas.");
+}
+
+#[tokio::test]
+async fn attached_gas_ties_up_money_and_an_invalid_transaction_keeps_its_nonce() {
+    let chain = Bench::new(genesis());
+    let (account, key) = (wallet().account().clone(), wallet().public_key());
+    let millinear = |amount: u128| (amount * 10_u128.pow(21)).to_string();
+    let money = json!({ "account_id": account, "amount": millinear(500) });
+    chain.ok("sim_set_gas_money", &money);
+    let mut transaction = chain.transaction(&[transfer(1)]);
+    chain.ok("send_tx", &sending(&transaction.sign(&wallet()), "NONE"));
+    transaction.nonce += 1;
+    let status = chain.send(&transaction.sign(&wallet()));
+    assert_mentions(&status["Failure"]["InvalidTxError"], "NotEnoughBalance");
+    assert_eq!(chain.transaction(&[]).nonce, transaction.nonce);
+    assert_mentions(&chain.execute(&[transfer(1)]), "SuccessValue");
+
+    let limited = json!({ "FunctionCall": {
+        "allowance": millinear(250), "receiver_id": "intents.near", "method_names": [],
+    } });
+    let params = json!({ "account_id": account, "public_key": key, "permission": limited });
+    chain.ok("sim_set_permission", &params);
+    assert_mentions(&chain.execute(&[transfer(1)]), "NotEnoughAllowance");
+}
+
+#[tokio::test]
+async fn transactions_can_stay_below_final_whether_or_not_they_executed() {
+    let success = json!({ "SuccessValue": "" });
+    for (conditions, level, status, executions) in [
+        (json!({ "strand": 1 }), "INCLUDED", Value::Null, 0),
+        (json!({ "untracked": true }), "NONE", Value::Null, 1),
+        (
+            json!({ "hold_calls": true }),
+            "INCLUDED",
+            json!("Started"),
+            0,
+        ),
+        (json!({ "hold_final": true }), "EXECUTED", success, 1),
+    ] {
+        let chain = Bench::new(genesis());
+        chain.ok("sim_conditions", &conditions);
+        let transaction = chain.transaction(&[transfer(1)]).sign(&wallet());
+        let answer = chain.call("send_tx", &sending(&transaction, "FINAL"));
+        assert_eq!(cause(answer), "TIMEOUT_ERROR");
+        let answer = chain.ok("tx", &lookup(&transaction));
+        assert_eq!(answer["final_execution_status"], level);
+        assert_eq!(answer["status"], status);
+        assert_eq!(chain.executions(), executions);
+    }
+}
+
+#[tokio::test]
+async fn a_higher_nonce_can_overtake_a_lower_one_and_errors_can_lack_their_cause() {
+    let chain = Bench::new(genesis());
+    chain.ok(
+        "sim_conditions",
+        &json!({ "reorder": true, "causeless": true }),
+    );
+    let mut transaction = chain.transaction(&[]);
+    let lower = transaction.sign(&wallet());
+    transaction.nonce += 1;
+    chain.ok("send_tx", &sending(&transaction.sign(&wallet()), "NONE"));
+    assert_mentions(&chain.send(&lower), "InvalidNonce");
+    assert_eq!(cause(chain.call("tx", &lookup(&lower))), Value::Null);
 }
