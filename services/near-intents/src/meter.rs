@@ -134,6 +134,12 @@ pub(crate) fn rpc_attempt(method: &'static str, failed: bool) {
     counter!("near_intents_rpc_failures_total", "method" => method).increment(failed.into());
 }
 
+/// Counts the gas that a relayer wants to attach, by whether its budget allows that.
+pub(crate) fn gas(tgas: u64, is_allowed: bool) {
+    counter!("near_intents_attached_tgas_total").increment(if is_allowed { tgas } else { 0 });
+    counter!("near_intents_over_budget_total").increment((!is_allowed).into());
+}
+
 pub(crate) fn chain_usable(is_usable: bool) {
     gauge!("near_intents_chain_usable").set(u8::from(is_usable));
 }

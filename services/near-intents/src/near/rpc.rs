@@ -4,18 +4,26 @@
 //! same bytes. So a slow attempt is not cancelled: another one starts beside it, on the next server.
 
 use {
-    crate::meter,
+    super::answers::{RpcError, quoted, retry_after},
+    crate::{market::now_ms, meter},
     mosaik::{
         UniqueId,
         futures::{StreamExt, stream::FuturesUnordered},
     },
-    reqwest::{Client, StatusCode, Url, header, redirect},
+    reqwest::{
+        Client, StatusCode, Url,
+        header::{self, HeaderValue},
+        redirect,
+    },
     serde_json::{Value, json},
     std::{
         error::Error,
         net::IpAddr,
         ops::Range,
-        sync::atomic::{AtomicUsize, Ordering},
+        sync::{
+            Mutex, MutexGuard, PoisonError,
+            atomic::{AtomicUsize, Ordering},
+        },
         time::Duration,
     },
     tokio::{
@@ -32,8 +40,10 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Waiting for a transaction may take this many times as long as other calls.
 const WAIT_FACTOR: u32 = 5;
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
-/// The most characters of a server's text that an error repeats.
-const MAX_QUOTED: usize = 300;
+/// The longest `Retry-After` that is honoured, so that one wrong header cannot stop a relayer for good.
+const MAX_PAUSE: Duration = Duration::from_hours(1);
+/// A call fails at once if every server has asked for a longer pause than this.
+const MAX_AWAITED_PAUSE: Duration = Duration::from_secs(5);
 
 /// Where and how to reach the chain.
 #[derive(Clone)]
@@ -63,33 +73,6 @@ impl Endpoints {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RpcError {
-    /// No usable answer came. A transaction may or may not have been sent.
-    #[error("{0}")]
-    Unavailable(String),
-    #[error("{0} limits the rate of requests")]
-    RateLimited(String),
-    #[error("{server} serves the chain `{found}`, but `chain_id` is `{expected}`")]
-    WrongChain {
-        server: String,
-        found: String,
-        expected: String,
-    },
-    /// A view call panicked or exceeded a limit, with this message.
-    #[error("{0}")]
-    Panic(String),
-    #[error("the chain has no account `{0}`")]
-    UnknownAccount(String),
-    #[error("the chain does not know this account or access key")]
-    UnknownAccessKey,
-    #[error("the server does not know the transaction")]
-    UnknownTransaction,
-    /// The server refused a transaction with this `InvalidTxError`.
-    #[error("the transaction is invalid: {}", quoted(&.0.to_string()))]
-    InvalidTransaction(Value),
-}
-
 struct Server {
     url: Url,
     /// The URL's origin. The rest of the URL often contains an API key, so it is never shown.
@@ -97,11 +80,13 @@ struct Server {
     client: Client,
     /// Set once the server has shown that it serves the right chain.
     verified: OnceCell<()>,
+    /// The end of the pause that the server has asked for.
+    resumes: Mutex<Instant>,
 }
 
 pub(crate) struct Rpc {
     servers: Vec<Server>,
-    /// The server that answered last.
+    /// The preferred server, which changes when another answers in its place.
     current: AtomicUsize,
     chain_id: String,
     timeout: Duration,
@@ -153,7 +138,7 @@ impl Rpc {
             .await
     }
 
-    /// Returns the index of each server, beginning with the one that answered last.
+    /// Returns the index of each server, beginning with the preferred one.
     pub(super) fn servers(&self) -> Range<usize> {
         let first = self.preferred();
         first..first + self.servers.len()
@@ -173,7 +158,7 @@ impl Rpc {
         self.persist(server, method, &params, self.timeout).await
     }
 
-    /// Calls a method that answers only once a transaction is final.
+    /// Calls a method that answers only once a transaction has made progress.
     pub(super) async fn wait(
         &self,
         method: &'static str,
@@ -191,6 +176,7 @@ impl Rpc {
         params: &Value,
         timeout: Duration,
     ) -> Result<Value, RpcError> {
+        let first = at;
         let mut running = FuturesUnordered::new();
         let (mut started, mut limited) = (0, 0);
         let (mut next, mut delay) = (Instant::now(), MIN_RETRY_DELAY);
@@ -205,7 +191,10 @@ impl Rpc {
                     let failed = matches!(answer, Err(Unavailable(_) | RateLimited(_) | WrongChain { .. }));
                     meter::rpc_attempt(method, failed);
                     if !failed {
-                        self.current.store(server, Ordering::Relaxed);
+                        // Asking a server for a second opinion does not make it the preferred one.
+                        if server != first % self.servers.len() {
+                            self.current.store(server, Ordering::Relaxed);
+                        }
                         return answer;
                     }
                     limited += u32::from(matches!(answer, Err(RateLimited(_))));
@@ -218,7 +207,14 @@ impl Rpc {
                     delay = MAX_RETRY_DELAY.min(delay * 2);
                 }
                 () = sleep_until(next), if may_start(started, limited) => {
-                    let server = at % self.servers.len();
+                    let (server, pause) = self.soonest(at);
+                    if pause > MAX_AWAITED_PAUSE && running.is_empty() {
+                        return Err(RpcError::RateLimited(self.servers[server].name.clone()));
+                    }
+                    if !pause.is_zero() {
+                        next = Instant::now() + pause;
+                        continue;
+                    }
                     running.push(async move {
                         (server, self.attempt(&self.servers[server], method, params, timeout).await)
                     });
@@ -226,6 +222,16 @@ impl Rpc {
                 }
             }
         }
+    }
+
+    /// Returns the first server from `at` on with the shortest pause left, and that pause.
+    fn soonest(&self, at: usize) -> (usize, Duration) {
+        let (count, now) = (self.servers.len(), Instant::now());
+        let pause = |server: usize| (server, self.servers[server].resumes().duration_since(now));
+        let pauses = (at..at + count).map(|index| pause(index % count));
+        pauses
+            .min_by_key(|(_, pause)| *pause)
+            .expect("there is a server")
     }
 
     async fn attempt(
@@ -277,7 +283,12 @@ impl Server {
             url: url.clone(),
             name,
             verified: OnceCell::new(),
+            resumes: Mutex::new(Instant::now()),
         })
+    }
+
+    fn resumes(&self) -> MutexGuard<'_, Instant> {
+        self.resumes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn unavailable(&self, why: &str) -> RpcError {
@@ -307,6 +318,14 @@ impl Server {
             .await
             .map_err(failed)?;
         let (status, mut body) = (response.status(), Vec::new());
+        if !status.is_success()
+            && let Some(Ok(value)) =
+                (response.headers().get(header::RETRY_AFTER)).map(HeaderValue::to_str)
+            && let Some(pause) = retry_after(value, now_ms())
+        {
+            let mut resumes = self.resumes();
+            *resumes = (Instant::now() + pause.min(MAX_PAUSE)).max(*resumes);
+        }
         while let Some(chunk) = response.chunk().await.map_err(failed)? {
             if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
                 return Err(self.unavailable("the response is too large"));
@@ -319,64 +338,20 @@ impl Server {
         // Nodes send JSON-RPC errors with various HTTP statuses, so the body decides.
         let mut body: Value = serde_json::from_slice(&body).unwrap_or_default();
         if let Some(error) = body.get("error").filter(|error| !error.is_null()) {
-            return Err(self.classify(error));
+            let cause = error.get("cause").unwrap_or(error);
+            return Err(
+                RpcError::read(error).unwrap_or_else(|| self.unavailable(&cause.to_string()))
+            );
         }
         let Some(result) = body.get_mut("result").map(Value::take) else {
             return Err(self.unavailable(&format!("HTTP {status}, without a JSON-RPC response")));
         };
         // The older form of a failed query.
         match result["error"].as_str() {
-            Some(text) if text.contains("does not exist while viewing") => {
-                Err(RpcError::UnknownAccessKey)
-            }
-            Some(text) if text.contains("wasm execution failed") => Err(execution_error(text)),
-            Some(text) => Err(self.unavailable(text)),
+            Some(text) => Err(RpcError::from_text(text).unwrap_or_else(|| self.unavailable(text))),
             None => Ok(result),
         }
     }
-
-    fn classify(&self, error: &Value) -> RpcError {
-        let cause = &error["cause"];
-        match cause["name"].as_str() {
-            Some("CONTRACT_EXECUTION_ERROR") => {
-                let text = cause["info"]["vm_error"]
-                    .as_str()
-                    .or(error["data"].as_str());
-                execution_error(text.map_or(&cause.to_string(), |text| text))
-            }
-            Some("UNKNOWN_ACCOUNT") => {
-                let account = cause["info"]["requested_account_id"].as_str();
-                RpcError::UnknownAccount(quoted(account.unwrap_or_default()))
-            }
-            Some("UNKNOWN_ACCESS_KEY") => RpcError::UnknownAccessKey,
-            Some("UNKNOWN_TRANSACTION") => RpcError::UnknownTransaction,
-            Some("INVALID_TRANSACTION") => {
-                let detail = &error["data"]["TxExecutionError"]["InvalidTxError"];
-                RpcError::InvalidTransaction(detail.clone())
-            }
-            Some(name) => self.unavailable(&format!("{name} {}", cause["info"])),
-            None => self.unavailable(&error.to_string()),
-        }
-    }
-}
-
-fn execution_error(text: &str) -> RpcError {
-    RpcError::Panic(panic_message(text).unwrap_or_else(|| quoted(text)))
-}
-
-/// Extracts a contract's panic message from the texts in which nodes wrap it.
-pub(super) fn panic_message(text: &str) -> Option<String> {
-    if let Some((_, message)) = text.split_once("Smart contract panicked: ") {
-        return Some(quoted(message));
-    }
-    let (message, _) = text.split_once("panic_msg: \"")?.1.rsplit_once('"')?;
-    Some(quoted(&message.replace("\\\"", "\"").replace("\\'", "'")))
-}
-
-/// Shortens text from a server, and keeps it from controlling a terminal.
-pub(super) fn quoted(text: &str) -> String {
-    let printable = |one: char| if one.is_control() { ' ' } else { one };
-    text.chars().take(MAX_QUOTED).map(printable).collect()
 }
 
 /// Returns the root cause, because reqwest's own text says only that the request failed.

@@ -1,14 +1,14 @@
-//! [`Contract`]: reads blocks, access keys and the verifier contract's state.
+//! [`Contract`]: reads blocks and the verifier contract's state.
 
 use {
-    super::{Rpc, RpcError, rpc::quoted},
+    super::{Rpc, RpcError, answers::quoted},
     data_encoding::BASE64,
     mosaik::futures::future::{OptionFuture, try_join_all},
     near_intents_core::{
-        AccountId, Amount, Hash, PublicKey, Refusal, Salt,
+        AccountId, Amount, Hash, Refusal, Salt,
         auction::{AccountFacts, AccountNeeds, Needs, Parameters, Reading},
     },
-    serde::{Deserialize, de::DeserializeOwned},
+    serde::{Deserialize, Serialize, de::DeserializeOwned},
     serde_json::{Value, json},
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -37,6 +37,15 @@ pub(crate) struct Block {
     pub(crate) height: u64,
     #[serde(alias = "block_hash")]
     pub(crate) hash: Hash,
+    /// The answer to a view lacks this.
+    timestamp_nanosec: Option<Amount>,
+}
+
+impl Block {
+    /// Returns whether the contract refuses a message with this deadline from this block on.
+    pub(crate) fn is_past(&self, deadline_ms: u64) -> bool {
+        (self.timestamp_nanosec).is_some_and(|time| time.0 / 1_000_000 > u128::from(deadline_ms))
+    }
 }
 
 pub(super) fn decode<T: DeserializeOwned>(what: &str, value: &Value) -> Result<T, RpcError> {
@@ -75,17 +84,13 @@ impl Contract {
         )))
     }
 
-    pub(super) async fn block(&self, params: Value) -> Result<Block, RpcError> {
-        decode("block", &self.rpc.call("block", params).await?["header"])
+    /// Returns the block with a hash, or the one at a height on the server's chain.
+    pub(crate) async fn block_by(&self, id: impl Serialize) -> Result<Block, RpcError> {
+        self.block(json!({ "block_id": id })).await
     }
 
-    /// Returns the nonce of the latest transaction that was signed with an access key.
-    pub(crate) async fn key_nonce(&self, of: &AccountId, key: PublicKey) -> Result<u64, RpcError> {
-        let method = "view_access_key";
-        let params = json!({
-            "request_type": method, "finality": "optimistic", "account_id": of, "public_key": key,
-        });
-        decode(method, &self.rpc.call("query", params).await?["nonce"])
+    async fn block(&self, params: Value) -> Result<Block, RpcError> {
+        decode("block", &self.rpc.call("block", params).await?["header"])
     }
 
     /// Calls a view at a block, or at any final block. Also returns that block.

@@ -4,13 +4,13 @@
 //! stores nothing. Instead, each relayer that takes over starts a new chain from the group's ledger.
 
 use {
-    super::link::{self, Link},
+    super::{budget::Budget, keys::Keys, link::Link},
     crate::{
         Failure,
         council::Council,
         credentials::Credentials,
         market::{ASSETS, Asset},
-        near::Endpoints,
+        near::{Contract, Endpoints, Rpc},
         node::FOLLOWS_CHAIN,
         simulated::{Chain, Conditions, Genesis},
     },
@@ -57,24 +57,28 @@ impl BuiltIn {
                 }
             }
         }
-        let wallet = Wallet::from_secret(UniqueId::random().as_bytes());
-        let account = wallet.account().clone();
+        let market = &council.market;
+        let new_key = |_| {
+            let wallet = Wallet::from_secret(UniqueId::random().as_bytes());
+            let account = wallet.account().clone();
+            Credentials { account, wallet }
+        };
+        let keys: Vec<_> = (0..market.max_in_flight).map(new_key).collect();
         let genesis = Genesis {
             ledger,
-            access_keys: vec![(account.clone(), wallet.public_key())],
+            access_keys: keys.iter().map(Credentials::access_key).collect(),
             block_ms: BLOCK_MS,
         };
         let listen = (Ipv4Addr::LOCALHOST, 0).into();
         let chain = Chain::start(genesis, Conditions::default(), listen).await?;
-        let market = &council.market;
         let endpoints = Endpoints {
             urls: vec![chain.url().parse()?],
             ..market.rpc.clone()
         };
         self.chain = Some(chain);
-        let credentials = Credentials { account, wallet };
-        let (contract, credentials) = link::connect(market, &endpoints, credentials).await?;
-        let link = Link::new(me, council.clone(), contract, credentials);
+        let contract = Contract::new(Rpc::new(&endpoints)?, market.rules.contract.clone());
+        let (keys, budget) = (Keys::new(keys), Budget::new(u64::MAX));
+        let link = Link::new(me, council.clone(), contract, keys, budget);
         let mut needs = council.stale(0).await?;
         for account in &self.funded {
             needs.account(account).tokens = ASSETS.iter().map(Asset::token).collect();

@@ -1,83 +1,72 @@
 //! [`Link`]: a relayer's connection to the chain.
 
 use {
+    super::{
+        budget::Budget,
+        keys::{Keys, REFUSED_PERIOD},
+    },
     crate::{
         Failure,
         council::Council,
-        credentials::Credentials,
         failures::FailureLog,
         market::Market,
-        meter,
-        near::{Block, Contract, Endpoints, Fate, Rejection, Rpc, RpcError},
+        near::{Block, Contract, Rpc, RpcError},
     },
     near_intents_core::{
-        Hash, SignedTransaction,
+        Hash,
         auction::{ChainCommand, Command, Needs, Reading},
     },
     std::{
-        sync::{
-            Arc, Mutex, MutexGuard, PoisonError,
-            atomic::{AtomicU64, Ordering},
-        },
+        fmt::Display,
+        sync::{Arc, Mutex, MutexGuard, PoisonError},
         time::{Duration, Instant},
     },
 };
 
-/// How often the contract's parameters and the relayer's key are read.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How many pending intents have their accounts read again per poll.
-const STALE_PER_POLL: usize = 4;
-/// How long a relayer counts as unhealthy after the chain has refused to let it send.
-const REFUSED_PERIOD: Duration = Duration::from_secs(10);
-
-/// How many calls to send a transaction may fail in a row before the relayer counts as unhealthy.
-const MAX_UNSENT: u32 = 3;
+/// How many calls to send a new transaction may fail in a row before the relayer is unhealthy.
+const MAX_UNSENT: u32 = 2;
 /// How long a reading may take. By then its requester has given up.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// A requested reading includes the contract's parameters unless another has within this time.
+const MAX_PARAMETERS_AGE: Duration = Duration::from_secs(2);
 
 pub(super) struct Link {
     /// The id under which this relayer holds the lease.
     pub(super) me: Hash,
     pub(super) council: Council,
     pub(super) contract: Contract,
-    pub(super) credentials: Credentials,
-    /// The highest nonce that the access key is known to have used.
-    pub(super) nonce: AtomicU64,
-    /// Held from choosing a nonce until its transaction is recorded, so that transactions are sent
-    /// in the order of their nonces. The chain refuses one that a higher nonce has overtaken.
-    pub(super) signing: tokio::sync::Mutex<()>,
-    pub(super) failures: FailureLog,
-    health: Mutex<Health>,
+    pub(super) keys: Keys,
+    pub(super) budget: Budget,
+    failures: FailureLog,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Health {
+pub(super) struct State {
     /// Why the latest poll failed.
-    unreadable: Option<String>,
-    /// When and why the chain last refused a transaction because of its sender.
-    refused: Option<(Instant, String)>,
-    /// How many calls to send a transaction have failed in a row.
-    unsent: u32,
+    pub(super) unreadable: Option<String>,
+    /// When a client last needed this relayer.
+    pub(super) needed: Option<Instant>,
+    /// When a call last failed, other than in a poll.
+    pub(super) failed: Option<Instant>,
+    /// When the latest successful reading of the contract's parameters began.
+    pub(super) parameters_read: Option<Instant>,
+    /// When they were last added to a requested reading, which may still be in progress.
+    parameters_added: Option<Instant>,
+    /// How many calls to send a new transaction have failed in a row, and when and why the last did.
+    unsent: Option<(u32, Instant, String)>,
 }
 
 /// Fails on errors in the configuration, but not if the chain is only unreachable.
-pub(super) async fn connect(
-    market: &Market,
-    endpoints: &Endpoints,
-    credentials: Credentials,
-) -> Result<(Contract, Credentials), Failure> {
-    let contract = Contract::new(Rpc::new(endpoints)?, market.rules.contract.clone());
+pub(super) async fn connect(market: &Market, keys: &Keys) -> Result<Contract, Failure> {
+    let contract = Contract::new(Rpc::new(&market.rpc)?, market.rules.contract.clone());
     contract.rpc.check_chain().await?;
-    let (account, key) = (&credentials.account, credentials.wallet.public_key());
-    let (nonce, probed) = tokio::join!(contract.key_nonce(account, key), contract.probe());
+    let (checked, probed) =
+        tokio::join!(keys.check_all(&contract, market.gas_tgas), contract.probe());
     if let Err(why @ (RpcError::UnknownAccount(_) | RpcError::Panic(_))) = probed {
         return Err(format!("the configuration's `contract` is not a verifier: {why}").into());
     }
-    if let Err(RpcError::UnknownAccessKey | RpcError::UnknownAccount(_)) = nonce {
-        let hint = "if the key belongs to another account, name that with --account";
-        return Err(format!("{key} is not an access key of the account {account}; {hint}").into());
-    }
-    Ok((contract, credentials))
+    checked.map(|()| contract)
 }
 
 impl Link {
@@ -85,62 +74,60 @@ impl Link {
         me: Hash,
         council: Council,
         contract: Contract,
-        credentials: Credentials,
+        keys: Keys,
+        budget: Budget,
     ) -> Arc<Self> {
         Arc::new(Self {
             me,
             council,
             contract,
-            credentials,
-            nonce: AtomicU64::new(0),
-            signing: tokio::sync::Mutex::default(),
+            keys,
+            budget,
             failures: FailureLog::new("calls to the chain"),
-            health: Mutex::default(),
+            state: Mutex::default(),
         })
     }
 
-    fn health(&self) -> MutexGuard<'_, Health> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         // Ignore poisoning, because nothing can panic while the lock is held.
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn trouble(&self) -> Option<String> {
-        let health = self.health();
-        let refused = (health.refused.as_ref()).filter(|(at, _)| at.elapsed() < REFUSED_PERIOD);
-        (health.unreadable.clone()).or_else(|| refused.map(|(_, why)| why.clone()))
+        let state = self.state();
+        match (&state.unreadable, &state.unsent) {
+            (Some(why), _) => Some(why.clone()),
+            (_, Some((MAX_UNSENT.., at, why))) if at.elapsed() < REFUSED_PERIOD => {
+                Some(why.clone())
+            }
+            _ => self.keys.trouble(),
+        }
     }
 
     pub(super) fn is_healthy(&self) -> bool {
         self.trouble().is_none()
     }
 
-    pub(super) fn note_refusal(&self, why: &str) {
-        let why = format!("{} cannot send: {why}", self.credentials.account);
-        // Not through `failures`, whose rate limit could drop the line that operators must see.
-        if self.is_healthy() {
-            eprintln!("{why}");
-        }
-        self.health().refused = Some((Instant::now(), why));
+    pub(super) fn note_failure(&self, why: &dyn Display) {
+        self.state().failed = Some(Instant::now());
+        self.failures.add(why);
     }
 
-    /// Sends a transaction. A server may answer views and still never pass transactions on.
-    pub(super) async fn send(
-        &self,
-        transaction: &SignedTransaction,
-    ) -> Result<Result<Fate, Rejection>, RpcError> {
-        let sent = self.contract.send(transaction).await;
-        let unsent = {
-            let mut health = self.health();
-            health.unsent = match &sent {
-                Ok(_) | Err(RpcError::InvalidTransaction(_)) => 0,
-                Err(_) => health.unsent.saturating_add(1),
-            };
-            health.unsent
-        };
-        if let Some(why) = sent.as_ref().err().filter(|_| unsent >= MAX_UNSENT) {
-            self.note_refusal(&why.to_string());
+    pub(super) fn note_sent(&self) {
+        self.state().unsent = None;
+    }
+
+    /// A server may answer views and still never pass transactions on.
+    pub(super) fn note_unsent(&self, why: &str) {
+        self.note_failure(&why);
+        let mut state = self.state();
+        let count = (state.unsent.as_ref()).map_or(1, |(count, ..)| count.saturating_add(1));
+        let why = format!("the relayer cannot send: {why}");
+        // Not only through `failures`, whose rate limit could drop the line that operators must see.
+        if count == MAX_UNSENT {
+            eprintln!("{why}");
         }
-        sent
+        state.unsent = Some((count, Instant::now(), why));
     }
 
     /// Tells the group why this relayer cannot use the chain, if it cannot.
@@ -152,19 +139,17 @@ impl Link {
         self.council.persist(command).await
     }
 
-    pub(super) async fn read_nonce(&self) -> Result<(), RpcError> {
-        let Credentials { account, wallet } = &self.credentials;
-        let nonce = (self.contract.key_nonce(account, wallet.public_key())).await?;
-        self.nonce.fetch_max(nonce, Ordering::Relaxed);
-        Ok(())
-    }
-
     /// Reads the chain at a final block that is no older than any that the group has seen.
     pub(super) async fn read(&self, needs: Needs) -> Result<Reading, Failure> {
         let chain = self.council.overview(0).await?.chain;
         let height = chain.map_or(0, |chain| chain.height);
+        let begun = Instant::now();
         let block = self.contract.final_block(height).await?;
-        self.read_at(needs, block).await
+        let reading = self.read_at(needs, block).await?;
+        if reading.parameters.is_some() {
+            self.state().parameters_read = Some(begun);
+        }
+        Ok(reading)
     }
 
     pub(super) async fn read_at(&self, mut needs: Needs, at: Block) -> Result<Reading, Failure> {
@@ -183,63 +168,31 @@ impl Link {
         self.council.persist(Command::Chain(command)).await
     }
 
+    /// Returns whether the caller is the one to read the contract's parameters again.
+    fn claim_parameters(&self) -> bool {
+        let mut state = self.state();
+        let latest = state.parameters_read.max(state.parameters_added);
+        let is_due = latest.is_none_or(|at| at.elapsed() > MAX_PARAMETERS_AGE);
+        if is_due {
+            state.parameters_added = Some(Instant::now());
+        }
+        is_due
+    }
+
     /// Answers a request for a reading, and returns its id. The requester repeats it if this fails.
     pub(super) async fn answer(self: Arc<Self>, id: Hash, needs: Arc<Needs>) -> Hash {
         let answered = async {
-            let reading =
-                tokio::time::timeout(READ_TIMEOUT, self.read(Arc::unwrap_or_clone(needs)));
+            let mut needs = Arc::unwrap_or_clone(needs);
+            if self.claim_parameters() || !needs.salts.is_empty() {
+                needs.salts.extend(self.council.stale(0).await?.salts);
+            }
+            let reading = tokio::time::timeout(READ_TIMEOUT, self.read(needs));
             let reading = reading.await.map_err(|_| "a reading timed out")??;
             self.commit(Some(id), reading).await
         };
         if let Err(why) = answered.await {
-            self.failures.add(&why);
+            self.note_failure(&why);
         }
         id
-    }
-
-    /// Polls the chain until the group stops.
-    pub(super) async fn watch(self: Arc<Self>) -> Result<(), Failure> {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            self.poll().await?;
-        }
-    }
-
-    /// Checks that the chain is usable, and tells the group what has changed. An idle market's log
-    /// does not grow.
-    pub(super) async fn poll(&self) -> Result<(), Failure> {
-        let overview = self.council.overview(0).await?;
-        let is_active = overview.last_relayer == Some(self.me);
-        let stale = if is_active { STALE_PER_POLL } else { 0 };
-        let needs = self.council.stale(stale).await?;
-        let read_nonce = async { Ok(self.read_nonce().await?) };
-        let read = tokio::try_join!(self.read(needs), read_nonce);
-        let unreadable = read.as_ref().err().map(ToString::to_string);
-        let before = std::mem::replace(&mut self.health().unreadable, unreadable.clone());
-        match (before, unreadable) {
-            (None, Some(why)) => eprintln!("cannot read the chain: {why}; retrying"),
-            (Some(_), None) => eprintln!("the chain can be read again"),
-            _ => {}
-        }
-        let is_healthy = self.is_healthy();
-        meter::chain_usable(is_healthy);
-        let status = self.council.overview(0).await?.chain.unwrap_or_default();
-        // Only the active relayer's health concerns the market. Otherwise a healthy relayer and an
-        // unhealthy one would contradict each other forever.
-        let is_reported = status.trouble.is_some();
-        match read {
-            Ok((reading, ())) if is_healthy => {
-                let is_known = status.height > 0
-                    && !(is_active && is_reported)
-                    && reading.accounts.is_empty()
-                    && self.council.agrees(reading.parameters.clone()).await?;
-                if !is_known {
-                    self.commit(None, reading).await?;
-                }
-            }
-            _ if is_active && !is_reported => self.report_trouble().await?,
-            _ => {}
-        }
-        Ok(())
     }
 }

@@ -3,7 +3,12 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `link` | the connection to the chain, its health, and readings |
+//! | `watch` | polling the chain, as rarely as the market allows |
+//! | `queue` | the order in which settlements are served |
 //! | `settle` | taking one settlement to a final block |
+//! | `attempt` | sending one transaction and following it |
+//! | `keys` | the access keys, and whose turn it is to use one |
+//! | `budget` | the limit on gas per hour |
 //! | `built_in` | the simulated chain of a market without a configuration file |
 //! | `audit` | comparing the auction's ledger with the chain |
 //!
@@ -11,10 +16,15 @@
 //! only avoids duplicate work. Two active relayers are safe, because each transaction is recorded
 //! in the group before it is sent.
 
+mod attempt;
 mod audit;
+mod budget;
 mod built_in;
+mod keys;
 mod link;
+mod queue;
 mod settle;
+mod watch;
 
 use {
     crate::{
@@ -25,13 +35,16 @@ use {
         market::ACCOUNTS,
         node::Node,
     },
+    budget::Budget,
     built_in::BuiltIn,
+    keys::Keys,
     link::Link,
     mosaik::UniqueId,
     near_intents_core::{
         AccountId, Hash,
         auction::{Command, Needs, Progress},
     },
+    queue::Queue,
     std::{
         collections::{HashSet, VecDeque},
         path::PathBuf,
@@ -45,6 +58,7 @@ use {
         },
         task::JoinSet,
     },
+    watch::Watch,
 };
 
 /// The relayer's command-line options.
@@ -56,12 +70,23 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "ACCOUNT", conflicts_with = "config")]
     fund: Vec<AccountId>,
     /// A credential file of NEAR's command-line tool, with the key that signs transactions.
-    /// Required with --config. Give each relayer its own key
+    /// Required with --config. Give each relayer its own keys. Can be repeated: each key sends at
+    /// most one transaction per block
     #[arg(long, value_name = "FILE", requires = "config")]
-    credentials: Option<PathBuf>,
-    /// The account that the key belongs to, if the credential file does not name it
+    credentials: Vec<PathBuf>,
+    /// The account that the keys belong to, if the credential files do not name it
     #[arg(long, requires = "credentials")]
     account: Option<AccountId>,
+    /// The gas to attach per hour, in Tgas. Settlements beyond it fail. Burning 10,000 costs about
+    /// 1 NEAR
+    #[arg(
+        long,
+        value_name = "TGAS",
+        default_value_t = 200_000,
+        requires = "config"
+    )]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    gas_budget: u64,
 }
 
 /// The longest time between two looks at the auction.
@@ -83,12 +108,13 @@ const WANT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Relays until the network closes, or until the given number of settlements have executed.
 pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure> {
     let market = node.market()?;
-    let external = match (&market.name, &settings.credentials) {
+    let external = match (&market.name, &settings.credentials[..]) {
         (None, _) => None,
-        (Some(_), None) => return Err("a relayer with --config needs --credentials".into()),
-        (Some(_), Some(path)) => {
-            let credentials = Credentials::read(path, settings.account.as_ref())?;
-            Some(link::connect(&market, &market.rpc, credentials).await?)
+        (Some(_), []) => return Err("a relayer with --config needs --credentials".into()),
+        (Some(_), paths) => {
+            let read = |path: &PathBuf| Credentials::read(path, settings.account.as_ref());
+            let keys = Keys::new(paths.iter().map(read).collect::<Result<_, _>>()?);
+            Some((link::connect(&market, &keys).await?, keys))
         }
     };
     let network = node.join(&market, "relayer").await?;
@@ -106,6 +132,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         built_in: None,
         wants: VecDeque::new(),
         busy: HashSet::new(),
+        queue: Queue::default(),
         readings: JoinSet::new(),
         settlements: JoinSet::new(),
         in_flight: Arc::new(Semaphore::new(market.max_in_flight)),
@@ -114,18 +141,15 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     };
     drop(notices);
     let mut watching = JoinSet::new();
-    if let Some((contract, credentials)) = external {
+    if let Some((contract, keys)) = external {
         // A restarted relayer resumes its lease instead of waiting for it to expire.
-        let key = format!(
-            "{} {}",
-            credentials.account,
-            credentials.wallet.public_key()
-        );
-        relayer.me = Hash(*blake3::hash(key.as_bytes()).as_bytes());
-        let link = Link::new(relayer.me, council.clone(), contract, credentials);
-        link.poll().await?;
-        watching.spawn(Arc::clone(&link).watch());
-        println!("relays as {}", link.credentials.account);
+        let first = keys.iter().next().expect("checked above");
+        let (account, key) = first.credentials.access_key();
+        relayer.me = Hash(*blake3::hash(format!("{account} {key}").as_bytes()).as_bytes());
+        let budget = Budget::new(settings.gas_budget);
+        let link = Link::new(relayer.me, council.clone(), contract, keys, budget);
+        watching.spawn(Watch::start(Arc::clone(&link)).await?.run());
+        println!("relays as {account}");
         relayer.link = Some(link);
     } else {
         built_in::wait_for_upgrades(&council, &network).await?;
@@ -179,8 +203,9 @@ struct Relayer {
     link: Option<Arc<Link>>,
     built_in: Option<BuiltIn>,
     wants: VecDeque<(Hash, Arc<Needs>, Instant)>,
-    /// The ids of the readings and settlements in progress, which their tasks return.
+    /// The ids of the readings in progress, which their tasks return.
     busy: HashSet<Hash>,
+    queue: Queue,
     readings: JoinSet<Hash>,
     settlements: JoinSet<Result<Hash, Failure>>,
     in_flight: Arc<Semaphore>,
@@ -193,8 +218,7 @@ impl Relayer {
     /// Starts the work that is due, then waits until there may be more. With `needs_lease`, it asks
     /// for the lease even if there is no work.
     async fn turn(&mut self, needs_lease: bool) -> Result<(), Failure> {
-        let max = self.settlements.len() + self.in_flight.available_permits();
-        let overview = self.council.overview(max).await?;
+        let overview = self.council.overview(1).await?;
         self.wants.retain(|(.., at)| at.elapsed() < WANT_TIMEOUT);
         let is_active = overview.last_relayer == Some(self.me);
         if std::mem::replace(&mut self.is_active, is_active) != is_active {
@@ -247,15 +271,17 @@ impl Relayer {
                 self.readings.spawn(Arc::clone(link).answer(id, needs));
             }
         }
-        for id in overview.unsettled {
-            if self.settlements.len() < self.council.market.max_in_flight + MAX_PARKED
-                && let Ok(permit) = Arc::clone(&self.in_flight).try_acquire_owned()
-                && self.busy.insert(id)
-            {
-                let (link, network) = (Arc::clone(link), self.network.clone());
-                self.settlements
-                    .spawn(settle::settle(link, id, permit, network));
-            }
+        if let Some(oldest) = overview.unsettled.first() {
+            self.queue.fill(&self.council, *oldest).await?;
+        }
+        let slots = self.council.market.max_in_flight;
+        while self.settlements.len() < slots + MAX_PARKED
+            && let Some((rank, id)) = self.queue.pop(self.in_flight.available_permits(), slots)
+        {
+            let permit = Arc::clone(&self.in_flight).try_acquire_owned()?;
+            let (link, network) = (Arc::clone(link), self.network.clone());
+            self.settlements
+                .spawn(settle::settle(link, id, rank, permit, network));
         }
         Ok(())
     }
@@ -264,6 +290,7 @@ impl Relayer {
         self.readings.shutdown().await;
         self.settlements.shutdown().await;
         self.busy.clear();
+        self.queue = Queue::default();
         if let Some(built_in) = &mut self.built_in {
             built_in.stop();
             self.link = None;
@@ -273,7 +300,7 @@ impl Relayer {
     async fn wait(&mut self) -> Result<(), Failure> {
         let timeout = tokio::time::sleep(POLL_INTERVAL);
         tokio::pin!(timeout);
-        let finished = loop {
+        loop {
             tokio::select! {
                 notice = self.notices.recv() => {
                     // Take a burst of notices in one turn.
@@ -286,20 +313,28 @@ impl Relayer {
                         return Ok(());
                     }
                 }
-                Some(id) = self.readings.join_next() => break id?,
-                Some(id) = self.settlements.join_next() => break id??,
+                Some(id) = self.readings.join_next() => {
+                    self.busy.remove(&id?);
+                    break;
+                }
+                Some(id) = self.settlements.join_next() => break self.queue.finish(&id??),
                 () = &mut timeout => return Ok(()),
             }
-        };
-        self.busy.remove(&finished);
+        }
         while let Some(id) = self.settlements.try_join_next() {
-            self.busy.remove(&id??);
+            self.queue.finish(&id??);
         }
         Ok(())
     }
 
     /// Returns whether the notice brings work that can start now.
     fn note(&mut self, notice: Result<Notice, RecvError>) -> Result<bool, Failure> {
+        if let Ok(Notice::Wanted(..) | Notice::Asked(..) | Notice::Matched) = notice
+            && let Some(link) = &self.link
+            && (self.is_active || !link.is_healthy())
+        {
+            link.state().needed = Some(Instant::now());
+        }
         match notice {
             Ok(Notice::Wanted(id, needs)) if self.wants.len() < MAX_WANTS => {
                 self.wants.push_back((id, needs, Instant::now()));

@@ -4,41 +4,60 @@
 //! continue after a crash at any point:
 //!
 //! 1. Look up every recorded transaction, and send the latest one again if it is unknown.
-//! 2. If none has executed or can still execute, simulate. Then sign and record a new transaction,
-//!    or conclude that the settlement has failed.
+//! 2. If none has executed, and the latest has failed, is invalid or is overdue, simulate. Then sign
+//!    and record a new transaction, or conclude that the settlement has failed.
 //!
-//! The contract's nonces keep a settlement from executing twice. The lookups are there so that the
-//! reported status is the chain's.
+//! The contract's nonces keep a settlement from executing twice, so a replacement is always safe.
+//! A conclusion is not. Success needs a transaction's outcome, because a cancellation uses a nonce
+//! too. Failure needs evidence that no recorded transaction can execute the settlement any more.
 
 use {
-    super::link::Link,
+    super::{
+        attempt::{Attempt, INCLUSION_TIMEOUT},
+        link::Link,
+        queue::Rank,
+    },
     crate::{
         Failure,
         market::{self, ACCOUNTS},
-        near::{Fate, Rejection, RpcError},
+        meter,
+        near::{Block, CallError, EXECUTE, Rejection, RpcError, Sighting},
     },
     near_intents_core::{
-        FunctionCall, Hash, Transaction,
-        auction::{ChainCommand, Command, Conclusion, Needs, Sent, Settlement, Submission},
+        FunctionCall, Hash,
+        auction::{
+            ChainCommand, Command, Conclusion, Needs, Progress, Reading, Settlement, Submission,
+        },
+        gas::{self, TGAS},
     },
     std::{
-        collections::HashMap,
-        sync::{Arc, atomic::Ordering},
+        sync::Arc,
         time::{Duration, Instant},
     },
-    tokio::sync::OwnedSemaphorePermit,
+    tokio::{sync::OwnedSemaphorePermit, time::timeout},
 };
 
-const TGAS: u64 = 1_000_000_000_000;
+/// The delay between steps doubles up to `RETRY_DELAY`, and then grows with the settlement's age.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(2);
 /// How many transactions may fail for a settlement whose simulation passes. Each one costs gas.
 const MAX_FAILED: usize = 3;
-/// How long a recorded transaction must stay unknown before a failure is reported, in case a
-/// server lags or the transaction is in a pool.
+/// The same limit while a transaction has no outcome. Giving up may then mean to hold the members'
+/// funds until their deadline.
+const MAX_FAILED_IN_DOUBT: usize = 10;
+/// From this many transactions on, one that this relayer cannot pay for is sent again instead of
+/// being replaced, because the group records only a limited number.
+const MAX_UNPAID: usize = 8;
+/// How much more gas is attached after a transaction has run out of it.
+const GAS_FACTOR: u64 = 3;
+/// A settlement that has waited longer than this for a key is simulated again.
+const MAX_SIMULATION_AGE: Duration = Duration::from_secs(2);
+/// How long a transaction whose nonce is spent must stay unknown before a failure is reported, in
+/// case a server lags.
 const UNKNOWN_PERIOD: Duration = Duration::from_secs(5);
-/// The same period if every member's nonce is used, which suggests that a transaction did execute.
-/// The auction then reports the outcome as unknown.
+/// How long to look for an outcome if every member's nonce is used, which suggests that a
+/// transaction did execute. The outcome is then reported as unknown.
 const UNKNOWN_PERIOD_IF_USED: Duration = Duration::from_mins(1);
 
 /// Works on a settlement until it is final, and returns its id. `in_flight` is released early if
@@ -46,20 +65,23 @@ const UNKNOWN_PERIOD_IF_USED: Duration = Duration::from_mins(1);
 pub(super) async fn settle(
     link: Arc<Link>,
     id: Hash,
+    rank: Rank,
     in_flight: OwnedSemaphorePermit,
     network: String,
 ) -> Result<Hash, Failure> {
     let mut task = Task {
         link: &link,
-        mine: None,
-        is_unsent: false,
-        fates: HashMap::new(),
-        refused_since: None,
+        rank,
+        in_flight: Some(in_flight),
+        attempts: Vec::new(),
+        failed_in: None,
+        used_since: None,
+        gone_since: None,
     };
-    let (mut delay, mut in_flight) = (MIN_RETRY_DELAY, Some(in_flight));
+    let (mut delay, begun) = (MIN_RETRY_DELAY, Instant::now());
     while let Some((settlement, submission)) = link.council.submission(id).await? {
         match task.step(&settlement, &submission).await {
-            Ok(Step::Recorded) => continue,
+            Ok(Step::Continue) => continue,
             Ok(Step::Conclude(conclusion)) => {
                 let line = describe(&link, &network, &settlement, &conclusion);
                 let command = ChainCommand::Conclude {
@@ -73,175 +95,241 @@ pub(super) async fn settle(
                     break;
                 }
             }
-            Ok(Step::Wait) => drop(in_flight.take()),
+            Ok(Step::Wait) => {}
+            Ok(Step::Park) => task.in_flight = None,
             Err(why) => {
                 // Time without answers is no evidence that a transaction is unknown.
-                task.refused_since = None;
-                (link.failures).add(&format!("settlement {}: {why}", settlement.index));
+                (task.used_since, task.gone_since) = (None, None);
+                link.note_failure(&format!("settlement {}: {why}", settlement.index));
             }
         }
         tokio::time::sleep(delay).await;
-        delay = MAX_RETRY_DELAY.min(delay * 2);
+        delay = (delay * 2).min((begun.elapsed() / 30).clamp(RETRY_DELAY, MAX_RETRY_DELAY));
     }
     Ok(id)
 }
 
 struct Task<'l> {
     link: &'l Link,
-    /// The latest transaction that this task has signed.
-    mine: Option<Hash>,
-    /// Whether `mine` has never been sent, so that a lookup cannot find it.
-    is_unsent: bool,
-    /// The final outcomes that are known.
-    fates: HashMap<Hash, Fate>,
-    /// Since when the contract has refused the settlement.
-    refused_since: Option<Instant>,
+    rank: Rank,
+    in_flight: Option<OwnedSemaphorePermit>,
+    /// The recorded transactions, oldest first.
+    attempts: Vec<Attempt<'l>>,
+    /// The block of the latest failure, which servers may discard before the settlement ends.
+    failed_in: Option<Block>,
+    /// Since when every member's nonce has been used.
+    used_since: Option<Instant>,
+    /// Since when every transaction without an outcome has been gone.
+    gone_since: Option<Instant>,
 }
 
 enum Step {
-    Recorded,
+    Continue,
     Wait,
+    /// Wait, and let another settlement start.
+    Park,
     Conclude(Conclusion),
 }
 
-impl Task<'_> {
+impl<'l> Task<'l> {
     async fn step(&mut self, settlement: &Settlement, known: &Submission) -> Result<Step, Failure> {
-        let mut may_replace = known.sent.len() < Submission::MAX_SENT;
-        for (age, sent) in known.sent.iter().rev().enumerate() {
-            let is_mine = self.mine == Some(sent.hash);
-            if !(is_mine && std::mem::take(&mut self.is_unsent)) {
-                self.look_up(sent).await?;
+        for sent in known.sent.iter().skip(self.attempts.len()) {
+            let signed = known.latest.as_ref().filter(|it| it.hash() == sent.hash);
+            self.attempts
+                .push(Attempt::inherited(self.link, sent.clone(), signed));
+        }
+        for (age, attempt) in self.attempts.iter_mut().rev().enumerate() {
+            // Nonces and deadlines may still decide without an answer.
+            if let Err(why) = attempt.look_up().await {
+                self.link.note_failure(&why);
+                self.used_since = None;
             }
+            // Past the deadline, a transaction would only burn gas.
             if let Some(latest) = known.latest.as_ref().filter(|_| age == 0)
-                && !self.fates.contains_key(&sent.hash)
+                && market::now_ms() <= deadline_ms(settlement)
             {
-                match self.link.send(latest).await? {
-                    Ok(fate) => drop(self.fates.insert(sent.hash, fate)),
-                    Err(Rejection::Outdated(key_nonce)) => {
-                        if let Some(nonce) = key_nonce.filter(|_| is_mine) {
-                            self.link.nonce.fetch_max(nonce, Ordering::Relaxed);
-                        }
-                        self.look_up(sent).await?;
-                    }
-                    Err(Rejection::Sender(why)) if is_mine => {
-                        self.link.note_refusal(&why);
-                        may_replace = false;
-                    }
-                    Err(Rejection::Sender(_)) => {}
-                }
+                attempt.send_again(latest).await;
             }
-            if let Some(fate) = self.fates.get(&sent.hash).filter(|it| it.failure.is_none()) {
+            if let Some(height) = attempt.executed(settlement).await? {
+                let transaction = attempt.sent.hash;
                 return Ok(Step::Conclude(Conclusion::Executed {
-                    transaction: sent.hash,
-                    height: fate.height,
+                    transaction,
+                    height,
                 }));
             }
         }
-        // Every known fate is a failure now.
-        let failed = self.fates.values().max_by_key(|fate| fate.height).cloned();
-        // Another transaction with the same limits would exceed them again.
-        let exceeded = |why: &String| ["gas", "log"].iter().any(|limit| why.contains(limit));
-        let is_hopeless = (failed.iter().flat_map(|fate| &fate.failure)).any(exceeded);
-        if self.fates.len() < MAX_FAILED && !is_hopeless {
-            let arguments = settlement.to_arguments();
-            match self.link.contract.simulate(&arguments, None).await {
-                Ok(block) => {
-                    self.refused_since = None;
-                    if !may_replace {
-                        return Ok(Step::Wait);
-                    }
-                    return self.record(settlement, known, arguments, block.hash).await;
-                }
-                Err(RpcError::Panic(_)) => {}
-                Err(why) => return Err(why.into()),
+        if self.attempts.last().is_some_and(Attempt::is_on_its_way) {
+            return Ok(Step::Wait);
+        }
+        if self.in_doubt().any(Attempt::is_overdue) {
+            self.in_flight = None;
+        }
+        let tgas = match self.next_tgas(settlement) {
+            Ok(tgas) => tgas,
+            Err(why) => return self.fail(settlement, known, Some(why)).await,
+        };
+        match self.simulate(settlement).await? {
+            None => self.fail(settlement, known, None).await,
+            Some(block) if self.may_replace() => self.submit(settlement, known, block, tgas).await,
+            Some(_) => Ok(Step::Park),
+        }
+    }
+
+    /// Returns the transactions that have no final outcome.
+    fn in_doubt(&self) -> impl Iterator<Item = &Attempt<'l>> {
+        self.attempts.iter().filter(|one| one.failure().is_none())
+    }
+
+    /// Returns the gas for another transaction, or why there is to be none.
+    fn next_tgas(&self, settlement: &Settlement) -> Result<u64, String> {
+        let (needed, most) = (
+            gas::estimate(&settlement.members),
+            self.link.council.market.gas_tgas,
+        );
+        if needed > most * TGAS {
+            let needed = needed.div_ceil(TGAS);
+            return Err(format!(
+                "the settlement needs about {needed} Tgas, but the limit is {most}"
+            ));
+        }
+        let is_in_doubt = self.in_doubt().next().is_some();
+        let max_failed = if is_in_doubt {
+            MAX_FAILED_IN_DOUBT
+        } else {
+            MAX_FAILED
+        };
+        let mut tgas = (needed + needed / 4).div_ceil(TGAS);
+        for ((_, why), count) in self.attempts.iter().filter_map(Attempt::failure).zip(1..) {
+            match why {
+                CallError::OutOfGas if count < max_failed && tgas < most => tgas *= GAS_FACTOR,
+                CallError::Other(_) if count < max_failed => {}
+                _ => return Err(why.to_string()),
             }
         }
-        self.fail(settlement, known, failed).await
-    }
-
-    async fn look_up(&mut self, sent: &Sent) -> Result<(), RpcError> {
-        if !self.fates.contains_key(&sent.hash)
-            && let Some(fate) = self.link.contract.look_up(sent).await?
-        {
-            self.fates.insert(sent.hash, fate);
+        if self.attempts.len() >= Submission::MAX_SENT {
+            return Err("the chain did not take the settlement's transactions".into());
         }
-        Ok(())
+        Ok(tgas.min(most))
     }
 
-    async fn record(
+    /// Returns whether a new transaction has a better chance than the recorded ones.
+    fn may_replace(&self) -> bool {
+        let Some(latest) = self.attempts.last() else {
+            return true;
+        };
+        let is_running = |one: &Attempt<'_>| one.sighting >= Sighting::Started;
+        // A server repeats this outcome, even after the account has been topped up.
+        let is_invalid = matches!(latest.sighting, Sighting::Invalid(_));
+        match latest.rejection {
+            _ if self.in_doubt().any(is_running) => false,
+            _ if latest.failure().is_some() => true,
+            Some(Rejection::Sender(_)) => {
+                let is_worthwhile =
+                    is_invalid || !latest.is_mine() || self.attempts.len() < MAX_UNPAID;
+                is_worthwhile && self.link.keys.trouble().is_none()
+            }
+            Some(Rejection::Nonce(_)) => true,
+            // On a slow chain all of them may arrive and burn gas, so each gets more time.
+            _ => latest.age() >= INCLUSION_TIMEOUT * self.in_doubt().count() as u32,
+        }
+    }
+
+    /// Returns a block at which the contract accepts the settlement, or `None` if it refuses.
+    async fn simulate(&self, settlement: &Settlement) -> Result<Option<Block>, RpcError> {
+        let arguments = settlement.to_arguments();
+        match self.link.contract.simulate(&arguments, None).await {
+            Err(RpcError::Panic(_)) => Ok(None),
+            simulated => simulated.map(Some),
+        }
+    }
+
+    /// Signs, records and sends a transaction.
+    async fn submit(
         &mut self,
         settlement: &Settlement,
         known: &Submission,
-        arguments: String,
-        block: Hash,
+        block: Block,
+        tgas: u64,
     ) -> Result<Step, Failure> {
-        let link = self.link;
-        if link.nonce.load(Ordering::Relaxed) == 0 {
-            link.read_nonce().await?;
-        }
-        let _signing = link.signing.lock().await;
-        let transaction = Transaction {
-            signer: link.credentials.account.clone(),
-            nonce: link.nonce.fetch_add(1, Ordering::Relaxed).wrapping_add(1),
-            receiver: link.contract.account.clone(),
-            block,
-            call: FunctionCall {
-                method: "execute_intents".into(),
-                arguments: arguments.into_bytes(),
-                gas: link.council.market.gas_tgas * TGAS,
-                deposit: 0,
-            },
+        let (link, simulated) = (self.link, Instant::now());
+        // The settlement may expire while it waits, or an earlier transaction may execute it.
+        let Ok(turn) = timeout(INCLUSION_TIMEOUT, link.keys.take(self.rank)).await else {
+            return Ok(Step::Continue);
         };
-        let transaction = transaction.sign(&link.credentials.wallet);
-        (self.mine, self.is_unsent) = (Some(transaction.hash()), true);
+        if simulated.elapsed() > MAX_SIMULATION_AGE && self.simulate(settlement).await?.is_none() {
+            return Ok(Step::Continue);
+        }
+        let call = FunctionCall {
+            method: EXECUTE.into(),
+            arguments: settlement.to_arguments().into_bytes(),
+            gas: tgas * TGAS,
+            deposit: 0,
+        };
+        let (signed, nonce) = turn.sign(&link.contract, block.hash, call).await?;
+        let spent = link.budget.spend(self.rank.class, tgas, Instant::now());
+        meter::gas(tgas, spent.is_ok());
+        if let Err(why) = spent {
+            drop(turn);
+            return self.fail(settlement, known, Some(why)).await;
+        }
         let command = ChainCommand::Record {
             settlement: settlement.id,
             replaces: known.latest_hash(),
-            sender: link.credentials.account.clone(),
-            transaction,
+            sender: turn.key.credentials.account.clone(),
+            transaction: signed.clone(),
         };
         link.council.persist(Command::Chain(command)).await?;
-        Ok(Step::Recorded)
+        (self.used_since, self.gone_since) = (None, None);
+        let recorded = link.council.submission(settlement.id).await?;
+        let sent = recorded.and_then(|(_, now)| now.sent.into_iter().nth(self.attempts.len()));
+        // Another relayer may have been quicker.
+        let Some(sent) = sent.filter(|sent| sent.hash == signed.hash()) else {
+            return Ok(Step::Wait);
+        };
+        self.attempts
+            .push(Attempt::send(link, sent, &signed, nonce, turn).await);
+        Ok(Step::Continue)
     }
 
-    /// Concludes a settlement whose transaction has `failed`, or whose simulation has.
+    /// Concludes that the settlement has failed, unless it can still execute. Without `why`, the
+    /// reason is that the contract refuses it.
     async fn fail(
         &mut self,
         settlement: &Settlement,
         known: &Submission,
-        failed: Option<Fate>,
+        why: Option<String>,
     ) -> Result<Step, Failure> {
         let contract = &self.link.contract;
-        let height = failed.as_ref().map_or(0, |fate| fate.height);
+        let failed = self.attempts.iter().rev().find_map(Attempt::failure);
+        if let Some((hash, _)) = failed
+            && self.failed_in.is_none_or(|block| block.hash != hash)
+        {
+            self.failed_in = Some(contract.block_by(hash).await?);
+        }
+        let height = self.failed_in.map_or(0, |block| block.height);
         let block = contract.final_block(height.max(known.height)).await?;
         // The first simulation may have run on a server that lags behind a deposit.
-        let why = match failed.and_then(|fate| fate.failure) {
+        let mut why = match why.or_else(|| failed.map(|(_, why)| why.to_string())) {
             Some(why) => why,
             None => match (contract.simulate(&settlement.to_arguments(), Some(block))).await {
-                Ok(_) => return Ok(Step::Wait),
+                Ok(_) => return Ok(Step::Park),
                 Err(RpcError::Panic(why)) if !why.contains("is paused") => why,
                 // A paused contract checks nothing, so the deadline has to be checked here.
-                Err(RpcError::Panic(why)) if has_expired(settlement) => why,
+                Err(RpcError::Panic(why)) if block.is_past(deadline_ms(settlement)) => why,
                 Err(why) => return Err(why.into()),
             },
         };
         let needs = Needs::of(&settlement.members);
         let reading = self.link.read_at(needs, block).await?;
-        if (known.sent.iter()).any(|sent| !self.fates.contains_key(&sent.hash)) {
-            let mut members = settlement.members.iter();
-            let are_used = members.all(|member| reading.has_used(member.payload()));
-            let period = if are_used {
-                UNKNOWN_PERIOD_IF_USED
-            } else {
-                UNKNOWN_PERIOD
-            };
-            if self
-                .refused_since
-                .get_or_insert_with(Instant::now)
-                .elapsed()
-                < period
-            {
-                return Ok(Step::Wait);
+        if self.in_doubt().next().is_some() {
+            if (settlement.members.iter()).all(|one| reading.has_used(one.payload())) {
+                let since = self.used_since.get_or_insert_with(Instant::now);
+                if since.elapsed() < UNKNOWN_PERIOD_IF_USED {
+                    return Ok(Step::Park);
+                }
+                why = Progress::OUTCOME_UNKNOWN.into();
+            } else if self.may_execute(settlement, &reading, block).await? {
+                return Ok(Step::Park);
             }
         }
         Ok(Step::Conclude(Conclusion::Failed {
@@ -250,11 +338,36 @@ impl Task<'_> {
             reading,
         }))
     }
+
+    /// Returns whether a recorded transaction may execute the settlement after the final `block`.
+    /// The contract's refusal does not rule that out, because funds and keys can return.
+    async fn may_execute(
+        &mut self,
+        settlement: &Settlement,
+        reading: &Reading,
+        block: Block,
+    ) -> Result<bool, RpcError> {
+        if block.is_past(deadline_ms(settlement))
+            || (settlement.members.iter()).any(|one| reading.has_used(one.payload()))
+        {
+            return Ok(false);
+        }
+        for attempt in &self.attempts {
+            if attempt.failure().is_none() && !attempt.is_gone(block).await? {
+                self.gone_since = None;
+                return Ok(true);
+            }
+        }
+        Ok(self.gone_since.get_or_insert_with(Instant::now).elapsed() < UNKNOWN_PERIOD)
+    }
 }
 
-fn has_expired(settlement: &Settlement) -> bool {
-    let mut deadlines = settlement.members.iter().map(|one| one.payload().deadline);
-    deadlines.any(|deadline| deadline.to_millis() < market::now_ms())
+fn deadline_ms(settlement: &Settlement) -> u64 {
+    let deadlines = settlement
+        .members
+        .iter()
+        .map(|one| one.payload().deadline.to_millis());
+    deadlines.fold(u64::MAX, u64::min)
 }
 
 fn describe(link: &Link, network: &str, settlement: &Settlement, end: &Conclusion) -> String {

@@ -4,7 +4,7 @@ use {
     crate::{
         account::{self, Account, NEAR, USDC},
         http,
-        nodes::Nodes,
+        nodes::{Nodes, until},
     },
     data_encoding::BASE64,
     near_intents_core::{Hash, Salt},
@@ -14,6 +14,7 @@ use {
 };
 
 pub(crate) const SALT: Salt = Salt([0x25, 0x28, 0x12, 0xb3]);
+pub(crate) const ACCESS_KEYS: usize = 32;
 
 /// Signs one intent with the chain's first salt.
 pub(crate) fn sign(account: &Account, intent: Value) -> Value {
@@ -27,7 +28,7 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    /// Starts a chain on which `accounts` have funds and keys, and two relayers have access keys.
+    /// Starts a chain on which `accounts` have funds and keys, and relayers have access keys.
     pub(crate) fn start(accounts: &[Account]) -> Self {
         let directory = TempDir::new("chain");
         let mut arguments = vec!["chain".to_owned(), format!("--salt={SALT}")];
@@ -36,7 +37,7 @@ impl Chain {
             arguments.push(format!("--fund={id}"));
             arguments.push(format!("--key={id}={}", wallet.public_key()));
         }
-        arguments.extend([0, 1].map(|number| credentials(&directory, number)));
+        arguments.extend((0..ACCESS_KEYS).map(|number| credentials(&directory, number)));
         let mut nodes = Nodes::new();
         nodes.start("chain", &arguments);
         Self {
@@ -61,6 +62,36 @@ impl Chain {
 
     pub(crate) fn set_conditions(&self, conditions: &Value) {
         self.call("sim_conditions", conditions);
+    }
+
+    /// Calls a method that takes the account and the public key of an access key.
+    fn change_payer(&self, key: usize, method: &str, field: &str, value: Value) {
+        let file = self.directory.file(format!("relayer-{key}.json"));
+        let mut params: Value = std::fs::read_to_string(file).unwrap().parse().unwrap();
+        params[field] = value;
+        self.call(method, &params);
+    }
+
+    pub(crate) fn set_gas_money(&self, key: usize, millinear: u128) {
+        self.change_payer(key, "sim_set_gas_money", "amount", yocto(millinear));
+    }
+
+    /// Limits a key to one method of one contract, and to an allowance.
+    pub(crate) fn limit_key(&self, key: usize, contract: &str, method: &str, millinear: u128) {
+        let permission = json!({ "FunctionCall": {
+            "allowance": yocto(millinear), "receiver_id": contract, "method_names": [method],
+        } });
+        self.change_payer(key, "sim_set_permission", "permission", permission);
+    }
+
+    /// Returns one of the totals of `sim_counts`.
+    pub(crate) fn count(&self, what: &str) -> u64 {
+        self.call("sim_counts", &json!({}))[what].as_u64().unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_for_count(&self, what: &str, least: u64) {
+        until(what, || (self.count(what) >= least).then_some(()));
     }
 
     pub(crate) fn set_balance(&self, account: &Account, token: &str, amount: i128) {
@@ -100,4 +131,8 @@ impl Chain {
 fn credentials(directory: &TempDir, relayer: usize) -> String {
     let file = directory.file(format!("relayer-{relayer}.json"));
     format!("--credentials={}", file.display())
+}
+
+fn yocto(millinear: u128) -> Value {
+    (millinear * 10_u128.pow(21)).to_string().into()
 }

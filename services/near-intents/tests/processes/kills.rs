@@ -3,7 +3,7 @@
 use {
     crate::{
         account::{self, Account, FUNDS, NEAR, USDC, halves, transfer},
-        chain::{Chain, SALT, sign},
+        chain::{ACCESS_KEYS, Chain, SALT, sign},
         client::{Client, Status},
         market::Market,
         nodes::until,
@@ -51,7 +51,9 @@ fn statuses_agree_with_an_unreliable_chain_while_relayers_and_leaders_are_killed
     let rpc = |name| format!("{}/{name}", proxy.address);
     market.start_auctioneers(&proxy.address);
     for (number, name) in ["east", "west"].into_iter().enumerate() {
-        market.start(name, "relayer", &rpc(name), &[chain.credentials(number)]);
+        let keys = (number..ACCESS_KEYS).step_by(2);
+        let keys: Vec<_> = keys.map(|key| chain.credentials(key)).collect();
+        market.start(name, "relayer", &rpc(name), &keys);
     }
     let book = Book {
         client: market.start_gateway(&proxy.address, 100_000),
@@ -148,7 +150,8 @@ fn kill_at_every_step(market: &mut Market, proxy: &Proxy, book: &Book<'_>, deals
         drop(trap);
         if TAKEOVERS.contains(&step) {
             let mut lookup = proxy.trap(Step::Before("tx"));
-            assert_ne!(lookup.wait(), relayer);
+            // The last calls of the killed relayer may still arrive.
+            while lookup.wait() == relayer {}
             lookup.release();
         }
         market.nodes.restart(&relayer);

@@ -9,10 +9,21 @@ fn misconfigured_nodes_exit_with_the_cause() {
     let other_chain = "serves the chain `simulated`, but `chain_id` is `mainnet`";
     let no_contract = "`contract` is not a verifier: the chain has no account `intent.near`";
     let (real, typo) = (("simulated", "mainnet"), ("intents.near", "intent.near"));
+    chain.set_gas_money(1, 5);
+    chain.limit_key(2, "intents.near", "execute_intents", 7);
+    chain.limit_key(3, "intents.near", "ft_withdraw", 5000);
+    chain.limit_key(4, "wrap.near", "execute_intents", 5000);
+    let with_key = |key, cause| ("relayer", vec![chain.credentials(key)], ("", ""), cause);
+    let foreign = vec![chain.credentials(0), "--account=a.near".to_owned()];
     for (role, options, (from, to), cause) in [
         ("relayer", key.clone(), real, other_chain),
         ("relayer", key, typo, no_contract),
         ("relayer", Vec::new(), real, "needs --credentials"),
+        ("relayer", foreign, ("", ""), "is not an access key of"),
+        with_key(1, "balance is 0.005 NEAR"),
+        with_key(2, "the allowance of ed25519:"),
+        with_key(3, "no permission"),
+        with_key(4, "no permission"),
         ("auctioneer", Vec::new(), real, "needs --group-secret"),
         ("solver", north, real, "only on a simulated chain"),
         ("user", Vec::new(), real, "only on a simulated chain"),

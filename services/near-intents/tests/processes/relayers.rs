@@ -69,7 +69,7 @@ fn a_relayer_that_cannot_send_hands_over_and_then_leaves_the_log_alone() {
     market
         .nodes
         .wait_for_line("relayer", "cannot read the chain");
-    // Relayers poll every 2 s, so two that contradict each other would never stay quiet for longer.
+    // Two relayers that contradict each other would do so every 2 s.
     let commands = || client.get("/state")["group"]["commands"].take();
     until("the log to stay idle", || {
         let before = commands();

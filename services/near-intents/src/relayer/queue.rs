@@ -1,0 +1,145 @@
+//! [`Queue`]: the order in which the active relayer serves settlements.
+//!
+//! Any order is valid, because the auction lets nobody spend what an open settlement brings.
+
+use {
+    crate::{Failure, council::Council, market},
+    near_intents_core::{
+        AccountId, Hash, Verified,
+        gas::{self, TGAS},
+    },
+    std::collections::{BTreeMap, HashMap},
+};
+
+/// A trade with more gas gets no priority, or a tiny trade would buy it for any call. This suffices
+/// for a swap and a withdrawal through a bridge.
+const MAX_TRADE_GAS: u64 = 175 * TGAS;
+
+/// The kinds of settlement, from the most urgent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Class {
+    Trade,
+    /// Any other settlement that moves tokens.
+    Payment,
+    /// It moves no tokens, so anybody can ask for it without funds. Cancellations are like this.
+    Free,
+}
+
+impl Class {
+    fn of(members: &[Verified]) -> Self {
+        if members.iter().any(market::sells) && gas::estimate(members) <= MAX_TRADE_GAS {
+            Self::Trade
+        } else if members.iter().all(|one| one.tokens().is_empty()) {
+            Self::Free
+        } else {
+            Self::Payment
+        }
+    }
+}
+
+/// A settlement's place in the order. The lowest is served first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    pub(super) class: Class,
+    /// How many open settlements its account already had, so that a flood delays only its sender.
+    backlog: usize,
+    index: u64,
+}
+
+/// The auction's limit on settlements bounds its size.
+#[derive(Default)]
+pub(super) struct Queue {
+    /// The index of the first settlement that has not been seen.
+    next: u64,
+    waiting: BTreeMap<Rank, Hash>,
+    /// The account of each settlement that waits or is in progress, and their number per account.
+    open: HashMap<Hash, AccountId>,
+    backlogs: HashMap<AccountId, usize>,
+}
+
+impl Queue {
+    /// Adds the new settlements, given the id of the oldest one that is not final.
+    pub(super) async fn fill(&mut self, council: &Council, oldest: Hash) -> Result<(), Failure> {
+        if !self.open.contains_key(&oldest)
+            && let Some(oldest) = council.settlement(oldest).await?
+        {
+            self.next = oldest.index;
+        }
+        loop {
+            let page = council.settlements(self.next).await?;
+            let Some(last) = page.last() else {
+                return Ok(());
+            };
+            self.next = last.index + 1;
+            for one in page.iter().filter(|one| !one.progress.is_final()) {
+                let account = &one.members[0].payload().signer_id;
+                self.push(one.id, one.index, account, Class::of(&one.members));
+            }
+        }
+    }
+
+    fn push(&mut self, id: Hash, index: u64, account: &AccountId, class: Class) {
+        if self.open.insert(id, account.clone()).is_none() {
+            let count = self.backlogs.entry(account.clone()).or_default();
+            let backlog = *count;
+            *count += 1;
+            self.waiting.insert(
+                Rank {
+                    class,
+                    backlog,
+                    index,
+                },
+                id,
+            );
+        }
+    }
+
+    /// Returns the settlement to start while `free` of the relayer's `slots` are unused.
+    pub(super) fn pop(&mut self, free: usize, slots: usize) -> Option<(Rank, Hash)> {
+        let first = self.waiting.first_entry()?;
+        let reserved = match first.key().class {
+            Class::Trade => 0,
+            Class::Payment => slots / 4,
+            Class::Free => slots / 2,
+        };
+        (free > reserved).then(|| first.remove_entry())
+    }
+
+    pub(super) fn finish(&mut self, id: &Hash) {
+        if let Some(account) = self.open.remove(id)
+            && let Some(count @ 2..) = self.backlogs.remove(&account)
+        {
+            self.backlogs.insert(account, count - 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Class::*, *};
+
+    #[test]
+    fn trades_go_first_and_no_flood_takes_every_slot_or_delays_other_accounts() {
+        let mut queue = Queue::default();
+        let classes = [Free, Payment, Payment, Payment, Trade];
+        for ((class, account), index) in classes
+            .into_iter()
+            .zip(["aa", "bb", "bb", "cc", "bb"])
+            .zip(0..)
+        {
+            queue.push(
+                Hash([index; 32]),
+                index.into(),
+                &account.parse().unwrap(),
+                class,
+            );
+        }
+        for (free, index) in [(1, 4), (3, 1), (3, 3), (3, 2), (5, 0)] {
+            assert_eq!(queue.pop(free - 1, 8), None);
+            let (rank, id) = queue.pop(free, 8).unwrap();
+            assert_eq!(rank.index, index);
+            queue.finish(&id);
+        }
+        assert!(queue.open.is_empty() && queue.backlogs.is_empty());
+    }
+}
