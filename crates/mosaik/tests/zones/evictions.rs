@@ -131,7 +131,7 @@ async fn a_member_that_has_missed_an_eviction_gets_no_answers_from_the_next_zone
 
 // Guarantees: A1, A4
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_drops_evicted_and_outdated_peers_before_an_up_to_date_sender_reaches_it() {
+async fn timed_a_member_drops_evicted_and_outdated_peers_before_a_sender_reaches_it() {
     let world = World::new().await;
     let zone = world.zone("vault");
     let corridor = Corridor::new("orders", [zone.clone()]);
