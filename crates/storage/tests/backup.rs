@@ -357,3 +357,25 @@ fn store_opens_while_others_poll_it_read_only() {
     assert!(in_use(&second), "{second}");
     drop(store);
 }
+
+#[test]
+fn readers_that_always_overlap_do_not_starve_a_writer() {
+    let directory = TempDir::new("overlapping");
+    drop(DiskStore::open(directory.path()).expect("creates"));
+    let left_by_a_killed_writer = directory.file("LOCK.waiting");
+    fs::write(&left_by_a_killed_writer, "").expect("written");
+    let mut reader = DiskStore::open_read_only(directory.path()).expect("opens read-only");
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| DiskStore::open(directory.path()).map(drop));
+        while !writer.is_finished() {
+            match DiskStore::open_read_only(directory.path()) {
+                Ok(next) => reader = next,
+                Err(OpenError::Locked { .. }) => break,
+                Err(error) => panic!("{error}"),
+            }
+        }
+        drop(reader);
+        writer.join().unwrap().expect("the writer opens the store");
+    });
+    assert!(!left_by_a_killed_writer.exists());
+}

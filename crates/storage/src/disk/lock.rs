@@ -23,6 +23,9 @@ use {
 /// corruption.
 const UNFINISHED: &str = "groups.redb.new";
 pub(super) const LOCK: &str = "LOCK";
+/// Locked by a writer while it waits for readers. File locks are not fair, so readers that overlap
+/// would otherwise keep the writer out for ever.
+const WAITING: &str = "LOCK.waiting";
 /// How long opening a store waits for read-only users to release the lock, so that a monitoring
 /// tool does not make a service fail to start.
 const READER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -128,6 +131,7 @@ impl DirectoryLock {
             .open(&path);
         let file = file.map_err(|error| failed(&path, "open", &error))?;
         let deadline = Instant::now() + READER_TIMEOUT;
+        let mut waiting = None;
         let locked = loop {
             let locked = file.try_lock();
             let is_held = matches!(locked, Err(TryLockError::WouldBlock));
@@ -138,6 +142,7 @@ impl DirectoryLock {
             }
             let unlocked = file.unlock();
             unlocked.map_err(|error| failed(&path, "unlock", &error))?;
+            waiting = waiting.or_else(|| WaitingWriter::announce(directory));
             thread::sleep(Duration::from_millis(5));
         };
         Self::held(file, locked, directory)
@@ -148,7 +153,11 @@ impl DirectoryLock {
         let path = directory.join(LOCK);
         match File::open(&path) {
             Ok(file) => {
-                let locked = file.try_lock_shared();
+                let locked = if WaitingWriter::exists(directory) {
+                    Err(TryLockError::WouldBlock)
+                } else {
+                    file.try_lock_shared()
+                };
                 Self::held(file, locked, directory)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self {
@@ -189,6 +198,35 @@ impl DirectoryLock {
                 Err(failed(&directory.join(LOCK), "lock", &error).into())
             }
         }
+    }
+}
+
+/// Keeps new readers out of a directory until it is dropped.
+struct WaitingWriter {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl WaitingWriter {
+    /// Returns `None` on failure, such as a full disk. The writer then waits without priority.
+    fn announce(directory: &Path) -> Option<Self> {
+        let path = directory.join(WAITING);
+        let mut options = super::private::options();
+        let file = options.create(true).truncate(false).open(&path).ok()?;
+        file.try_lock().ok()?;
+        Some(Self { path, _lock: file })
+    }
+
+    fn exists(directory: &Path) -> bool {
+        File::open(directory.join(WAITING))
+            .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+}
+
+impl Drop for WaitingWriter {
+    fn drop(&mut self) {
+        // A file that stays behind has no effect, because it is not locked.
+        let _ = fs::remove_file(&self.path);
     }
 }
 
