@@ -191,7 +191,9 @@ fn open_json(market: &Market, open: &Open) -> Value {
             json!({ "kind": "wants", "who": who, "gives": gives, "gets": gets, "memo": memo(intent) })
         }
     };
-    let quotes = open.quotes.iter().take(MAX_QUOTES);
+    // Solvers are clients of the gateway too, and could outbid any amount that it shows.
+    let is_public = market.auctioneer_key.is_none();
+    let quotes = open.quotes.iter().filter(|_| is_public).take(MAX_QUOTES);
     let quotes = quotes.map(|quote| {
         let user = match &open.subject {
             Subject::Intent(intent) => Some(intent.payload()),

@@ -107,6 +107,42 @@ async fn the_auctioneer_key_keeps_strangers_from_orders_and_bids_and_changes_no_
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_auctioneer_key_hides_open_quotes_on_the_status_page() {
+    let accounts = ["alice", "maker"].map(Account::named);
+    let ([alice, maker], chain) = (&accounts, Chain::start(&accounts));
+    let mut market = Market::configured("hidden", "main", "simulated");
+    market.protect();
+    let client = market.open(&chain, &chain.address, 0);
+    let [wanted, offered] = halves(1000);
+    let (_user, waiting) = publish_waiting(&market, &client, &sign(alice, wanted)).await;
+    let quote = json!([{ "quote_id": waiting, "signed_data": sign(maker, offered) }]);
+    let request = client::request("quote_response", &quote).to_string();
+    let mut socket = client.connect().await;
+    socket.send(Message::text(request)).await.unwrap();
+    let open = until("the quote", || {
+        Some(client.get("/state")["open"][0].take()).filter(|open| open["quoted"] == 1)
+    });
+    assert_eq!(open["quotes"], json!([]));
+}
+
+/// Publishes an intent that is never matched. Returns the node that sent it, and its hash.
+async fn publish_waiting(market: &Market, client: &Client, signed: &Value) -> (Network, Value) {
+    let user = join(market).await;
+    let orders = user.streams().producer().with_stream_id(ORDERS);
+    let mut orders = orders.build().unwrap();
+    let terms = Terms {
+        not_before_ms: u64::MAX,
+        ..Terms::default()
+    };
+    let (hash, signed) = (account::parse(signed).hash(), signed.to_string());
+    orders.send(Order { signed, terms }).await.unwrap();
+    until("the waiting intent", || {
+        (client.status(hash) == Status::Pending).then_some(())
+    });
+    (user, json!(hash))
+}
+
 /// Publishes a message as the second client, and returns the response.
 fn publish_greedily(client: &Client, signed: &Value) -> Value {
     let body = client::request("publish_intent", &json!([{ "signed_data": signed }]));
@@ -267,25 +303,10 @@ async fn newer_forms_and_routed_quotes_settle_once_no_older_member_is_left() {
 
     // The router has no funds. It gets a quote for another intent, which never takes it.
     let router = Account::implicit(9);
-    let stranger = join(&market).await;
-    let mut orders = stranger
-        .streams()
-        .producer()
-        .with_stream_id(ORDERS)
-        .build()
-        .unwrap();
     let [wanted, offered] = halves(1000);
-    let (waiting, leg) = (sign(alice, wanted), sign(maker, offered));
-    let terms = Terms {
-        not_before_ms: u64::MAX,
-        ..Terms::default()
-    };
-    let signed = waiting.to_string();
-    orders.send(Order { signed, terms }).await.unwrap();
+    let (_user, waiting) = publish_waiting(&market, &client, &sign(alice, wanted)).await;
+    let leg = sign(maker, offered);
     let hash = |signed| account::parse(signed).hash();
-    until("the waiting intent", || {
-        (client.status(hash(&waiting)) == Status::Pending).then_some(())
-    });
     let intent = client
         .publish(&sign(alice, diff([(USDC, -1000), (NEAR, 990)])))
         .unwrap();
@@ -298,7 +319,7 @@ async fn newer_forms_and_routed_quotes_settle_once_no_older_member_is_left() {
         ("subscribe", json!(["quote_status"])),
         (
             "quote_response",
-            json!([{ "quote_id": hash(&waiting), "signed_data": leg }]),
+            json!([{ "quote_id": waiting, "signed_data": leg }]),
         ),
         (
             "quote_response",

@@ -37,7 +37,7 @@ function showOpen(open, now) {
   const quotes = open.quotes.map((quote, place) =>
     element("li", place === 0 ? "good" : "", `${quote.gives.join(" + ")} from `, who(quote.who)));
   const more = open.quoted - open.quotes.length;
-  if (more > 0) quotes.push(element("li", "", `and ${more} more`));
+  if (more > 0) quotes.push(element("li", "", quotes.length ? `and ${more} more` : `${more} quoted, amounts hidden`));
   return element("li", "",
     row(trade(open.gives, open.gets), element("span", "wait", `${left.toFixed(0)} s`)),
     open.who ? soft("signed by ", who(open.who)) : soft("asked, not signed yet"),
