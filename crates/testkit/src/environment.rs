@@ -20,6 +20,20 @@ pub fn seconds(count: impl Into<f64>) -> Duration {
     Duration::from_secs_f64(count.into() * factor.unwrap_or(1.0).max(0.1))
 }
 
+/// Returns the log filter that the environment variable `TEST_TRACE` asks for, if any.
+pub fn log_filter() -> Option<String> {
+    parse_log_filter(&env::var("TEST_TRACE").ok()?).map(str::to_owned)
+}
+
+/// `tracing` would take a word such as `on` for the name of a target, and log nothing.
+fn parse_log_filter(text: &str) -> Option<&str> {
+    match &*text.trim().to_lowercase() {
+        "" | "0" | "off" | "no" | "false" => None,
+        "1" | "on" | "yes" | "true" => Some("info,mosaik=debug"),
+        _ => Some(text.trim()),
+    }
+}
+
 /// Returns the number of runnable threads per processor, not counting the calling thread.
 /// Returns `None` if `/proc/loadavg` is unavailable.
 pub fn load() -> Option<f64> {
@@ -54,6 +68,13 @@ mod tests {
         crate::{Process, piped},
         std::process::Command,
     };
+
+    #[test]
+    fn logs_are_selected_by_a_switch_or_a_filter() {
+        assert_eq!(parse_log_filter(" On"), Some("info,mosaik=debug"));
+        assert_eq!(parse_log_filter("off"), None);
+        assert_eq!(parse_log_filter("iroh=trace"), Some("iroh=trace"));
+    }
 
     #[test]
     fn a_skip_is_visible_and_fails_where_skips_are_forbidden() {

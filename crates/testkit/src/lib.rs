@@ -21,7 +21,7 @@ pub use long_link::{Bandwidth, LinkSettings, LongLink};
 pub use {
     child::{ChildGuard, for_each_line, piped, test_command, without_proxies},
     directory::TempDir,
-    environment::{load, or_skip, seconds},
+    environment::{load, log_filter, or_skip, seconds},
     namespace::Namespace,
     process::Process,
 };

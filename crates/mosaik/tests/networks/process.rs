@@ -33,10 +33,7 @@ impl Process {
             .env(ORDER, serde_json::to_string(order).expect("plain data"))
             // A shared runtime directory would let the nodes discover each other through files.
             .env("MOSAIK_RUNTIME_DIR", directory.path())
-            .env(
-                "RUST_LOG",
-                std::env::var("TEST_TRACE").unwrap_or("info".into()),
-            )
+            .env("RUST_LOG", testkit::log_filter().unwrap_or("info".into()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log);

@@ -55,9 +55,9 @@ pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     .await;
 }
 
-/// Returns a unique network id. Also enables logging if `TEST_TRACE` holds a `RUST_LOG` filter.
+/// Returns a unique network id. Also enables logging if `TEST_TRACE` asks for it.
 pub fn network_id() -> Digest {
-    if let Ok(filter) = std::env::var("TEST_TRACE") {
+    if let Some(filter) = testkit::log_filter() {
         // Another test may have installed the subscriber already.
         let _ = tracing_subscriber::fmt()
             .with_env_filter(filter)

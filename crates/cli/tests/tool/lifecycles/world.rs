@@ -110,7 +110,7 @@ impl World {
         } else {
             (Command::new(program), &self.place, "local")
         };
-        let filter = std::env::var("TEST_TRACE").unwrap_or_default();
+        let filter = testkit::log_filter().unwrap_or_default();
         piped(&mut command)
             .env("MOSAIK_RUNTIME_DIR", place.file("run"))
             .env("MOSAIK_PRESET", preset)
