@@ -1,0 +1,87 @@
+name: ci
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+env:
+  CARGO_INCREMENTAL: "0"
+  CARGO_PROFILE_DEV_DEBUG: "false"
+  MOSAIK_PRESET: local
+  # A newer clippy has new warnings, which would fail an unrelated change.
+  RUSTUP_TOOLCHAIN: "1.95.0"
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  linux:
+    name: ${{ matrix.steps }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        steps:
+          - fmt tidy manual
+          - clippy rustdoc outside
+          - test demo examples sdk
+          - simulator
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - name: Install the manual's tools
+        if: contains(matrix.steps, 'manual')
+        run: |
+          sudo apt-get update
+          cargo install --locked mdbook --version '^0.5'
+      - name: Prepare the tests with network namespaces
+        if: contains(matrix.steps, 'test')
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends iproute2 nftables tmux
+          sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
+      - run: .ci/run ${{ matrix.steps }}
+
+  # The third-party data is not in the repository. Without the variable, as in a fork, this job
+  # shows as skipped.
+  vectors:
+    if: vars.MOSAIK_VECTORS_URL != ''
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      ARCHIVE: ${{ vars.MOSAIK_VECTORS_URL }}
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - run: |
+          export MOSAIK_VECTORS="$RUNNER_TEMP/vectors"
+          mkdir "$MOSAIK_VECTORS"
+          curl --fail --location "$ARCHIVE" | tar --extract --gzip --directory "$MOSAIK_VECTORS"
+          .ci/run vectors
+
+  other-systems:
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-15, windows-2025]
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo run --locked -- demo --seconds 5
+      - run: cargo xtask test
