@@ -35,12 +35,13 @@ use {
     },
     tracing_subscriber::{
         EnvFilter,
-        filter::{LevelFilter, filter_fn},
+        filter::{LevelFilter, dynamic_filter_fn, filter_fn},
         prelude::*,
     },
 };
 
 static QUIET: AtomicBool = AtomicBool::new(false);
+static LOGS_WARNINGS: AtomicBool = AtomicBool::new(true);
 /// Whether a full-screen view occupies the terminal that standard error goes to.
 static DRAWS: AtomicBool = AtomicBool::new(false);
 /// Whether a second signal ends the process.
@@ -85,13 +86,22 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     let not_from_closing = filter_fn(|event| {
         event.target() != "iroh::socket::transports::relay" || *event.level() != LevelFilter::ERROR
     });
+    let not_muted = dynamic_filter_fn(|event, _| {
+        *event.level() != LevelFilter::WARN || LOGS_WARNINGS.load(Ordering::Relaxed)
+    });
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::builder().parse_lossy(filter))
         .with_writer(|| Stderr)
         .with_ansi(is_terminal)
         .finish()
         .with(not_from_closing)
+        .with(not_muted)
         .init();
+}
+
+/// Stops logging warnings. Errors are still logged.
+pub(crate) fn mute_warnings() {
+    LOGS_WARNINGS.store(false, Ordering::Relaxed);
 }
 
 /// Prints a status message to standard error, unless `--quiet` was given.

@@ -23,7 +23,7 @@ use {
         failure::Failure,
         inspection::Watcher,
         io::{output, units},
-        session::{interrupted, say},
+        session::{interrupted, mute_warnings, say},
     },
     board::Board,
     clap::Args,
@@ -96,6 +96,10 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
         show(&nodes, &mut board, &args).await
     };
     let outcome = report.and_then(|report| conclude(&board, &report));
+    if outcome.is_ok() {
+        // The nodes would warn that their state ends, and that the killed consumer missed items.
+        mute_warnings();
+    }
     // Ignore a timeout: closing waits for acknowledgements that the killed node never sends.
     let _ = timeout(CLOSE_TIMEOUT, nodes.close()).await;
     outcome?;

@@ -18,6 +18,7 @@ fn demo_delivers_and_counts_everything_despite_a_killed_leader() {
     demo.succeed(seconds(60));
     let said = demo.said().join("\n");
     assert!(!said.contains("ERROR"), "{said}");
+    assert!(!said.contains("state ends with this node"), "{said}");
     let lines = demo.lines();
     let complete = lines
         .iter()
