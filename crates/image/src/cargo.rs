@@ -106,6 +106,8 @@ impl Script {
                 &var("CARGO_CFG_FEATURE"),
             ])
             .env(INNER, "1")
+            // Equal sources must give equal measurements, with or without their repository.
+            .env("MOSAIK_COMMIT", "")
             // Unset clippy's variables, because a build under clippy produces no executable.
             .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .env_remove("CLIPPY_ARGS");

@@ -79,6 +79,7 @@ pub(crate) struct Node {
     pub(crate) is_local: bool,
     pub(crate) process: Option<u32>,
     pub(crate) version: Option<String>,
+    pub(crate) commit: Option<String>,
     pub(crate) uptime_s: Option<u64>,
     pub(crate) tags: Vec<String>,
     pub(crate) addresses: Vec<String>,

@@ -201,6 +201,9 @@ impl Roster {
                 .map(LocalNode::process)
                 .or(report.map(|it| it.process)),
             version: current.map(|report| clean_name(&report.version)),
+            commit: current
+                .map(|report| clean_name(&report.commit))
+                .filter(|commit| !commit.is_empty()),
             uptime_s: current.map(|report| report.uptime_ms / 1_000),
             tags: all(|report| &report.tags),
             addresses: all(|report| &report.addresses),

@@ -34,6 +34,7 @@ export function crowd(size, problems) {
       is_local: true,
       process: 1000 + index,
       version: "0.5.0",
+      commit: null,
       uptime_s: 60,
       tags: [],
       addresses: [`127.0.0.1:${40000 + index}`],

@@ -168,7 +168,13 @@ fn nodes_elsewhere_answer_only_to_the_right_ticket() {
             && row(overview, "nodes", "name", &short(&closed))["state"] == "uninspected"
             && row(overview, "refusals", "node", "open")["subject"] == "function mosaik.inspect"
     });
-    assert_eq!(row(&overview, "nodes", "name", "open")["is_local"], false);
+    let node = row(&overview, "nodes", "name", "open");
+    assert_eq!(node["is_local"], false);
+    assert_eq!(node["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(
+        node["commit"].as_str().unwrap_or_default(),
+        open.inspect().commit
+    );
     wait_for(&stranger, |overview| {
         let note = &row(overview, "nodes", "name", &short(&open))["note"];
         note.as_str().is_some_and(|note| note.contains("tickets"))

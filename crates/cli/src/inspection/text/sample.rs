@@ -47,6 +47,7 @@ pub(crate) fn overview(count: usize) -> Overview {
         is_local: true,
         process: Some(4000 + at as u32),
         version: Some("0.1.0".into()),
+        commit: Some("0123abcd".into()),
         uptime_s: Some(300),
         tags: vec![HOSTILE.into()],
         addresses: vec!["127.0.0.1:4433".into()],

@@ -105,6 +105,7 @@ fn nodes(overview: &Overview) -> Table {
         .prose("NOTE", |n| n.note.as_deref().unwrap_or_default())
         .text("TAGS", |n| n.tags.join(", "))
         .text("VERSION", |n| n.version.as_deref().unwrap_or_default())
+        .text("COMMIT", |n| n.commit.as_deref().unwrap_or_default())
         .detail("ID", |n| &n.id)
         .detail("ADDRESSES", |n| n.addresses.join(", "))
         .build()

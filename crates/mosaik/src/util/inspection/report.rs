@@ -30,6 +30,8 @@ reports! {
         /// The node's version of mosaik. Empty if that version is too old to be inspected, in which
         /// case the report has only groups and their problems.
         pub version: String,
+        /// The abbreviated commit from which mosaik was built. Empty if unknown, and before 0.6.0.
+        pub commit: String,
         /// The id of the node's process.
         pub process: u32,
         /// The time since the node started.

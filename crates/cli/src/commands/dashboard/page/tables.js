@@ -215,7 +215,7 @@ function nodes(view) {
       ],
       ["Tags", (node, key) => list(view, key, node.tags, item)],
       ["Addresses", (node, key) => list(view, key, node.addresses, item)],
-      ["Version", (node) => node.version ?? NONE, "number"],
+      ["Version", (node) => [node.version ?? NONE, node.commit].join(" ").trim(), "number"],
       [
         "Process",
         (node) => [

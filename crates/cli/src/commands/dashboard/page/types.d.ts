@@ -33,6 +33,7 @@ export interface Peer {
   is_local: boolean;
   process: number | null;
   version: string | null;
+  commit: string | null;
   uptime_s: number | null;
   tags: string[];
   addresses: string[];
