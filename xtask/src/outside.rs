@@ -71,6 +71,9 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     }
     let source = outside.join("src/bin");
     fs::create_dir_all(&source).map_err(|error| failed(&source, &error))?;
+    for package in TOOL {
+        unpack(root, &outside, package)?;
+    }
     let manifest = manifest(root, &outside)?;
     let lock = fs::read_to_string(root.join("Cargo.lock")).map_err(|error| error.to_string())?;
     write(&outside.join("Cargo.lock"), &lock)?;
@@ -172,6 +175,7 @@ fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
     Ok(manifest + &patches)
 }
 
+/// Unpacks a package, and checks that it has the licence text and the README.
 fn unpack(root: &Path, outside: &Path, package: &str) -> Result<PathBuf, String> {
     let name = format!("{package}-{}", env!("CARGO_PKG_VERSION"));
     let archive = root.join(format!("target/package/{name}.crate"));
@@ -183,9 +187,14 @@ fn unpack(root: &Path, outside: &Path, package: &str) -> Result<PathBuf, String>
         .arg(outside)
         .status()
         .map_err(|error| format!("tar: {error}"))?;
-    if status.success() {
-        Ok(outside.join(name))
-    } else {
-        Err(format!("{} cannot be unpacked", archive.display()))
+    if !status.success() {
+        return Err(format!("{} cannot be unpacked", archive.display()));
     }
+    let directory = outside.join(name);
+    for file in ["LICENSE", "README.md"] {
+        if files::read(&directory.join(file))? != files::read(&root.join(file))? {
+            return Err(format!("{file} of {package} differs from the project's"));
+        }
+    }
+    Ok(directory)
 }
