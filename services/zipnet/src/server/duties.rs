@@ -77,17 +77,17 @@ impl Shared {
                 Err(_) => return,
             };
             let command = command.unwrap_or_else(|refusal| {
-self.meter.refused(&refusal);
-if refusal == Refusal::Fork {
-reported.fork.note(
+                self.meter.refused(&refusal);
+                if refusal == Refusal::Fork {
+                    reported.fork.note(
                         "refusing to sign a record that contradicts one that this server signed; \
                          restart this server only if the log was rolled back on purpose",
-);
-} else {
+                    );
+                } else {
                     tracing::warn!(%refusal, "refused to unblind a round; all clients must register again");
-}
-None
-});
+                }
+                None
+            });
             let Some(command) = command else {
                 // The timeout is the usual way to notice a deadline.
                 drop(timeout(pause, changed.changed()).await);
