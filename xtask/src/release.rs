@@ -23,9 +23,27 @@ const TARGETS: [&str; 3] = [
     "x86_64-pc-windows-msvc",
 ];
 
+/// The last release. Without it, cargo-semver-checks would download an unrelated crate.
+const BASELINE: &str = "e3556a92";
+/// Named, because `--workspace` leaves out the services, which are not published.
+const LIBRARIES: [&str; 11] = [
+    "mosaik",
+    "mosaik-attest",
+    "mosaik-image",
+    "mosaik-jwt",
+    "mosaik-primitives",
+    "mosaik-protocol",
+    "mosaik-relay",
+    "mosaik-storage",
+    "near-intents-core",
+    "zipnet",
+    "zipnet-core",
+];
+
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 4] = [
+const CHECKS: [(&str, Check); 5] = [
+    ("semver", semver),
     ("deny", deny),
     ("targets", targets),
     ("image", |root| image::run(root, 1)),
@@ -59,15 +77,33 @@ pub(crate) fn run(root: &Path, only: Option<&str>) -> Result<()> {
     }
 }
 
+/// Returns the Cargo subcommand `name`, which the crate `cargo-{name}` provides.
+fn plugin(root: &Path, name: &str) -> Result<Command> {
+    if cargo::run(root, &[name, "--version"]).is_err() {
+        return Err(Error::other(format!(
+            "cargo-{name} is missing; run `cargo install --locked cargo-{name}`"
+        )));
+    }
+    let mut command = cargo::fresh();
+    command.current_dir(root).arg(name);
+    Ok(command)
+}
+
+/// Checks that the libraries keep the public API of the last release.
+fn semver(root: &Path) -> Result<()> {
+    let mut command = plugin(root, "semver-checks")?;
+    command
+        // Judged by their numbers alone, versions before 1.0 could break anything.
+        .args(["--baseline-rev", BASELINE, "--release-type", "minor"])
+        .args(LIBRARIES.iter().flat_map(|name| ["--package", name]))
+        // Otherwise the dependencies are built again for each version of each library.
+        .env("CARGO_BUILD_BUILD_DIR", root.join("target/semver-build"));
+    call(&mut command)
+}
+
 /// Checks the dependencies for security advisories, and against the rules in `deny.toml`.
 fn deny(root: &Path) -> Result<()> {
-    if cargo::run(root, &["deny", "--version"]).is_err() {
-        return Err(Error::other(
-            "cargo-deny is missing; run `cargo install --locked cargo-deny`",
-        ));
-    }
-    let arguments = ["deny", "--workspace", "--locked", "check"];
-    call(cargo::fresh().current_dir(root).args(arguments))
+    call(plugin(root, "deny")?.args(["--workspace", "--locked", "check"]))
 }
 
 /// Type-checks the library and the tool for other systems, with the oldest supported Rust.
