@@ -3,6 +3,7 @@
 pub(super) mod authority;
 pub mod codec;
 pub mod entry;
+mod field;
 pub mod message;
 mod primitives;
 pub mod profile;
