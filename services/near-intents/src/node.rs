@@ -12,7 +12,11 @@ use {
         upgrade,
         waiters::Waiters,
     },
-    mosaik::{Group, GroupKey, Network, groups::ConsensusConfig, network::Preset},
+    mosaik::{
+        Group, GroupId, GroupKey, Network,
+        groups::ConsensusConfig,
+        network::{Preset, control},
+    },
     std::{
         net::SocketAddr,
         num::NonZero,
@@ -127,6 +131,12 @@ impl Node {
             waiters,
         };
         tokio::spawn(explain_waiting(council.group.clone()));
+        if let Some(directory) = &self.data_dir {
+            tokio::spawn(warn_of_other_markets(
+                directory.clone(),
+                *council.group.id(),
+            ));
+        }
         Ok((council, notices))
     }
 
@@ -164,5 +174,18 @@ async fn explain_waiting(group: Group<Machine>) {
              them to continue, with the same network, --config and --group-secret as this node",
             market::AUCTIONEERS
         );
+    }
+}
+
+/// A changed shared setting or secret starts an empty market beside the stored one.
+async fn warn_of_other_markets(directory: PathBuf, own: GroupId) {
+    let shown = directory.display();
+    match control::status(&directory).await {
+        Ok(node) if node.groups.iter().all(|group| group.id == own) => {}
+        Ok(_) => eprintln!(
+            "warning: {shown} holds a market with other shared settings or another group secret. \
+             This node does not serve its pending intents and statuses; restore the settings to do so"
+        ),
+        Err(why) => eprintln!("cannot check {shown} for other markets: {why}"),
     }
 }

@@ -52,3 +52,18 @@ fn markets_with_different_names_exchange_nothing() {
         assert_eq!(client.get("/state")["group"]["voters"], 3);
     }
 }
+
+#[test]
+fn a_node_warns_if_its_settings_leave_a_stored_market_unserved() {
+    let (unused_rpc, warning) = ("127.0.0.1:0", "holds a market with other shared settings");
+    let mut market = Market::configured("changed", "main", "simulated");
+    market.start_auctioneers(unused_rpc);
+    let leader = market.leader();
+    for name in market::AUCTIONEERS {
+        assert_eq!(market.nodes.said(name, warning), None);
+        market.nodes.kill(name);
+    }
+    market.replace_in_config("window_ms = 300", "window_ms = 400");
+    market.start_auctioneers(unused_rpc);
+    market.nodes.wait_for_line(leader, warning);
+}

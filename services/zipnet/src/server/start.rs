@@ -67,10 +67,18 @@ impl Untyped {
         self.prove(network, Role::Server, Some(&settings.key))?;
         let advert = Service::serve(network, self)?;
         let secret = Digest::from_bytes(settings.committee_secret);
+        let directory = settings.data_dir.join(hex::encode(&params.deployment[..8]));
+        if !directory.exists() && has_a_log(&settings.data_dir) {
+            tracing::warn!(
+                directory = %settings.data_dir.display(),
+                "starting an empty log beside one with other settings; unless this deployment is a \
+                 successor, restore the settings to serve the stored records"
+            );
+        }
         let mut private = network
             .derive(advert.id("committee"))
             .with_secret(secret)
-            .with_data_dir(settings.data_dir.join(hex::encode(&params.deployment[..8])));
+            .with_data_dir(directory);
         if !settings.addresses.is_empty() {
             private = private.with_addresses(settings.addresses);
         }
@@ -157,4 +165,13 @@ impl fmt::Debug for Server {
             .field("group", &self.shared.group)
             .finish_non_exhaustive()
     }
+}
+
+/// Returns whether a server's data directory has the folder of any deployment. If the directory
+/// cannot be read, opening the store reports why.
+fn has_a_log(data_dir: &std::path::Path) -> bool {
+    let mut entries = data_dir.read_dir().into_iter().flatten().flatten();
+    entries.any(|entry| {
+        hex::decode(entry.file_name().as_encoded_bytes()).is_ok_and(|id| id.len() == 8)
+    })
 }

@@ -182,6 +182,8 @@ fn an_operator_runs_a_gated_deployment_and_replaces_it() {
     let next = tool.start("server -c next.toml --key server-1.key");
     let _next = tool.start("aggregator -c next.toml --key aggregator.key");
     next.wait_said("the next server", |line| (line == "ready").then_some(()));
+    let warned = [&server, &next].map(|one| one.said().concat().contains("starting an empty log"));
+    assert_eq!(warned, [false, true]);
     tool.run("succeed next.toml");
     // Programs that have the old file keep working, even once the old server is gone.
     tool.run("submit --key a.key --ticket a.jwt after");
