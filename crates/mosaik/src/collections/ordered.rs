@@ -146,11 +146,16 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// The first call on a handle builds a sorted index, which stays in memory. Later calls update
     /// it with the writes made since the previous call. Leaves out [`Unreadable`] entries.
     ///
-    /// ```no_run
-    /// # fn example(prices: &mosaik::collections::Map<String, u64>) {
+    /// ```
+    #[doc = crate::util::example!()]
+    /// # let prices = mosaik::collections::Map::<String, u64>::writer(network, "prices");
+    /// # prices.when().online().await;
+    /// prices.extend([("apple".to_owned(), 45), ("pear".to_owned(), 60)]).await?;
     /// let first = prices.range("m".to_owned()..).next();
     /// let last = prices.range(..).next_back();
-    /// # }
+    /// assert_eq!(first, Some(("pear".to_owned(), 60)));
+    /// assert_eq!(last, first);
+    /// # Ok(()) }
     /// ```
     pub fn range(&self, keys: impl RangeBounds<K>) -> impl DoubleEndedIterator<Item = (K, V)> {
         self.try_range(keys)

@@ -16,9 +16,11 @@ use {
 
 /// Changes to a [`Map`](super::Map) that are applied atomically if all conditions hold.
 ///
-/// ```no_run
-/// # use mosaik::collections::{Error, Map, Transaction};
-/// # async fn example(accounts: &Map<String, u64>) -> Result<(), Error<Transaction<String, u64>>> {
+/// ```
+#[doc = crate::util::example!()]
+/// # let accounts = mosaik::collections::Map::<String, u64>::writer(network, "accounts");
+/// # accounts.when().online().await;
+/// # accounts.insert("alice".to_owned(), 25).await?;
 /// let (from, to) = ("alice".to_owned(), "bob".to_owned());
 /// loop {
 ///     let (has, gets) = (accounts.get(&from).unwrap_or(0), accounts.get(&to));
@@ -34,8 +36,8 @@ use {
 ///     }
 ///     // A concurrent write changed one of the balances, so retry.
 /// }
-/// # Ok(())
-/// # }
+/// assert_eq!(accounts.get("bob"), Some(10));
+/// # Ok(()) }
 /// ```
 ///
 /// On a `fenced` handle, such a loop must also end if `is_fenced_out()`.

@@ -274,23 +274,7 @@ impl ConfigBuilder {
     }
 }
 
-/// Why a configuration was rejected.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConfigBuilderError {
-    /// A required setting is missing.
-    #[error("`{0}` must be initialized")]
-    UninitializedField(&'static str),
-    /// A setting has an invalid value.
-    #[error("{0}")]
-    ValidationError(String),
-}
-
-impl From<String> for ConfigBuilderError {
-    fn from(problem: String) -> Self {
-        Self::ValidationError(problem)
-    }
-}
+crate::util::builder_error!(ConfigBuilderError);
 
 /// A [`Config`] or its builder.
 #[doc(hidden)]

@@ -25,23 +25,7 @@ pub struct ConfigBuilder {
     call_timeout: Option<Duration>,
 }
 
-/// Why a configuration was refused.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConfigBuilderError {
-    /// A required setting is missing.
-    #[error("`{0}` must be initialized")]
-    UninitializedField(&'static str),
-    /// A setting has an invalid value.
-    #[error("{0}")]
-    ValidationError(String),
-}
-
-impl From<String> for ConfigBuilderError {
-    fn from(text: String) -> Self {
-        Self::ValidationError(text)
-    }
-}
+crate::util::builder_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// The call timeout, including the time to find a handler. Default: 30 s.

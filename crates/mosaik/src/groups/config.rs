@@ -48,23 +48,7 @@ impl Config {
 #[must_use = "a builder does nothing until it is built"]
 pub struct ConfigBuilder(Config);
 
-/// Why a configuration was rejected.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConfigBuilderError {
-    /// A required setting is missing.
-    #[error("`{0}` must be initialized")]
-    UninitializedField(&'static str),
-    /// A setting has an invalid value.
-    #[error("{0}")]
-    ValidationError(String),
-}
-
-impl From<String> for ConfigBuilderError {
-    fn from(text: String) -> Self {
-        Self::ValidationError(text)
-    }
-}
+crate::util::builder_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// Sets [`Config::handshake_timeout`].

@@ -214,23 +214,7 @@ impl ConsensusConfig {
 #[must_use = "a builder does nothing until it is built"]
 pub struct ConsensusConfigBuilder(ConsensusConfig);
 
-/// Why a configuration was rejected.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConsensusConfigBuilderError {
-    /// A required setting is missing.
-    #[error("`{0}` must be initialized")]
-    UninitializedField(&'static str),
-    /// A setting has an invalid value.
-    #[error("{0}")]
-    ValidationError(String),
-}
-
-impl From<String> for ConsensusConfigBuilderError {
-    fn from(text: String) -> Self {
-        Self::ValidationError(text)
-    }
-}
+crate::util::builder_error!(ConsensusConfigBuilderError);
 
 macro_rules! setters {
     ($($setter:ident: $field:ident: $type:ty),* $(,)?) => { $(

@@ -193,6 +193,14 @@ impl<M: StateMachine> Group<M> {
     /// The command is submitted when this function returns, not when the future is polled: commands
     /// are submitted in the order of the calls, and dropping the future does not cancel them. The
     /// future resolves within `forward_timeout`, unless applying the command takes longer.
+    ///
+    /// ```
+    #[doc = crate::util::example!(group)]
+    /// let first = group.execute(2).await?;
+    /// let second = group.execute(3).await?;
+    /// assert!(first < second);
+    /// # Ok(()) }
+    /// ```
     pub fn execute(
         &self,
         command: M::Command,
@@ -260,6 +268,14 @@ impl<M: StateMachine> Group<M> {
     /// A weak query reads what this member has applied. A strong query reflects every command that
     /// was committed on any member when this function was called. It resolves within
     /// `query_timeout`, unless applying those commands takes longer.
+    ///
+    /// ```
+    #[doc = crate::util::example!(group)]
+    /// group.execute_many([2, 3]).await?;
+    /// let sum: u64 = group.query((), mosaik::Strong).await?.into();
+    /// assert_eq!(sum, 5);
+    /// # Ok(()) }
+    /// ```
     pub fn query(
         &self,
         query: M::Query,

@@ -109,6 +109,18 @@ impl<T: Datum> ConsumerDef<T> {
 impl Streams {
     /// Returns a producer of `D` with default settings, on the stream whose id is derived from `D`.
     /// If there already is one, that one is returned.
+    ///
+    /// ```
+    #[doc = crate::util::example!(two_nodes)]
+    /// use mosaik::futures::SinkExt;
+    ///
+    /// let mut producer = network.streams().produce::<u32>();
+    /// let mut consumer = other.streams().consume::<u32>();
+    /// // Waits until a consumer has subscribed.
+    /// producer.send(7).await?;
+    /// assert_eq!(consumer.recv().await, Some(7));
+    /// # Ok(()) }
+    /// ```
     pub fn produce<D: Datum>(&self) -> producer::Producer<D> {
         match self.producer::<D>().build() {
             Ok(producer) | Err(producer::BuilderError::AlreadyExists(producer)) => producer,

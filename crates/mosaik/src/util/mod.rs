@@ -1,6 +1,8 @@
 //! Parts that every layer may use: ids, retry delays, quotas, and helpers for metrics, logs and inspection.
 
 pub mod backoff;
+mod builder_error;
+mod example;
 mod file;
 mod ids;
 pub(crate) mod inspection;
@@ -14,6 +16,8 @@ pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 #[cfg(feature = "zones")]
 pub(crate) use timeouts::blocking;
 pub(crate) use {
+    builder_error::builder_error,
+    example::example,
     file::replace_file,
     late::{ByReason, metrics},
     log_once::LogOnce,

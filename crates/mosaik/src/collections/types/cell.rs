@@ -23,17 +23,17 @@ use {
 
 /// A replicated optional value.
 ///
-/// ```no_run
+/// ```
+#[doc = crate::util::example!()]
 /// use mosaik::collections::Cell;
 ///
-/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let limit = Cell::<u32>::writer(network, "api.limit");
 /// limit.when().online().await;
 /// limit.write(100).await?;
 /// // Raise the limit only if it is still 100.
 /// let is_raised = limit.compare_exchange(Some(100), Some(200)).await?.applied();
-/// # Ok(())
-/// # }
+/// assert!(is_raised);
+/// # Ok(()) }
 /// ```
 ///
 /// See [the module](crate::collections) for what all collections have in common.

@@ -24,16 +24,15 @@ use {
 /// of waiters and need for `min_voters`. The limit on waiters applies to all names together.
 /// Acquiring a free lock takes a single commit, and a free lock takes no space.
 ///
-/// ```no_run
+/// ```
+#[doc = crate::util::example!()]
 /// use mosaik::collections::Locks;
 ///
-/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let orders = Locks::new(network, "orders");
 /// let guard = orders.acquire("order 17").await?;
 /// println!("shipping with token {}", guard.token());
 /// guard.release().await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) }
 /// ```
 ///
 /// # Cancel safety

@@ -63,20 +63,19 @@ impl Conflicts {
 /// Reads are answered from this node's memory and never wait. Writes return when they are committed
 /// and can be seen on this node, see [`Version`] for how to wait for them on others.
 ///
-/// ```no_run
+/// ```
+#[doc = crate::util::example!(two_nodes)]
 /// use mosaik::collections::Map;
 ///
-/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let prices = Map::<String, u64>::writer(network, "shop.prices");
 /// prices.when().online().await;
-/// prices.insert("apple".to_owned(), 45).await?;
+/// let version = prices.insert("apple".to_owned(), 45).await?;
 ///
 /// // On any other node:
-/// let prices = Map::<String, u64>::reader(network, "shop.prices");
-/// prices.when().online().await;
+/// let prices = Map::<String, u64>::reader(other, "shop.prices");
+/// prices.when().reaches(version).await;
 /// assert_eq!(prices.get("apple"), Some(45));
-/// # Ok(())
-/// # }
+/// # Ok(()) }
 /// ```
 ///
 /// See [the module](crate::collections) for what all collections have in common.
@@ -318,17 +317,18 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     /// list element, the call fails with [`Error::UnknownFields`]. If `V` cannot decode the value
     /// at all, it fails with [`Error::Unreadable`] without calling `change`.
     ///
-    /// ```no_run
-    /// # use mosaik::collections::{Error, Map};
-    /// # async fn example(carts: Map<u64, Vec<String>>) -> Result<(), Error<u64>> {
+    /// ```
+    #[doc = crate::util::example!()]
+    /// # let carts = mosaik::collections::Map::<u64, Vec<String>>::writer(network, "carts");
+    /// # carts.when().online().await;
     /// let add = |cart: Option<Vec<String>>| {
     ///     let mut cart = cart.unwrap_or_default();
     ///     cart.push("apple".to_owned());
     ///     Some(cart)
     /// };
     /// let cart = carts.update(4711, add).await?;
-    /// # Ok(())
-    /// # }
+    /// assert_eq!(carts.get(&4711).unwrap(), ["apple"]);
+    /// # Ok(()) }
     /// ```
     pub async fn update<F>(&self, key: K, mut change: F) -> Result<Option<V>, Error<K>>
     where
@@ -478,13 +478,16 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
     /// overflow, see [`Version::applied`]. Concurrent additions never conflict. Use [`Map::update`]
     /// if you need the sum.
     ///
-    /// ```no_run
-    /// # use mosaik::collections::{Error, Map};
-    /// # async fn example(stock: Map<String, u32>) -> Result<(), Error<String>> {
+    /// ```
+    #[doc = crate::util::example!()]
+    /// # let stock = mosaik::collections::Map::<String, u32>::writer(network, "stock");
+    /// # stock.when().online().await;
+    /// stock.insert("chair".to_owned(), 1).await?;
     /// // If several buyers race for the last chair, only one succeeds.
     /// let is_mine = stock.add("chair".to_owned(), -1).await?.applied();
-    /// # Ok(())
-    /// # }
+    /// assert!(is_mine);
+    /// assert!(!stock.add("chair".to_owned(), -1).await?.applied());
+    /// # Ok(()) }
     /// ```
     pub fn add(
         &self,

@@ -41,11 +41,11 @@ use {
 /// [`insert_evicting_min`](Self::insert_evicting_min) or
 /// [`insert_evicting_max`](Self::insert_evicting_max).
 ///
-/// ```no_run
+/// ```
+#[doc = crate::util::example!()]
 /// use mosaik::collections::PriorityQueue;
 /// use std::time::Duration;
 ///
-/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let jobs = PriorityQueue::<u8, u64, String>::writer(network, "jobs");
 /// jobs.when().online().await;
 /// jobs.insert(1, 4711, "send the invoice".to_owned()).await?;
@@ -54,8 +54,7 @@ use {
 ///     println!("{}", job.value());
 ///     job.done().await?;
 /// }
-/// # Ok(())
-/// # }
+/// # Ok(()) }
 /// ```
 ///
 /// See [the module](crate::collections) for what all collections have in common.

@@ -20,16 +20,16 @@ use {
 
 /// A replicated set.
 ///
-/// ```no_run
+/// ```
+#[doc = crate::util::example!()]
 /// use mosaik::collections::Set;
 ///
-/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let taken = Set::<u32>::writer(network, "seats.taken");
 /// taken.when().online().await;
 /// // If several nodes race for a seat, only one succeeds.
 /// let is_mine = taken.insert(17).await?.applied();
-/// # Ok(())
-/// # }
+/// assert!(is_mine);
+/// # Ok(()) }
 /// ```
 ///
 /// See [the module](crate::collections) for what all collections have in common.

@@ -20,18 +20,17 @@ use {
 
 /// A replicated vector.
 ///
-/// ```no_run
+/// ```
+#[doc = crate::util::example!()]
 /// use mosaik::collections::Vec;
 ///
-/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let messages = Vec::<String>::writer(network, "chat.messages");
 /// messages.when().online().await;
 /// messages.push_back("hello".to_owned()).await?;
 /// for message in messages.iter() {
 ///     println!("{message}");
 /// }
-/// # Ok(())
-/// # }
+/// # Ok(()) }
 /// ```
 ///
 /// Indices are resolved at commit time, so concurrent writes can change which value they refer to.

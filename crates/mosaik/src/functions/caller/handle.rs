@@ -75,6 +75,16 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     ///
     /// Waits for a handler with spare capacity, and tries the next if one refuses. Dropping the
     /// future cancels the call.
+    ///
+    /// ```
+    #[doc = crate::util::example!(two_nodes)]
+    /// use mosaik::{FunctionCaller, FunctionHandler};
+    ///
+    /// mosaik::function!(Double = u32 -> u32, "double");
+    /// let handler = Double::handler(other, |number, _| async move { Ok(2 * number) })?;
+    /// assert_eq!(Double::caller(network).call(21).await?, 42);
+    /// # Ok(()) }
+    /// ```
     pub async fn call(&self, req: Req) -> Result<Res, CallError<E>> {
         self.request(req).send().await
     }

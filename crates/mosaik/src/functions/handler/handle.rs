@@ -54,6 +54,19 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
     ///
     /// # Cancel safety
     /// Dropping the future drops the handler, which cancels its running calls.
+    ///
+    /// ```
+    #[doc = crate::util::example!(two_nodes)]
+    /// use mosaik::{FunctionCaller, FunctionHandler};
+    ///
+    /// mosaik::function!(Double = u32 -> u32, "double");
+    /// let handler = Double::handler(other, |number, _| async move { Ok(2 * number) })?;
+    /// assert_eq!(Double::caller(network).call(21).await?, 42);
+    ///
+    /// let unfinished = handler.drain(std::time::Duration::from_secs(30)).await;
+    /// assert_eq!(unfinished, 0);
+    /// # Ok(()) }
+    /// ```
     pub async fn drain(self, timeout: Duration) -> usize {
         self.functions.withdraw(&self.serving);
         let shutdown = &self.serving.shutdown;

@@ -104,6 +104,21 @@ impl<D: Datum> Consumer<D> {
     ///
     /// [`Consumer::sources`] then tells how each producer ended. If a producer's connection breaks,
     /// the consumer waits some 10 seconds for it to come back. Dropping the future loses no item.
+    ///
+    /// ```
+    #[doc = crate::util::example!(two_nodes)]
+    /// use mosaik::futures::SinkExt;
+    ///
+    /// let mut producer = network.streams().produce::<u32>();
+    /// let mut consumer = other.streams().consume::<u32>();
+    /// producer.send(7).await?;
+    /// let finished = tokio::spawn(producer.finish());
+    ///
+    /// assert_eq!(consumer.recv_until_end().await, Some(7));
+    /// assert_eq!(consumer.recv_until_end().await, None);
+    /// finished.await??;
+    /// # Ok(()) }
+    /// ```
     pub async fn recv_until_end(&mut self) -> Option<D> {
         match self.try_recv() {
             Ok(item) => return Some(item),

@@ -246,6 +246,18 @@ impl<D: Datum> Producer<D> {
     }
 
     /// Sends an item if that is possible without waiting. Otherwise the error returns the item.
+    ///
+    /// ```
+    #[doc = crate::util::example!(two_nodes)]
+    /// let producer = network.streams().produce::<u32>();
+    /// assert!(producer.try_send(1).is_err()); // There is no consumer yet.
+    ///
+    /// let mut consumer = other.streams().consume::<u32>();
+    /// producer.when().online().await;
+    /// producer.try_send(2)?;
+    /// assert_eq!(consumer.recv().await, Some(2));
+    /// # Ok(()) }
+    /// ```
     pub fn try_send(&self, item: D) -> Result<(), Error<D>> {
         if self.closed {
             return Err(Error::Closed(Some(item)));
