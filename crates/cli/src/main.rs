@@ -10,11 +10,13 @@ mod collection;
 mod commands;
 mod demo;
 mod failure;
+mod files;
 mod inspection;
 mod io;
 #[cfg(all(test, feature = "attest", feature = "relay"))]
 mod manual_tests;
 mod names;
+mod process;
 mod session;
 mod terminal;
 
@@ -43,7 +45,7 @@ fn main() -> ExitCode {
     let outcome = runtime.block_on(async {
         session::watch_signals(|| {
             demo::restore_terminal();
-            commands::serve::kill_all();
+            process::job::kill_all();
         });
         commands::run(cli.command).await
     });

@@ -4,8 +4,8 @@ use {
     crate::{
         admission::AdmissionArgs,
         args::{NetworkArgs, Peer, TimeoutArgs},
-        commands::ticket,
         failure::Failure,
+        files,
         io::stderr::Stderr,
         names,
     },
@@ -199,7 +199,7 @@ impl NetworkArgs {
             builder = builder.with_relay_mode(RelayMode::custom(self.relays.iter().cloned()));
         }
         if let Some(file) = &self.relay_token {
-            builder = builder.with_relay_token(ticket::read(file)?.trim());
+            builder = builder.with_relay_token(files::read(file)?.trim());
         }
         Ok(Joining {
             builder,
@@ -216,7 +216,7 @@ impl NetworkArgs {
             (None, Some(file)) if !file.is_empty() => (RELAY_CA_ENV, file.into()),
             (None, _) => return Ok(None),
         };
-        let why = match ticket::read(&file) {
+        let why = match files::read(&file) {
             Ok(pem) if pem.contains("-----BEGIN CERTIFICATE-----") => return Ok(Some(pem)),
             Err(failure) if File::open(&file).is_err() => failure.to_string(),
             _ => format!(
@@ -353,5 +353,14 @@ pub(crate) async fn report_peers(network: &Network) {
             Err(RecvError::Lagged(missed)) => say!("missed {missed} peer events"),
             Err(RecvError::Closed) => return std::future::pending().await,
         }
+    }
+}
+
+pub(crate) async fn unless_interrupted<T>(
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        outcome = work => outcome,
+        () = interrupted() => Err(Failure::interrupted()),
     }
 }

@@ -3,8 +3,8 @@
 use {
     super::{HEADING, variable},
     crate::{
-        commands::ticket::{in_file, read},
         failure::Failure,
+        files::{in_file, read},
         session::meanwhile,
     },
     clap::{Args, ValueHint},

@@ -9,13 +9,15 @@ mod node;
 mod presented;
 mod required;
 mod rule;
+mod trust;
 
 pub(crate) use {
     identity::IdentityArgs,
     node::AdmissionArgs,
-    presented::refusal,
+    presented::{bare_token, refusal},
     required::{CollectionTickets, FunctionTickets, StreamTickets},
-    rule::Rule,
+    rule::{Rule, parse_claim},
+    trust::Trust,
 };
 
 /// The section of `--help` that lists these options.

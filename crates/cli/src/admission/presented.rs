@@ -2,8 +2,8 @@
 
 use {
     crate::{
-        commands::ticket::{POLL_INTERVAL, Watched, bare_token, in_file, read},
         failure::Failure,
+        files::{POLL_INTERVAL, Watched, in_file, read},
         session::{say, warn},
     },
     core::time::Duration,
@@ -163,4 +163,15 @@ pub(crate) const fn refusal(has_tickets: bool) -> &'static str {
     } else {
         "requires a ticket; present one with --ticket and --identity-file"
     }
+}
+
+/// Returns a token without what copying it may have added.
+pub(crate) fn bare_token(token: &str) -> String {
+    // Remove all whitespace, because mail programs and terminals wrap long tokens.
+    let parts = mosaik::primitives::text::strip_bom(token).split_whitespace();
+    // Tokens are often copied from an `Authorization` header.
+    let parts = parts.skip_while(|word| {
+        word.eq_ignore_ascii_case("bearer") || word.eq_ignore_ascii_case("authorization:")
+    });
+    parts.collect()
 }

@@ -2,12 +2,15 @@
 
 use {
     crate::{
+        admission::Trust,
         args::parse_time,
-        commands::ticket::{Trust, in_file, parse_claim, read},
         failure::Failure,
+        files::{in_file, read},
+        io::numbers,
     },
     core::str::FromStr,
     mosaik::tickets::{ChronoDuration, Jwt, VerifyingKey},
+    serde_json::Value,
     std::{
         path::Path,
         sync::{Arc, Once},
@@ -153,4 +156,13 @@ fn setting(text: &str) -> Result<(String, Option<String>), Failure> {
         ))),
         value => Ok((name, Some(value.to_owned()))),
     }
+}
+
+pub(crate) fn parse_claim(text: &str) -> Result<(String, Value), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    let value = match serde_json::from_str(value) {
+        Ok(parsed) => numbers::check_64(value).map(|()| parsed)?,
+        Err(_) => value.into(),
+    };
+    Ok((name.into(), value))
 }

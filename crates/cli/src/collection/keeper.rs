@@ -4,10 +4,12 @@ use {
     super::{Collection, CollectionArgs, Node, Role, TypeArgs, online},
     crate::{
         args::TimeoutArgs,
-        commands::group::{confirm, unless_interrupted, warn_below_min_voters},
         failure::Failure,
-        io::output,
-        session::{interrupted, say},
+        io::{
+            confirm::{confirm, warn_below_min_voters},
+            output,
+        },
+        session::{interrupted, say, unless_interrupted},
     },
     clap::{Args, ValueHint},
     core::{cell::Cell, time::Duration},

@@ -3,8 +3,8 @@
 use {
     crate::{
         admission::IdentityArgs,
-        commands::ticket::{create_secret_file, in_file},
         failure::Failure,
+        files::{create_secret_file, in_file},
     },
     clap::{Args, ValueHint},
     mosaik::{Digest, SecretKey, network::control},

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        commands::ticket::Trust,
+        admission::Trust,
         failure::Failure,
         io::output,
         session::{interrupted, say},

@@ -1,5 +1,6 @@
 //! Converts between standard input or output and stream items, and formats values for display.
 
+pub(crate) mod confirm;
 pub(crate) mod input;
 pub(crate) mod item;
 pub(crate) mod json;

@@ -8,8 +8,11 @@ pub(crate) use args::{GroupCommand, HELP};
 use {
     crate::{
         failure::Failure,
-        io::units,
-        session::{interrupted, is_interrupted, meanwhile, say},
+        io::{
+            confirm::{confirm, warn_below_min_voters},
+            units,
+        },
+        session::{is_interrupted, meanwhile, say, unless_interrupted},
     },
     args::{BackupArgs, RecoverArgs, RemoveArgs, RestoreArgs, StatusArgs},
     core::{fmt::Write as _, time::Duration},
@@ -22,7 +25,7 @@ use {
     },
     serde_json::{Value, json},
     std::{
-        io::{self, IsTerminal, Write},
+        io::{self, Write},
         path::Path,
         time::Instant,
     },
@@ -45,15 +48,6 @@ pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
         // Backup and restore handle interruption themselves, in order to remove partial output.
         GroupCommand::Backup(args) => or_interrupted(back_up(&args).await),
         GroupCommand::Restore(args) => or_interrupted(restore(&args).await),
-    }
-}
-
-pub(crate) async fn unless_interrupted<T>(
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    tokio::select! {
-        outcome = work => outcome,
-        () = interrupted() => Err(Failure::interrupted()),
     }
 }
 
@@ -219,38 +213,6 @@ async fn remove_member(args: &RemoveArgs) -> Result<(), Failure> {
     );
     warn_below_min_voters(after.voters().count(), after.min_voters);
     Ok(())
-}
-
-pub(crate) fn warn_below_min_voters(voters: usize, min_voters: u32) {
-    if voters < min_voters as usize {
-        say!(
-            "warning: the group now accepts writes with fewer than {min_voters} voters (its \
-             --min-keepers or min_voters); start a replacement"
-        );
-    }
-}
-
-/// Asks on the terminal whether to do `what`, and fails unless the user agrees.
-pub(crate) async fn confirm(what: &str) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() {
-        return Err(Failure::usage(
-            "no terminal to confirm on; pass --yes to skip the confirmation",
-        ));
-    }
-    say!("Type `yes` to {what}:");
-    let (answer, read) = tokio::sync::oneshot::channel();
-    // Use a detached thread, because a blocking read cannot be cancelled.
-    std::thread::spawn(move || {
-        let mut line = String::new();
-        let read = io::stdin().read_line(&mut line).map(|_| line);
-        // The receiver is gone if the command was interrupted.
-        let _ = answer.send(read);
-    });
-    let line = read
-        .await
-        .map_err(|error| Failure::new(error.to_string()))??;
-    let agrees = line.trim().eq_ignore_ascii_case("yes").then_some(());
-    agrees.ok_or_else(|| Failure::new("not confirmed. Nothing was changed"))
 }
 
 fn node_text(node: &NodeOverview) -> String {

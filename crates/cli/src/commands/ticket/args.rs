@@ -1,7 +1,7 @@
 //! The arguments of `mosaik ticket`.
 
 use {
-    crate::{args::parse_time, io::numbers},
+    crate::{admission::parse_claim, args::parse_time},
     clap::{Args, Subcommand, ValueHint},
     core::time::Duration,
     mosaik::PeerId,
@@ -127,13 +127,4 @@ fn parse_lifetime(text: &str) -> Result<Lifetime, &'static str> {
         time if time.as_secs() == 0 => Err("a ticket must be valid for at least one second"),
         time => Ok(Lifetime(Some(time))),
     }
-}
-
-pub(crate) fn parse_claim(text: &str) -> Result<(String, Value), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-    let value = match serde_json::from_str(value) {
-        Ok(parsed) => numbers::check_64(value).map(|()| parsed)?,
-        Err(_) => value.into(),
-    };
-    Ok((name.into(), value))
 }

@@ -3,19 +3,15 @@
 //! Keys are read only from files, because arguments show up in process lists and shell history.
 
 mod args;
-mod files;
-mod reload;
-mod trust;
 
-pub(crate) use {
-    args::{TicketCommand, parse_claim},
-    files::{create_secret_file, in_file, read},
-    reload::{POLL_INTERVAL, Watched},
-    trust::Trust,
-};
+pub(crate) use args::TicketCommand;
 
 use {
-    crate::failure::Failure,
+    crate::{
+        admission::{Trust, bare_token},
+        failure::Failure,
+        files::{self, create_secret_file, in_file, read},
+    },
     args::{InspectArgs, IssueArgs, KeyArgs, Lifetime, VerifyArgs},
     mosaik::{
         Digest,
@@ -166,17 +162,6 @@ fn token(given: Option<&str>) -> Result<String, Failure> {
         None => files::text(io::stdin())?,
     };
     Ok(bare_token(&token))
-}
-
-/// Returns a token without what copying it may have added.
-pub(crate) fn bare_token(token: &str) -> String {
-    // Remove all whitespace, because mail programs and terminals wrap long tokens.
-    let parts = mosaik::primitives::text::strip_bom(token).split_whitespace();
-    // Tokens are often copied from an `Authorization` header.
-    let parts = parts.skip_while(|word| {
-        word.eq_ignore_ascii_case("bearer") || word.eq_ignore_ascii_case("authorization:")
-    });
-    parts.collect()
 }
 
 fn write(text: &str) -> Result<(), Failure> {

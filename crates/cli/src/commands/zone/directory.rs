@@ -3,8 +3,8 @@
 use {
     super::CreateArgs,
     crate::{
-        commands::ticket::{create_secret_file, in_file, read},
         failure::Failure,
+        files::{create_secret_file, in_file, read},
         session::{say, warn_odd_names},
     },
     core::time::Duration,

@@ -1,11 +1,11 @@
 //! [`Trust`]: the key set and revocations that tickets are checked against, and their files.
 
 use {
-    super::{
-        files::{in_file, read},
-        reload::{POLL_INTERVAL, Watched},
+    crate::{
+        failure::Failure,
+        files::{POLL_INTERVAL, Watched, in_file, read},
+        session::say,
     },
-    crate::{failure::Failure, session::say},
     mosaik::tickets::{Jwt, KeySet, Revocations, VerifyingKey},
     std::path::{Path, PathBuf},
 };

@@ -1,23 +1,19 @@
 //! `mosaik serve`: serves a function by running a command for each call.
 
-pub(crate) mod job;
-pub(crate) mod program;
-#[cfg(unix)]
-mod tree;
-mod watchdog;
-
-pub(crate) use job::kill_all;
 use {
     crate::{
         admission::FunctionTickets,
         args::NetworkArgs,
         failure::Failure,
         names,
+        process::{
+            job::{self, Job},
+            program,
+        },
         session::{self, interrupted, say},
     },
     clap::{Args, ValueHint},
     core::time::Duration,
-    job::Job,
     mosaik::{CallContext, FunctionId, functions::FunctionDef},
     std::{ffi::OsString, process::Output, sync::Arc},
 };

@@ -84,7 +84,7 @@ enum Signalled {
 
 impl Job {
     /// Starts a [detached](detach) command whose input and output are pipes.
-    pub(super) fn start(command: &mut Command) -> io::Result<Self> {
+    pub(crate) fn start(command: &mut Command) -> io::Result<Self> {
         detach(command);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
         Self::spawn(command.stderr(Stdio::piped()), None, None)
@@ -213,7 +213,7 @@ impl Job {
     }
 
     /// Writes `input` to the command, and waits until it has closed its output and exited.
-    pub(super) async fn finish(mut self, input: &[u8]) -> io::Result<Output> {
+    pub(crate) async fn finish(mut self, input: &[u8]) -> io::Result<Output> {
         let stdin = self.child.stdin.take();
         let write = async {
             write(stdin, input).await;

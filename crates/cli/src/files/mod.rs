@@ -1,5 +1,8 @@
 //! Reads and writes the files that hold keys, tickets and revocations.
 
+mod reload;
+
+pub(crate) use reload::{POLL_INTERVAL, Watched};
 use {
     crate::failure::Failure,
     core::fmt::Display,
@@ -36,7 +39,7 @@ pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     text.map_err(|why| in_file(path, why))
 }
 
-pub(super) fn text(from: impl Read) -> io::Result<String> {
+pub(crate) fn text(from: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     if from.take(MAX_TEXT + 1).read_to_end(&mut bytes)? as u64 > MAX_TEXT {
         return Err(io::Error::other(format!(

@@ -1,7 +1,7 @@
 //! [`Watched`]: applies the changes to a file while a command runs.
 
 use {
-    super::files::text,
+    super::text,
     crate::session::warn,
     core::time::Duration,
     std::{fs::File, path::Path},

@@ -1,0 +1,7 @@
+//! Runs the commands of `serve`, `lock` and `queue work`, and ends them with their descendants.
+
+pub(crate) mod job;
+pub(crate) mod program;
+#[cfg(unix)]
+mod tree;
+mod watchdog;
