@@ -5,15 +5,17 @@
 //! the state machine. Instead, each caller that passes it an input also updates the
 //! snapshot, emits the events, and queues any network I/O for the driver.
 
+mod clock;
+mod outputs;
+mod own_entry;
+mod shared_key;
+
 use {
     super::{
         AnnounceEvent, Catalog, Config, Error, Event,
         authority::{Keys, Verified, node_key, peer_id},
         bootstrap::attempts::Attempts,
-        duplicate::{
-            check::{ProcessInfo, may_be_duplicate},
-            incarnations::{Incarnations, SharedKey, StartOrder, YIELD_PERIOD},
-        },
+        duplicate::incarnations::{Incarnations, SharedKey, StartOrder},
         event_queue::{Change, EventQueue},
         gate::Gate,
         joins::Candidate,
@@ -21,22 +23,20 @@ use {
         metrics::Metrics,
     },
     crate::{
-        peer::{
-            PeerEntry, PeerInfo, SignedPeerEntry,
-            consumed::Consumers,
-            version::{date, unix_micros},
-        },
-        util::{PeerId, StreamId},
+        peer::{PeerEntry, PeerInfo, SignedPeerEntry, consumed::Consumers},
+        util::PeerId,
     },
     bytes::Bytes,
+    clock::Clock,
     iroh::EndpointAddr,
     mosaik_primitives::{
         Digest, Limits,
         codec::Versioned,
         time::{Instant, UnixMillis},
     },
-    mosaik_protocol::catalog::{self, Departure, Input, NodeKey, Output, Outputs},
-    parking_lot::{Mutex, MutexGuard},
+    mosaik_protocol::catalog::{self, Input, NodeKey, Outputs},
+    own_entry::schedule_publish,
+    parking_lot::Mutex,
     std::{
         collections::{HashMap, VecDeque},
         sync::{Arc, Weak},
@@ -44,14 +44,6 @@ use {
     },
     tokio::sync::{Notify, broadcast, oneshot, watch},
 };
-
-/// Changes of the local entry that come within this time are published together.
-const PUBLISH_DELAY: Duration = Duration::from_millis(5);
-/// If the wall clock jumps by more than this, the node republishes its catalog entry with a new
-/// timestamp. The value is well below the clock drift at which peers would reject the entry.
-const CLOCK_JUMP_MS: i64 = 5_000;
-/// Delay before publishing that a consumer closed, since a new consumer may soon take its place.
-const CONSUMER_LINGER: Duration = Duration::from_millis(250);
 
 /// I/O or a timer that the state requests from the driver.
 #[derive(Debug)]
@@ -145,30 +137,6 @@ pub(super) struct State {
     pub(super) metrics: Metrics,
     pub(super) gate: Gate,
     pub(super) attempts: Attempts,
-}
-
-/// The monotonic clock that drives the catalog state machine. It follows Tokio's clock.
-#[derive(Clone, Copy, Debug)]
-struct Clock {
-    origin: tokio::time::Instant,
-}
-
-impl Clock {
-    fn start() -> Self {
-        Self {
-            origin: tokio::time::Instant::now(),
-        }
-    }
-
-    fn now(self) -> Instant {
-        Instant::ZERO + self.origin.elapsed()
-    }
-
-    /// Returns the Unix time of `Instant::ZERO` according to the current wall clock.
-    fn epoch_ms(self) -> i64 {
-        let shown = (unix_micros() / 1_000).cast_signed();
-        shown - self.now().as_millis().cast_signed()
-    }
 }
 
 impl State {
@@ -291,240 +259,6 @@ impl State {
         std::mem::take(&mut self.core.lock().actions)
     }
 
-    /// Signs and publishes the local entry if it changed.
-    pub(super) fn publish(&self) {
-        let mut core = self.core.lock();
-        self.publish_now(&mut core);
-        self.finish(core);
-    }
-
-    fn publish_now(&self, core: &mut Core) {
-        core.publishing = false;
-        if core.left {
-            return;
-        }
-        let entry = Arc::clone(core.local.signed());
-        let bytes = entry.encode();
-        if bytes.len() > self.limits.entry_bytes {
-            tracing::error!(
-                bytes = bytes.len(),
-                limit = self.limits.entry_bytes,
-                "the local entry is too large to be published; peers keep the last one"
-            );
-            return;
-        }
-        core.verified
-            .remember(Digest::hash(&bytes), Arc::clone(&entry));
-        core.view.set_local(entry);
-        core.view_changed = true;
-        if !core.suspended && !core.incarnations.yields(tokio::time::Instant::now()) {
-            core.incarnations.published();
-            self.feed_machine(core, Input::Publish(bytes));
-        }
-    }
-
-    /// Resumes publishing this node's catalog entry. Publishing was paused in favour of an older
-    /// process with the same key, which may have exited since.
-    pub(super) fn return_after_yielding(&self) {
-        let mut core = self.core.lock();
-        if !core.left {
-            let latest = core.incarnations.latest();
-            core.local.supersede(latest);
-            schedule_publish(&mut core);
-        }
-        self.finish(core);
-    }
-
-    pub(super) fn key_is_shared(&self, shared: SharedKey) {
-        self.shared_key.send_if_modified(|known| {
-            if known.as_ref() == Some(&shared) {
-                return false;
-            }
-            // If this node is suspended in favour of that process, the warning was already logged.
-            if *self.start_order.borrow() != StartOrder::After(shared.clone()) {
-                shared.warn();
-            }
-            *known = Some(shared);
-            true
-        });
-    }
-
-    pub(super) fn shared_key(&self) -> watch::Receiver<Option<SharedKey>> {
-        self.shared_key.subscribe()
-    }
-
-    pub(super) fn start_order(&self) -> watch::Receiver<StartOrder> {
-        self.start_order.subscribe()
-    }
-
-    /// Returns whether this node is inactive because an older process may be using the same key.
-    pub(super) fn is_suspended(&self) -> bool {
-        self.core.lock().suspended
-    }
-
-    /// Waits until it is known whether another process with this node's key started earlier. If one
-    /// did, returns its description as the error.
-    pub(super) async fn takes_part(&self) -> Result<(), SharedKey> {
-        let mut start_order = self.start_order.subscribe();
-        // The channel cannot close, because `self` owns the sender.
-        let known = start_order
-            .wait_for(|start_order| *start_order != StartOrder::Unknown)
-            .await;
-        match known.as_deref() {
-            Ok(StartOrder::After(first)) => Err(first.clone()),
-            _ => Ok(()),
-        }
-    }
-
-    /// Handles a peer's reply with the catalog entry that it holds for this node's key. If the
-    /// entry may belong to another running process, contacts that process. Otherwise, concludes
-    /// that this node has no duplicate.
-    pub(super) fn known_as(&self, entry: Option<&SignedPeerEntry>) {
-        let mut core = self.core.lock();
-        if *self.start_order.borrow() != StartOrder::Unknown {
-            return;
-        }
-        let own = core.local.signed();
-        let other = entry.filter(|entry| {
-            entry.life() != own.life() && may_be_duplicate(entry.address(), own.address())
-        });
-        if let Some(other) = other {
-            core.actions
-                .push_back(Action::Call(other.address().clone()));
-            return self.finish(core);
-        }
-        if let Some(before) = entry {
-            core.local.supersede(before.update_version());
-        }
-        self.finish(core);
-        self.comes_first();
-    }
-
-    /// Handles the timeout of the check for an older process with this node's key. If the check
-    /// is still undecided, assumes that there is no such process.
-    pub(super) fn duplicate_check_timed_out(&self) {
-        if *self.start_order.borrow() == StartOrder::Unknown {
-            self.comes_first();
-        }
-    }
-
-    /// Records that no earlier process with this node's key is running.
-    pub(super) fn comes_first(&self) {
-        let mut core = self.core.lock();
-        if std::mem::replace(&mut core.suspended, false) && !core.left {
-            let latest = core.incarnations.latest();
-            core.local.supersede(latest);
-            schedule_publish(&mut core);
-        }
-        self.finish(core);
-        self.start_order.send_if_modified(|start_order| {
-            let changed = *start_order != StartOrder::First;
-            if matches!(start_order, StartOrder::After(_)) {
-                tracing::warn!(
-                    "the other process with this node's key has ended; joining the network"
-                );
-            }
-            *start_order = StartOrder::First;
-            changed
-        });
-    }
-
-    /// Returns this process's uptime and address for the duplicate key check, or `None` if closing.
-    pub(super) fn process_info(&self) -> Option<ProcessInfo> {
-        let mut core = self.core.lock();
-        let uptime = core.local.uptime();
-        let entry = core.local.signed();
-        let process_info = ProcessInfo::new(entry.life(), entry.address().clone(), uptime);
-        (!core.left).then_some(process_info)
-    }
-
-    /// Asks the driver task to contact `address`, where a process may be using this node's key.
-    pub(super) fn call(&self, address: EndpointAddr) {
-        let mut core = self.core.lock();
-        core.actions.push_back(Action::Call(address));
-        self.finish(core);
-    }
-
-    /// Handles contact with another process that has this node's key. Returns whether it is older.
-    pub(super) fn met_duplicate(&self, mine: &ProcessInfo, theirs: &ProcessInfo) -> bool {
-        let shared = SharedKey {
-            address: theirs.address.clone(),
-            was_first: theirs.was_before(mine),
-        };
-        let was_first = shared.was_first;
-        let mut core = self.core.lock();
-        core.incarnations.decide(theirs.life, was_first);
-        if was_first && !core.left {
-            core.suspended = true;
-            let after = StartOrder::After(shared.clone());
-            let changed = self.start_order.send_if_modified(|start_order| {
-                let changed = !matches!(start_order, StartOrder::After(_));
-                *start_order = after;
-                changed
-            });
-            if changed {
-                tracing::error!("this node is suspended until its duplicate exits: {shared}");
-            }
-        }
-        self.finish(core);
-        self.key_is_shared(shared);
-        was_first
-    }
-
-    /// Announces that this node leaves, and stops updating its catalog entry, because peers would
-    /// take a later update to mean that the node has rejoined.
-    pub(super) fn leave(&self) {
-        let mut core = self.core.lock();
-        // Publish pending changes to this node's entry first. A peer may already have fetched the
-        // changed entry, and the leave message must not carry an older version than that.
-        if core.publishing {
-            self.publish_now(&mut core);
-        }
-        core.left = true;
-        // A suspended node may share its key with a running process. Do not announce a departure
-        // then, or peers would remove that process from their catalogs.
-        if !core.suspended {
-            self.feed_machine(&mut core, Input::Leave);
-        }
-        self.finish(core);
-    }
-
-    /// Changes the local entry; it is published soon, together with other changes.
-    pub(super) fn update_local(&self, change: impl FnOnce(PeerEntry) -> PeerEntry) {
-        let mut core = self.core.lock();
-        if !core.left && core.local.update(change) {
-            schedule_publish(&mut core);
-        }
-        self.finish(core);
-    }
-
-    pub(super) fn consumer_opened(&self, stream: StreamId) {
-        let mut core = self.core.lock();
-        if core.consumers.open(stream) {
-            core.publish_consumers();
-        }
-        self.finish(core);
-    }
-
-    /// Decrements a stream's consumer count. The entry is updated after a delay.
-    pub(super) fn consumer_closed(&self, stream: &StreamId) {
-        let mut core = self.core.lock();
-        if core.consumers.close(stream) && !std::mem::replace(&mut core.forgetting, true) {
-            core.actions
-                .push_back(Action::ForgetConsumers(CONSUMER_LINGER));
-        }
-        self.finish(core);
-    }
-
-    /// Updates the consumer counts in this node's catalog entry to leave out closed consumers.
-    pub(super) fn forget_consumers(&self) {
-        let mut core = self.core.lock();
-        core.forgetting = false;
-        core.consumers.catch_up();
-        core.publish_consumers();
-        self.finish(core);
-    }
-
     /// Registers interest in a function, so that its handlers are discovered even in a large
     /// network, where the catalog holds only some of the peers.
     pub(super) fn seek(&self, function: Digest) {
@@ -542,15 +276,6 @@ impl State {
             core.publish_consumers();
         }
         self.finish(core);
-    }
-
-    pub(super) fn has_left(&self) -> bool {
-        self.core.lock().left
-    }
-
-    /// Returns the current local entry, including unpublished changes.
-    pub(super) fn me(&self) -> Arc<SignedPeerEntry> {
-        Arc::clone(self.core.lock().local.signed())
     }
 
     /// Offers a peer's signed entry to the catalog, and returns whether the catalog changed.
@@ -744,154 +469,6 @@ impl State {
             self.read_other_incarnation(core, &entry);
         }
     }
-
-    /// Reports a wall clock jump to the catalog state machine, and timestamps the local entry again
-    /// if the jump is large. Call this before the state machine checks any timestamps.
-    fn check_clock(&self, core: &mut Core) {
-        let epoch_ms = self.clock.epoch_ms();
-        if epoch_ms.abs_diff(core.epoch_ms) <= 1_000 {
-            return;
-        }
-        core.epoch_ms = epoch_ms;
-        let wall = UnixMillis(unix_micros() / 1_000);
-        core.machine
-            .handle(self.clock.now(), Input::WallClock(wall), &mut core.outputs);
-        let moved_ms = epoch_ms.saturating_sub(core.dated_epoch_ms);
-        if moved_ms.saturating_abs() > CLOCK_JUMP_MS && !core.left {
-            tracing::info!(
-                "this machine's clock was set {} {}",
-                rough_duration(moved_ms.unsigned_abs()),
-                if moved_ms > 0 { "ahead" } else { "back" }
-            );
-            core.dated_epoch_ms = epoch_ms;
-            core.local.redate();
-            schedule_publish(core);
-        }
-    }
-
-    fn read_other_incarnation(&self, core: &mut Core, entry: &PeerEntry) {
-        let now = tokio::time::Instant::now();
-        let reaction = core.incarnations.read(entry, now);
-        if let Some(other) = reaction.name
-            && !core.left
-            && core.local.update(|entry| entry.naming_incarnation(other))
-        {
-            schedule_publish(core);
-        }
-        if reaction.name.is_some()
-            && core.resumes
-            && may_be_duplicate(entry.address(), core.local.signed().address())
-        {
-            core.actions
-                .push_back(Action::Call(entry.address().clone()));
-        }
-        if reaction.yields {
-            core.actions.push_back(Action::Return(YIELD_PERIOD));
-        }
-        if let Some(shared) = reaction.shared {
-            self.key_is_shared(shared);
-        }
-    }
-
-    fn apply(&self, core: &mut Core, output: Output) {
-        match output {
-            Output::Broadcast(bytes) => core.actions.push_back(Action::Broadcast(bytes)),
-            Output::Send { peer, bytes } => {
-                with_peer(&peer, |peer| {
-                    core.actions.push_back(Action::Send { peer, bytes });
-                });
-            }
-            Output::Probe { peer, nonce } => {
-                with_peer(&peer, |peer| {
-                    core.actions.push_back(Action::Probe { peer, nonce });
-                });
-            }
-            Output::Event(event) => self.apply_event(core, event),
-            Output::Synced(peer) => {
-                self.metrics.syncs.increment(1);
-                with_peer(&peer, |peer| end_sync(core, &peer, true));
-            }
-            Output::SyncFailed(peer) => with_peer(&peer, |peer| end_sync(core, &peer, false)),
-            Output::Refused { from, reason } => {
-                tracing::debug!(?from, %reason, "refused");
-                self.metrics.refused(reason);
-            }
-            Output::Superseded(_)
-                if core.left
-                    || core.suspended
-                    || core.incarnations.yields(tokio::time::Instant::now()) => {}
-            Output::Superseded(version) => {
-                core.local.supersede(version.into());
-                schedule_publish(core);
-            }
-            Output::ClockDiffers { peer, theirs, ours } => {
-                with_peer(&peer, |peer| {
-                    self.attempts.clocks_differ(&peer, theirs, ours);
-                    warn_of_clock(&peer, theirs, ours);
-                });
-            }
-            // The output enum is `#[non_exhaustive]`. The remaining variants need no I/O.
-            _ => {}
-        }
-    }
-
-    fn apply_event(&self, core: &mut Core, event: catalog::Event) {
-        core.view_changed = true;
-        match event {
-            catalog::Event::Discovered(record) => {
-                let entry = core.verified.take(&record.digest, &record.bytes);
-                self.metrics.discovered.increment(1);
-                core.event_queue
-                    .push(Change::Discovered(Arc::clone(&entry)));
-                core.actions.push_back(Action::Discovered);
-                core.view.put_signed(entry);
-            }
-            catalog::Event::Updated(record) => {
-                let entry = core.verified.take(&record.digest, &record.bytes);
-                self.metrics.updated.increment(1);
-                core.event_queue.push(Change::Updated(Arc::clone(&entry)));
-                core.view.put_signed(entry);
-            }
-            catalog::Event::Departed {
-                peer,
-                version,
-                departure,
-            } => {
-                with_peer(&peer, |peer| {
-                    tracing::debug!(peer = %peer.fmt_short(), ?departure, "departed");
-                    core.view.remove_signed(&peer);
-                    core.reported_rtts.remove(&peer);
-                    self.metrics.departed.increment(1);
-                    core.event_queue.push(Change::Departed(peer));
-                    if departure == Departure::Farewell {
-                        core.event_queue.push(Change::Left(peer, version.into()));
-                    }
-                });
-            }
-            _ => {}
-        }
-    }
-
-    /// Publishes the snapshot, emits events, releases the lock and wakes the driver if needed.
-    fn finish(&self, mut core: MutexGuard<'_, Core>) {
-        core.verified.clear();
-        if std::mem::take(&mut core.view_changed) {
-            // The reported size includes this node.
-            self.metrics
-                .catalog_size
-                .set(core.view.iter().count() as f64);
-            self.watch.send_replace(core.view.clone());
-        }
-        core.event_queue.emit();
-        if std::mem::take(&mut core.rtts_changed) {
-            self.rtts.send_replace(());
-        }
-        let wake = !core.actions.is_empty();
-        drop(core);
-        if wake {
-            self.wake.notify_one();
-        }
-    }
 }
 
 impl Core {
@@ -916,45 +493,6 @@ impl Core {
             (Some(_), None) => self.reported_rtts.remove(peer),
         };
         self.rtts_changed = true;
-    }
-}
-
-fn warn_of_clock(peer: &PeerId, theirs: UnixMillis, ours: UnixMillis) {
-    tracing::warn!(
-        peer = %peer.fmt_short(),
-        there = %date(theirs.0).format("%FT%TZ"),
-        here = %date(ours.0).format("%FT%TZ"),
-        "the peer's clock is {} {} this node's. The two nodes cannot discover each other until the \
-         wrong clock is corrected",
-        rough_duration(theirs.0.abs_diff(ours.0)),
-        if theirs > ours { "ahead of" } else { "behind" }
-    );
-}
-
-/// Formats `ms` in the largest unit that fits at least twice, such as "90 minutes" or "3 hours".
-fn rough_duration(ms: u64) -> String {
-    let seconds = (ms + 500) / 1_000;
-    let units = [
-        (365 * 86_400, "years"),
-        (86_400, "days"),
-        (3_600, "hours"),
-        (60, "minutes"),
-    ];
-    let fitting = units.into_iter().find(|(unit, _)| seconds >= 2 * unit);
-    let (unit, name) = fitting.unwrap_or((1, "seconds"));
-    format!("{} {name}", (seconds + unit / 2) / unit)
-}
-
-fn schedule_publish(core: &mut Core) {
-    if !std::mem::replace(&mut core.publishing, true) {
-        core.actions.push_back(Action::Publish(PUBLISH_DELAY));
-    }
-}
-
-fn end_sync(core: &mut Core, peer: &PeerId, worked: bool) {
-    for waiter in core.syncs.remove(peer).into_iter().flatten() {
-        // The caller may have stopped waiting.
-        let _ = waiter.send(worked);
     }
 }
 

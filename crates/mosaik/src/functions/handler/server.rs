@@ -4,6 +4,11 @@
 //! only once the whole request has arrived. A call whose request is still arriving does not
 //! count towards the node's limit on concurrent handshakes.
 
+mod admission;
+mod responder;
+mod running;
+
+pub(super) use admission::allow;
 use {
     super::{
         answers::{Claim, Known},
@@ -14,43 +19,32 @@ use {
         shutdown::{OpenCall, Shutdown},
     },
     crate::{
-        functions::{
-            Functions, admission,
-            context::CallContext,
-            wire::{Ask, Frame, Reply},
-        },
+        functions::{Functions, context::CallContext, wire::Ask},
         peer::PeerInfo,
         tickets,
-        tickets::Denial,
         transport::{
             close::{
                 Cancelled, HandshakeTimeout, ProtocolViolation, Reason, UnknownPeer,
                 functions::{
-                    AnswerTooLarge, DifferentType, FunctionNotFound, KeyReused, NoCapacity,
-                    NotAllowed, RequestTooLarge, UnknownType,
+                    DifferentType, FunctionNotFound, KeyReused, NoCapacity, NotAllowed, UnknownType,
                 },
             },
-            links::{Begun, Incoming, accepted},
+            links::{Begun, Incoming},
         },
         util::{FunctionId, PeerId, inspection::Cause},
     },
-    bytes::{Bytes, BytesMut},
-    core::{
-        future::{Future, pending},
-        pin::pin,
-        task::Poll,
-        time::Duration,
-    },
-    futures::{StreamExt, future::BoxFuture, stream::BoxStream},
-    iroh::endpoint::{VarInt, WriteError},
+    admission::{Caller, admit},
+    bytes::Bytes,
+    core::{pin::pin, time::Duration},
     mosaik_primitives::{ShortFmtExt, codec::Versioned, shape::Reading},
+    responder::Responder,
+    running::RunningCall,
     std::sync::Arc,
     tokio::{sync::watch, time::Instant},
 };
 
 /// Time limit for receiving a request, regardless of the caller's deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
-const PEER_CACHE_TTL: Duration = Duration::from_millis(250);
 /// How long to wait for the caller to notice its own timeout, before the handler resets the
 /// stream of a call whose deadline has passed.
 const DEADLINE_GRACE: Duration = Duration::from_secs(1);
@@ -167,112 +161,6 @@ pub(in crate::functions) async fn answer_inquiry(functions: Functions, incoming:
     let reply = functions.variants(&base_id).to_versioned();
     // The reply is complete, so the sub-stream has no further use.
     drop(incoming.accept(reply.expect("ids always encode")).await);
-}
-
-struct Caller {
-    peer: PeerId,
-    function: FunctionId,
-    /// When the caller was last looked up in discovery, and the result of that lookup.
-    known: Option<(Instant, PeerInfo)>,
-}
-
-impl Caller {
-    const fn new(peer: PeerId, function: FunctionId) -> Self {
-        Self {
-            peer,
-            function,
-            known: None,
-        }
-    }
-
-    async fn resolve(&mut self, functions: &Functions) -> Result<PeerInfo, Reason> {
-        if self.peer == functions.0.links.local_id() {
-            // Not cached, so that a call sees a ticket that the program has just added or removed.
-            return functions.entry(&self.peer).ok_or(UnknownPeer::REASON);
-        }
-        if let Some((at, known)) = &self.known
-            && at.elapsed() < PEER_CACHE_TTL
-        {
-            return Ok(known.clone());
-        }
-        let known = functions.0.discovery.resolve(self.peer).await;
-        let known = known.ok_or(UnknownPeer::REASON)?;
-        self.known = Some((Instant::now(), known.clone()));
-        Ok(known)
-    }
-}
-
-async fn admit(
-    functions: &Functions,
-    caller: &mut Caller,
-    greeting: &Bytes,
-) -> Result<(Call, OpenCall), Reason> {
-    let peer = caller.peer;
-    let serving = functions.serving(&caller.function);
-    let serving = serving.ok_or(FunctionNotFound::REASON)?;
-    let (ask, front) = Ask::decode(greeting).map_err(|error| {
-        tracing::debug!(%error, "malformed call");
-        ProtocolViolation::REASON
-    })?;
-    let deadline = ask.remaining_us.map(Duration::from_micros);
-    let deadline = deadline.and_then(|left| Instant::now().checked_add(left));
-    let limits = functions.0.links.limits();
-    if ask.request_bytes as usize > limits.frame_bytes {
-        return Err(RequestTooLarge::REASON);
-    }
-    let caller = caller.resolve(functions).await?;
-    allow(functions, &serving, &caller).await?;
-    let reading = reading(functions, &serving, peer, &ask)?;
-    let record = |cause, why: &str| functions.refused(&serving.subject, &peer, cause, why);
-    if serving.many && !ask.many {
-        record(
-            Cause::TheirType,
-            "the function returns a stream, but the call expects one value",
-        );
-        return Err(DifferentType::REASON);
-    }
-    let open = serving.shutdown.open_call(&functions.0.shutdown);
-    let open = open.ok_or(FunctionNotFound::REASON)?;
-    let quota_permit = functions
-        .0
-        .quota
-        .try_acquire(peer, ask.request_bytes as usize);
-    let quota_permit = quota_permit.filter(|_| serving.has_capacity());
-    if quota_permit.is_none() {
-        record(Cause::Other, "too many calls are running");
-    }
-    let call = Call {
-        serving,
-        caller,
-        ask,
-        front,
-        reading,
-        deadline,
-        quota_permit: quota_permit.ok_or(NoCapacity::REASON)?,
-    };
-    Ok((call, open))
-}
-
-/// Checks that the caller meets the handler's requirements.
-pub(super) async fn allow(
-    functions: &Functions,
-    serving: &Serving,
-    caller: &PeerInfo,
-) -> Result<(), Reason> {
-    let record = |cause, why: &str| functions.refused(&serving.subject, caller.id(), cause, why);
-    if !functions.0.discovery.is_eligible(caller) {
-        record(Cause::Other, "the peer is too far away");
-        return Err(NotAllowed::REASON);
-    }
-    let limits = functions.0.links.limits();
-    let verdict = match serving.policy.known(caller) {
-        Some(verdict) if verdict != Err(Denial::PENDING) => verdict,
-        _ => serving.policy.admit_when_decided(caller, limits).await,
-    };
-    verdict.map(drop).map_err(|why| {
-        record(why.cause(), &why.to_string());
-        NotAllowed::REASON
-    })
 }
 
 /// Checks the caller's types and returns how to decode its requests.
@@ -426,304 +314,5 @@ async fn read_request(begun: &mut Begun, call: &mut Call) -> Result<Bytes, Reaso
         // A truncated request means that the caller disconnected or cancelled.
         Ok(Err(_)) => Err(Cancelled::REASON),
         Err(_) => Err(HandshakeTimeout::REASON),
-    }
-}
-
-struct RunningCall<'f> {
-    functions: &'f Functions,
-    permit: CallPermit,
-    context: CallContext,
-    is_answered: bool,
-    /// The call's key in the handler's timing. A stream of responses may rightly run forever.
-    timed: Option<usize>,
-    /// Whether the function has returned, with a response or an error.
-    has_returned: bool,
-}
-
-impl<'f> RunningCall<'f> {
-    fn new(functions: &'f Functions, permit: CallPermit, context: CallContext) -> Self {
-        functions.0.meter.accepted.increment(1);
-        functions.0.meter.inflight.increment(1.0);
-        let serving = &permit.0;
-        Self {
-            timed: (!serving.many).then(|| serving.timing.begin(context.deadline())),
-            has_returned: false,
-            functions,
-            permit,
-            context,
-            is_answered: false,
-        }
-    }
-
-    async fn admission_lost(&self) {
-        let policy = &self.permit.0.policy;
-        let admits = |caller: &PeerInfo| Some(policy.known(caller)?.is_ok());
-        let caller = self.context.caller_info().clone();
-        admission::lost(self.functions, policy, caller, admits).await;
-    }
-
-    async fn one(
-        mut self,
-        mut work: BoxFuture<'static, Outcome>,
-        claims: Claims<'_>,
-        responder: Responder<'_>,
-    ) -> Option<Begun> {
-        let mut is_wanted = true;
-        // Fast path: most functions complete on the first poll.
-        let outcome = match futures::poll!(&mut work) {
-            Poll::Ready(outcome) => outcome,
-            Poll::Pending => {
-                let ended = &self.permit.0.shutdown.ended;
-                let admission_lost = self.admission_lost();
-                let keeps_running = self.permit.0.config.run_to_completion || claims.own.is_some();
-                let abandoned = async {
-                    responder.abandoned(self.context.deadline()).await;
-                    self.context.cancel();
-                    if keeps_running {
-                        pending::<()>().await;
-                    }
-                };
-                tokio::select! {
-                    biased;
-                    () = ended.cancelled() => Outcome::Failure(Cancelled::REASON),
-                    () = admission_lost => Outcome::Failure(Cancelled::REASON),
-                    outcome = &mut work => outcome,
-                    () = abandoned => {
-                        is_wanted = false;
-                        Outcome::Failure(Cancelled::REASON)
-                    }
-                }
-            }
-        };
-        drop(work);
-        self.is_answered = matches!(outcome, Outcome::Answer(_));
-        let was_cancelled = matches!(outcome, Outcome::Failure(Cancelled::REASON));
-        self.has_returned = !was_cancelled;
-        if let Some(shared) = claims.shared {
-            shared.settle(&outcome).await;
-        }
-        if let Some(claim) = claims.own.filter(|_| !was_cancelled) {
-            claim.settle(outcome.clone());
-        }
-        // Release the concurrency permit before responding. The caller may send its next call as
-        // soon as it has the response, and that call must not be refused for lack of a permit.
-        drop(self);
-        if is_wanted {
-            return responder.end(outcome).await;
-        }
-        responder.give_up().await;
-        None
-    }
-
-    async fn many(
-        mut self,
-        mut answers: BoxStream<'static, Outcome>,
-        mut responder: Responder<'_>,
-    ) {
-        let abandoned = responder.abandoned(None);
-        let all = async {
-            responder.begin().await?;
-            while let Some(outcome) = answers.next().await {
-                if !responder.send_outcome(outcome).await? {
-                    return Ok(false);
-                }
-            }
-            responder.write(Frame::End).await?;
-            Ok::<bool, WriteError>(true)
-        };
-        let ended = &self.permit.0.shutdown.ended;
-        let is_complete = tokio::select! {
-            biased;
-            () = ended.cancelled() => None,
-            () = self.admission_lost() => None,
-            is_complete = all => is_complete.ok(),
-            () = abandoned => Some(false),
-        };
-        drop(answers);
-        self.is_answered = is_complete == Some(true);
-        drop(self);
-        match is_complete {
-            Some(_) => responder.confirmed().await,
-            None => responder.reset(),
-        }
-    }
-}
-
-impl Drop for RunningCall<'_> {
-    fn drop(&mut self) {
-        self.context.cancel();
-        let meter = &self.functions.0.meter;
-        meter.inflight.decrement(1.0);
-        let count = if self.is_answered {
-            &meter.completed
-        } else {
-            &meter.failed
-        };
-        count.increment(1);
-        self.permit.0.stats.ended(self.is_answered);
-        if let Some(key) = self.timed {
-            self.permit.0.timing.end(key, self.has_returned);
-        }
-    }
-}
-
-struct Responder<'f> {
-    functions: &'f Functions,
-    serving: Arc<Serving>,
-    /// A description of the handler's types, to send to a caller that uses different types.
-    described: Bytes,
-    /// Whether the caller expects a stream of responses, which must be closed with an end frame.
-    many: bool,
-    begun: Begun,
-    has_begun: bool,
-    /// The call's share of the memory quota, resized to fit the response being sent.
-    quota_permit: QuotaPermit,
-}
-
-impl<'f> Responder<'f> {
-    fn new(
-        functions: &'f Functions,
-        serving: &Arc<Serving>,
-        ask: &Ask,
-        begun: Begun,
-        quota_permit: QuotaPermit,
-    ) -> Self {
-        let described = if ask.types == serving.types.fingerprint() {
-            Bytes::new()
-        } else {
-            serving.types.to_wire()
-        };
-        Self {
-            functions,
-            serving: Arc::clone(serving),
-            described,
-            many: ask.many,
-            begun,
-            has_begun: false,
-            quota_permit,
-        }
-    }
-
-    /// Resolves when the caller stops reading or the deadline passes.
-    fn abandoned(
-        &self,
-        deadline: Option<Instant>,
-    ) -> impl Future<Output = ()> + Send + 'static + use<> {
-        let stopped = self.begun.send.stopped();
-        async move {
-            let late = async {
-                match deadline {
-                    Some(deadline) => tokio::time::sleep_until(deadline).await,
-                    None => pending().await,
-                }
-            };
-            tokio::select! {
-                () = stopped => {}
-                () = late => {}
-            }
-        }
-    }
-
-    /// Returns the response header the first time that this method is called, and an empty
-    /// buffer afterwards.
-    fn front(&mut self) -> BytesMut {
-        if std::mem::replace(&mut self.has_begun, true) {
-            return BytesMut::new();
-        }
-        let reply = Reply {
-            load: self.serving.stats.inflight() as u32,
-            described: std::mem::take(&mut self.described),
-        };
-        accepted(reply.encode()).into()
-    }
-
-    async fn begin(&mut self) -> Result<(), WriteError> {
-        let front = self.front().freeze();
-        self.begun.send.write_all(&mut [front]).await
-    }
-
-    async fn write(&mut self, frame: Frame) -> Result<(), WriteError> {
-        let mut chunks = frame.encode(self.front());
-        self.begun.send.write_all(&mut chunks).await
-    }
-
-    /// Sends one outcome. Returns `true` if more may follow.
-    async fn send_outcome(&mut self, outcome: Outcome) -> Result<bool, WriteError> {
-        let max = self.functions.0.links.limits().frame_bytes;
-        self.quota_permit.resize(outcome.len().min(max));
-        let frame = match outcome {
-            long if long.len() > max => {
-                let (len, function) = (long.len(), self.serving.id.short());
-                tracing::debug!(len, max, %function, "response exceeds Limits::frame_bytes");
-                Frame::Failure(AnswerTooLarge::REASON.code)
-            }
-            Outcome::Answer(answer) => Frame::Answer(answer),
-            Outcome::Error(error) => Frame::Error(error),
-            Outcome::Failure(reason) => Frame::Failure(reason.code),
-        };
-        let is_answer = matches!(frame, Frame::Answer(_));
-        self.write(frame).await?;
-        Ok(is_answer)
-    }
-
-    /// Sends the final outcome. Returns the sub-stream if it is reusable.
-    async fn end(mut self, outcome: Outcome) -> Option<Begun> {
-        let sent = async {
-            if self.send_outcome(outcome).await? && self.many {
-                self.write(Frame::End).await?;
-            }
-            Ok::<(), WriteError>(())
-        };
-        sent.await.ok()?;
-        if self.many {
-            self.confirmed().await;
-            return None;
-        }
-        Some(self.begun)
-    }
-
-    /// Answers a duplicate request with the outcome of the original call, once that has finished.
-    async fn repeat(
-        self,
-        mut outcome: watch::Receiver<Option<Outcome>>,
-        deadline: Option<Instant>,
-    ) -> Option<Begun> {
-        let abandoned = self.abandoned(deadline);
-        let known = async {
-            let known = outcome.wait_for(Option::is_some).await;
-            // If the original call ends with no outcome, answer `Cancelled` and do not rerun it.
-            known.map_or(None, |known| known.clone())
-        };
-        tokio::select! {
-            outcome = known => {
-                self.end(outcome.unwrap_or(Outcome::Failure(Cancelled::REASON))).await
-            }
-            () = abandoned => {
-                self.give_up().await;
-                None
-            }
-        }
-    }
-
-    /// Waits until the caller acknowledges the response, disconnects or times out.
-    async fn confirmed(mut self) {
-        let delivered = self.begun.send.finish();
-        if tokio::time::timeout(ACK_TIMEOUT, delivered).await.is_err() {
-            tracing::debug!("the caller did not acknowledge the response");
-        }
-    }
-
-    /// Ends the call without a response, after giving the caller time to notice the deadline.
-    async fn give_up(self) {
-        // Wait briefly for the caller to stop reading, then reset the stream even if it has not.
-        drop(tokio::time::timeout(DEADLINE_GRACE, self.begun.send.stopped()).await);
-        self.reset();
-    }
-
-    /// Resets the stream so that a partial response cannot look complete.
-    fn reset(mut self) {
-        self.begun
-            .send
-            .reset(VarInt::from_u32(Cancelled::REASON.code));
     }
 }

@@ -10,21 +10,24 @@
 //!
 //! The queue is bounded in items and bytes. `super::keeper` decides which consumers are too slow.
 
+mod first_items;
+mod progress;
+mod resuming;
+mod source;
+
 use {
-    crate::{
-        streams::frame::{self, Parsed},
-        transport::close::Reason,
-    },
+    crate::{streams::frame, transport::close::Reason},
     bytes::{Bytes, BytesMut},
     core::task::Waker,
+    resuming::Unconfirmed,
     std::{
         collections::{BTreeMap, VecDeque},
-        sync::{
-            Arc,
-            atomic::{AtomicU64, Ordering},
-        },
+        sync::Arc,
     },
-    tokio::sync::Notify,
+};
+pub(super) use {
+    progress::{Progress, WriterState},
+    source::FrameSource,
 };
 
 /// Items are appended to a chunk until it reaches this size. A larger item gets its own chunk.
@@ -79,82 +82,6 @@ struct Subscription {
     unconfirmed: Unconfirmed,
     /// Whether a task is sending to the consumer. If not, the subscription waits to be resumed.
     served: bool,
-}
-
-#[derive(Debug, Default)]
-struct Unconfirmed {
-    /// Retained frames and their item counts, oldest first. Empty unless the queue is lossless.
-    frames: VecDeque<(Bytes, u64)>,
-    bytes: usize,
-    /// The number of items written to the QUIC stream.
-    sent: u64,
-    confirmed: u64,
-    /// The number of confirmed items that have been removed from `frames`.
-    freed: u64,
-}
-
-impl Unconfirmed {
-    fn keep(&mut self, bytes: Bytes, items: u64) {
-        self.bytes += bytes.len();
-        self.frames.push_back((bytes, items));
-    }
-
-    /// Records that the consumer has received `items` items in total.
-    fn confirm(&mut self, items: u64) {
-        self.confirmed = self.confirmed.max(items.min(self.sent));
-        while let Some((bytes, items)) = self.frames.front()
-            && self.freed + items <= self.confirmed
-        {
-            self.freed += items;
-            self.bytes -= bytes.len();
-            self.frames.pop_front();
-        }
-    }
-
-    /// Returns the unconfirmed frames, one per item.
-    fn rest(self) -> VecDeque<Bytes> {
-        let mut skip = self.confirmed - self.freed;
-        let mut rest = VecDeque::new();
-        for (mut bytes, _) in self.frames {
-            while let Ok(Parsed::Frame(_, len)) = frame::parse(&bytes, usize::MAX) {
-                let item = bytes.split_to(len);
-                if skip > 0 {
-                    skip -= 1;
-                } else {
-                    rest.push_back(item);
-                }
-            }
-        }
-        rest
-    }
-}
-
-/// State shared by the queue and the task that writes to a consumer. Usable without locking.
-#[derive(Debug, Default)]
-pub(super) struct WriterState {
-    /// Interrupts the writer while it is blocked on writing to the consumer.
-    pub(super) interrupt: Notify,
-    written_bytes: AtomicU64,
-    reports: AtomicU64,
-}
-
-impl WriterState {
-    /// Records that the consumer sent a progress report, which shows that it is still active.
-    pub(super) fn on_report(&self) {
-        self.reports.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Returns a counter that changes whenever the consumer makes progress.
-    pub(super) fn activity(&self) -> u64 {
-        let reports = self.reports.load(Ordering::Relaxed);
-        reports.wrapping_add(self.written_bytes.load(Ordering::Relaxed))
-    }
-
-    /// Counts written bytes as progress, even if they are only part of an item.
-    pub(super) fn wrote(&self, bytes: usize) {
-        self.written_bytes
-            .fetch_add(bytes as u64, Ordering::Relaxed);
-    }
 }
 
 impl Subscription {
@@ -218,20 +145,6 @@ pub(super) struct Fanout {
     closed: bool,
 }
 
-/// A snapshot of a subscription's progress, for detecting slow consumers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Progress {
-    pub(super) id: SubscriptionId,
-    /// Number of items not yet completely written.
-    pub(super) lag: usize,
-    /// The size in bytes of the items that are not yet completely written.
-    pub(super) lag_bytes: usize,
-    /// The part of `lag_bytes` that is already written.
-    pub(super) part_bytes: usize,
-    /// A counter that changes whenever the consumer makes progress, even partway through an item.
-    pub(super) activity: u64,
-}
-
 impl Fanout {
     /// Creates a queue that retains all items until [`Fanout::release_first`].
     pub(super) fn new(capacity: Capacity, is_lossless: bool) -> Self {
@@ -287,77 +200,10 @@ impl Fanout {
                     .all(|one| fits(one.own.len(), one.own_bytes)))
     }
 
-    pub(super) fn is_confirmed(&self) -> bool {
-        self.subscriptions
-            .values()
-            .all(|one| one.outstanding(self.head) == 0)
-    }
-
     /// Returns how many readers need a new chunk: one per unfiltered subscription, and one more
     /// while items are kept for consumers that have yet to subscribe.
     fn followers(&self) -> usize {
         self.unfiltered + usize::from(self.holds_first)
-    }
-
-    pub(super) const fn holds_first(&self) -> bool {
-        self.holds_first
-    }
-
-    /// Returns whether items must be kept for consumers yet to subscribe, even if the queue fills.
-    pub(super) const fn awaits_first(&self) -> bool {
-        self.holds_first && !self.may_release_first
-    }
-
-    /// Stops retaining items for consumers that have not subscribed yet.
-    pub(super) fn release_first(&mut self) {
-        if self.holds_first {
-            self.seal();
-            self.holds_first = false;
-            self.pass(0, self.head);
-        }
-    }
-
-    /// Lets a full queue drop the items that it keeps for consumers that have not subscribed yet.
-    pub(super) const fn allow_first_release(&mut self) {
-        self.may_release_first = true;
-    }
-
-    /// Moves a subscription that has sent nothing yet back to the stream's first item. If it has a
-    /// filter, `select` chooses its items. Returns `false` if the first item is no longer kept.
-    pub(super) fn begin_at_first(
-        &mut self,
-        id: SubscriptionId,
-        mut select: impl FnMut(&[u8]) -> bool,
-    ) -> bool {
-        self.seal();
-        let Some(one) = self.subscriptions.get_mut(&id).filter(|_| self.holds_first) else {
-            return false;
-        };
-        one.own.clear();
-        if one.is_filtered {
-            for chunk in &self.ring {
-                let mut bytes = chunk.bytes.clone();
-                while let Ok(Parsed::Frame(_, len)) = frame::parse(&bytes, usize::MAX) {
-                    let item = bytes.split_to(len);
-                    if select(&item) {
-                        one.own.push_back(item);
-                    }
-                }
-            }
-        } else {
-            let joined = std::mem::take(&mut one.cursor);
-            one.joined = 0;
-            for chunk in self
-                .ring
-                .iter_mut()
-                .take_while(|chunk| chunk.first < joined)
-            {
-                chunk.pending += 1;
-            }
-        }
-        one.own_offered = one.own.len() as u64;
-        one.own_bytes = one.own.iter().map(Bytes::len).sum();
-        true
     }
 
     /// Queues a frame for all unfiltered subscriptions. Large frames are shared instead of copied.
@@ -480,94 +326,6 @@ impl Fanout {
         };
         self.subscriptions.insert(id, subscription);
         (id, writer_state)
-    }
-
-    /// Records that no task is sending a subscription's items any more. Returns whether the
-    /// subscription is kept so that its consumer can resume it.
-    pub(super) fn detach(&mut self, id: SubscriptionId) -> bool {
-        let in_flight = self.subscriptions.get_mut(&id).and_then(|one| {
-            one.served = false;
-            one.in_flight.take()
-        });
-        // Count the interrupted batch as sent, because the consumer may have received part of it.
-        if let Some(batch) = in_flight {
-            self.taken(id, &batch);
-        }
-        self.is_lossless && self.subscriptions.contains_key(&id)
-    }
-
-    /// Resumes a subscription under a new id, first resending the items that did not arrive. The
-    /// old subscription is removed, which stops its writer.
-    pub(super) fn resume(
-        &mut self,
-        old: SubscriptionId,
-        received: u64,
-        wake: &mut Vec<Waker>,
-    ) -> Option<(SubscriptionId, Arc<WriterState>)> {
-        if !self.is_lossless || !self.detach(old) {
-            return None;
-        }
-        let mut one = self.subscriptions.remove(&old)?;
-        if let Some(waker) = one.waker.take() {
-            self.parked -= 1;
-            wake.push(waker);
-        }
-        one.writer_state.interrupt.notify_one();
-        one.unconfirmed.confirm(received);
-        let mut own = std::mem::take(&mut one.unconfirmed).rest();
-        own.append(&mut one.own);
-        let writer_state = Arc::<WriterState>::default();
-        let id = self.next_id;
-        self.next_id += 1;
-        let continued = Subscription {
-            cursor: one.cursor,
-            joined: one.cursor,
-            own_offered: own.len() as u64,
-            own_bytes: own.iter().map(Bytes::len).sum(),
-            own,
-            is_filtered: one.is_filtered,
-            waker: None,
-            disconnect: None,
-            passed_bytes: 0,
-            writer_state: Arc::clone(&writer_state),
-            in_flight: None,
-            unconfirmed: Unconfirmed::default(),
-            served: true,
-        };
-        self.subscriptions.insert(id, continued);
-        Some((id, writer_state))
-    }
-
-    /// Records a consumer's confirmed item count, and returns whether it has every item.
-    pub(super) fn confirm(
-        &mut self,
-        id: SubscriptionId,
-        items: u64,
-        wake: &mut Vec<Waker>,
-    ) -> bool {
-        let head = self.head;
-        let Some(one) = self.subscriptions.get_mut(&id) else {
-            return false;
-        };
-        let was_full = one.unconfirmed.bytes >= self.capacity.unconfirmed_bytes();
-        one.unconfirmed.confirm(items);
-        if was_full && let Some(waker) = one.waker.take() {
-            self.parked -= 1;
-            wake.push(waker);
-        }
-        one.outstanding(head) == 0
-    }
-
-    /// Returns whether a subscription has reached its limit on unconfirmed bytes.
-    pub(super) fn awaits_confirmation(&self, id: SubscriptionId) -> bool {
-        let one = self.subscriptions.get(&id);
-        one.is_some_and(|one| one.unconfirmed.bytes >= self.capacity.unconfirmed_bytes())
-    }
-
-    /// Items that a subscription's consumer has not confirmed.
-    pub(super) fn outstanding(&self, id: SubscriptionId) -> u64 {
-        let one = self.subscriptions.get(&id);
-        one.map_or(0, |one| one.outstanding(self.head))
     }
 
     /// Removes a subscription; returns how many items were ever offered to it.
@@ -788,26 +546,6 @@ impl Fanout {
     pub(super) fn take_refused(&mut self) -> bool {
         std::mem::take(&mut self.refused)
     }
-
-    pub(super) fn progress_snapshots(&self) -> Vec<Progress> {
-        let progress = |(id, one): (&SubscriptionId, &Subscription)| {
-            let shared = if one.is_filtered {
-                0
-            } else {
-                self.head - one.cursor
-            };
-            let taken_bytes = one.writer_state.written_bytes.load(Ordering::Relaxed);
-            Progress {
-                id: *id,
-                lag: shared as usize + one.own.len(),
-                lag_bytes: self.waiting_bytes(*id),
-                part_bytes: taken_bytes.saturating_sub(one.passed_bytes) as usize,
-                activity: one.writer_state.activity(),
-            }
-        };
-        let served = self.subscriptions.iter().filter(|(_, one)| one.served);
-        served.map(progress).collect()
-    }
 }
 
 /// A range of the queue that a writer is sending.
@@ -824,49 +562,5 @@ pub(super) struct Batch {
 impl Batch {
     pub(super) const fn items(&self) -> u64 {
         self.own as u64 + self.shared
-    }
-}
-
-/// An encoded frame that is converted to shared [`Bytes`] only if needed.
-pub(super) struct FrameSource<'b> {
-    buffer: &'b mut BytesMut,
-    start: usize,
-    /// Size in bytes, excluding framing.
-    payload: usize,
-    shared: Option<Bytes>,
-}
-
-impl<'b> FrameSource<'b> {
-    pub(super) fn new(buffer: &'b mut BytesMut, start: usize) -> Self {
-        Self {
-            payload: buffer.len() - frame::MAX_PREFIX,
-            buffer,
-            start,
-            shared: None,
-        }
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.bytes().len()
-    }
-
-    pub(super) fn bytes(&self) -> &[u8] {
-        match &self.shared {
-            Some(bytes) => bytes,
-            None => &self.buffer[self.start..],
-        }
-    }
-
-    /// Returns the frame as [`Bytes`], converting it on the first call.
-    pub(super) fn shared(&mut self) -> Bytes {
-        if self.shared.is_none() {
-            let frame = if self.buffer.len() - self.start >= LARGE_FRAME_BYTES {
-                self.buffer.split().freeze().slice(self.start..)
-            } else {
-                Bytes::copy_from_slice(&self.buffer[self.start..])
-            };
-            self.shared = Some(frame);
-        }
-        self.shared.clone().unwrap_or_default()
     }
 }
