@@ -11,6 +11,9 @@ pub mod error;
 mod handle;
 #[cfg(feature = "tdx")]
 pub(crate) mod host;
+#[cfg(feature = "http-server")]
+#[doc(hidden)]
+pub mod http;
 pub(crate) mod identity;
 pub mod inspect;
 mod local;

@@ -7,13 +7,10 @@ mod recorder;
 
 use {
     self::recorder::Recorder,
+    super::http::HttpServer,
     crate::{transport::tasks::Tasks, util::late},
     core::time::Duration,
-    hyper::{
-        Method, Request, Response, StatusCode, body::Incoming, server::conn::http1,
-        service::service_fn,
-    },
-    hyper_util::rt::TokioIo,
+    hyper::{Method, Request, Response, StatusCode, body::Incoming},
     mosaik_primitives::{Digest, ShortFmtExt},
     parking_lot::Mutex,
     std::{
@@ -22,22 +19,16 @@ use {
         sync::{Arc, mpsc},
         thread,
     },
-    tokio::{
-        io::{AsyncRead, AsyncWrite},
-        net::{TcpListener, TcpStream},
-        sync::{OwnedSemaphorePermit, Semaphore},
-    },
+    tokio::net::TcpListener,
 };
 
-/// Maximum number of concurrent scrapes. Further connections wait.
-const MAX_CONNECTIONS: usize = 16;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size of a request line and its headers.
-const HEAD_BYTES: usize = 16 << 10;
+const HTTP: HttpServer = HttpServer {
+    max_connections: 16,
+    header_timeout: Duration::from_secs(30),
+    connection_timeout: Some(Duration::from_secs(30)),
+};
 /// Interval at which histogram samples are aggregated and ended series are removed.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay after `accept` fails, usually for lack of file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 static RECORDER: Mutex<Option<Arc<Recorder>>> = Mutex::new(None);
 
@@ -59,40 +50,9 @@ impl Exporter {
 
     /// Serves until the network closes.
     pub(crate) fn serve(self, tasks: &Tasks) {
-        let answering = tasks.clone();
-        tasks.spawn(async move { self.run(&answering).await });
-    }
-
-    async fn run(self, tasks: &Tasks) {
-        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        loop {
-            match self.accept(&permits).await {
-                Ok((stream, permit)) => {
-                    let answer = answer(stream, self.metrics.clone());
-                    tasks.spawn(async move {
-                        match tokio::time::timeout(REQUEST_TIMEOUT, answer).await {
-                            Ok(Ok(())) => {}
-                            Ok(Err(error)) => tracing::debug!(%error, "metrics request failed"),
-                            Err(_) => tracing::debug!("metrics request timed out"),
-                        }
-                        drop(permit);
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "failed to accept a metrics connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                }
-            }
-        }
-    }
-
-    async fn accept(
-        &self,
-        permits: &Arc<Semaphore>,
-    ) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
-        let permit = Arc::clone(permits).acquire_owned().await;
-        let permit = permit.expect("never closed");
-        Ok((self.listener.accept().await?.0, permit))
+        let Self { listener, metrics } = self;
+        let handler = move |request| respond(request, metrics.clone());
+        tasks.spawn(async move { match HTTP.serve(&listener, handler).await {} });
     }
 }
 
@@ -133,22 +93,6 @@ fn spawn_upkeep(metrics: Arc<Recorder>, every: Duration) -> io::Result<mpsc::Syn
     Ok(installed)
 }
 
-/// Serves one request and closes the connection.
-async fn answer(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    metrics: Arc<Recorder>,
-) -> hyper::Result<()> {
-    let service = service_fn(move |request| respond(request, metrics.clone()));
-    http1::Builder::new()
-        .keep_alive(false)
-        .half_close(true)
-        // No separate header timeout is needed: `REQUEST_TIMEOUT` limits the whole request.
-        .header_read_timeout(None)
-        .max_buf_size(HEAD_BYTES)
-        .serve_connection(TokioIo::new(stream), service)
-        .await
-}
-
 async fn respond(
     request: Request<Incoming>,
     metrics: Arc<Recorder>,
@@ -167,7 +111,7 @@ async fn respond(
 
 #[cfg(test)]
 mod tests {
-    use {super::*, proptest::prelude::*};
+    use {super::*, crate::network::http::MAX_HEADER_BYTES, proptest::prelude::*};
 
     /// Returns the response to `request`, and whether the request was well-formed.
     #[tokio::main(flavor = "current_thread")]
@@ -175,13 +119,15 @@ mod tests {
         let recorder = Arc::new(Recorder::new(String::new()));
         metrics::with_local_recorder(&recorder, || metrics::counter!("hits").increment(1));
         let mut response = Vec::new();
-        let served = answer(tokio::io::join(request, &mut response), recorder).await;
-        (String::from_utf8(response).unwrap(), served.is_ok())
+        let stream = tokio::io::join(request, &mut response);
+        let handler = |request| respond(request, recorder.clone());
+        let served = HTTP.connection(stream, handler).await;
+        (String::from_utf8(response).unwrap(), served)
     }
 
     #[test]
     fn valid_and_invalid_requests_get_the_right_response() {
-        let oversized = format!("GET / HTTP/1.1\r\nx: {}", "x".repeat(4 * HEAD_BYTES));
+        let oversized = format!("GET / HTTP/1.1\r\nx: {}", "x".repeat(4 * MAX_HEADER_BYTES));
         for (line, expected) in [
             ("GET /metrics HTTP/1.1", "\nhits 1\n"),
             ("GET /health HTTP/1.1", "\r\n\r\nOK"),

@@ -5,57 +5,30 @@ use {
     crate::market::now_ms,
     bytes::Bytes,
     http_body_util::{BodyExt, Full, Limited},
-    hyper::{
-        Method, Request, Response, StatusCode, body::Incoming, header, server::conn::http1,
-        service::service_fn,
-    },
-    hyper_util::rt::{TokioIo, TokioTimer},
+    hyper::{Method, Request, Response, StatusCode, body::Incoming, header},
+    mosaik::network::http::HttpServer,
     serde_json::{Value, json},
-    std::{convert::Infallible, sync::Arc, time::Duration},
-    tokio::{
-        net::{TcpListener, TcpStream},
-        task::JoinSet,
-    },
+    std::{sync::Arc, time::Duration},
+    tokio::net::TcpListener,
 };
 
-/// Further clients wait until a connection closes.
-const MAX_CONNECTIONS: usize = 2000;
 /// The maximum size of a request body, in bytes.
 const MAX_BODY: usize = 1 << 20;
 /// How long a client may stay idle, or take to send its headers or its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The delay after `accept` fails, for example because the process has too many open files.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+const HTTP: HttpServer = HttpServer {
+    max_connections: 2000,
+    header_timeout: READ_TIMEOUT,
+    connection_timeout: None,
+};
 
 /// Serves until it is dropped, which closes all connections.
 pub(super) async fn serve(rpc: Arc<Rpc>, listener: TcpListener) {
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                Ok((stream, _)) => {
-                    connections.spawn(connection(Arc::clone(&rpc), stream));
-                }
-                Err(why) => {
-                    eprintln!("failed to accept a connection: {why}");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                }
-            },
-            Some(_) = connections.join_next() => {}
-        }
-    }
-}
-
-async fn connection(rpc: Arc<Rpc>, stream: TcpStream) {
-    let service = service_fn(|request| async { Ok::<_, Infallible>(answer(&rpc, request).await) });
-    let mut builder = http1::Builder::new();
-    builder
-        .timer(TokioTimer::new())
-        .header_read_timeout(READ_TIMEOUT);
-    // A connection error affects only this client, so it is not reported.
-    let _ = builder
-        .serve_connection(TokioIo::new(stream), service)
-        .await;
+    let handler = move |request| {
+        let rpc = Arc::clone(&rpc);
+        async move { Ok(answer(&rpc, request).await) }
+    };
+    match HTTP.serve(&listener, handler).await {}
 }
 
 async fn answer(rpc: &Rpc, request: Request<Incoming>) -> Response<Full<Bytes>> {

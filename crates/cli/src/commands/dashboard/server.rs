@@ -13,32 +13,21 @@ use {
     hyper::{
         Method, Request, Response, StatusCode,
         header::{ALLOW, CONTENT_TYPE, HeaderValue},
-        server::conn::http1,
-        service::service_fn,
     },
-    hyper_util::rt::{TokioIo, TokioTimer},
+    mosaik::network::http::HttpServer,
     std::{
         io,
         net::{Ipv4Addr, SocketAddr},
     },
-    tokio::{
-        net::{TcpListener, TcpStream},
-        sync::watch,
-        task::JoinSet,
-        time::{sleep, timeout},
-    },
+    tokio::{net::TcpListener, sync::watch},
 };
 
 pub(super) const DEFAULT_PORT: u16 = 7667;
-/// Further connections wait.
-const MAX_CONNECTIONS: usize = 64;
-/// The maximum size of a request line and its headers. Browsers send along the cookies of all other
-/// servers on `localhost`.
-const MAX_HEAD_BYTES: usize = 64 << 10;
-const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// The delay after `accept` fails, usually for lack of file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
+const HTTP: HttpServer = HttpServer {
+    max_connections: 64,
+    header_timeout: Duration::from_secs(5),
+    connection_timeout: Some(Duration::from_secs(30)),
+};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -118,51 +107,18 @@ impl Server {
                 latest.send_replace(encode(&watcher.next().await)?);
             }
         };
+        let token = self.token.clone();
+        let handler =
+            move |request| ready(Ok(respond(&request, &token, overviews.borrow().clone())));
         tokio::select! {
             failed = refresh => failed,
-            never = self.accept(&overviews) => match never {},
-        }
-    }
-
-    async fn accept(&self, overviews: &watch::Receiver<Bytes>) -> Infallible {
-        let mut connections = JoinSet::new();
-        loop {
-            // The set also counts finished tasks, for which this does not wait.
-            if connections.len() >= MAX_CONNECTIONS {
-                connections.join_next().await;
-            }
-            match self.listener.accept().await {
-                Ok((stream, _)) => {
-                    connections.spawn(answer(stream, self.token.clone(), overviews.clone()));
-                }
-                Err(error) => {
-                    say!("failed to accept a connection: {error}");
-                    sleep(ACCEPT_RETRY_DELAY).await;
-                }
-            }
+            never = HTTP.serve(&self.listener, handler) => match never {},
         }
     }
 }
 
 fn encode(overview: &Overview) -> io::Result<Bytes> {
     Ok(serde_json::to_vec(overview)?.into())
-}
-
-/// Serves one request and closes the connection.
-async fn answer(stream: TcpStream, token: Token, overviews: watch::Receiver<Bytes>) {
-    let service = service_fn(move |request| {
-        let overview = overviews.borrow().clone();
-        ready(Ok::<_, Infallible>(respond(&request, &token, overview)))
-    });
-    let connection = http1::Builder::new()
-        .keep_alive(false)
-        .half_close(true)
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(MAX_HEAD_BYTES)
-        .serve_connection(TokioIo::new(stream), service);
-    // An error concerns only this client. Browsers often open connections and never use them.
-    let _ = timeout(CONNECTION_TIMEOUT, connection).await;
 }
 
 fn respond<B>(request: &Request<B>, token: &Token, overview: Bytes) -> Response<Full<Bytes>> {
