@@ -53,10 +53,10 @@ pub(crate) fn cargo_test(root: &Path) -> Command {
     command
 }
 
-pub(super) fn build(root: &Path) -> Result<Vec<Test>> {
+pub(super) fn build(root: &Path, options: &[&str]) -> Result<Vec<Test>> {
     let arguments = ["--no-run", "--message-format=json-render-diagnostics"];
     let mut tests = Vec::new();
-    for line in stdout(cargo_test(root).args(arguments))?.lines() {
+    for line in stdout(cargo_test(root).args(arguments).args(options))?.lines() {
         let artifact: Value = serde_json::from_str(line)?;
         if artifact["profile"]["test"] == true
             && let Some(binary) = artifact["executable"].as_str()

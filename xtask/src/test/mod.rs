@@ -1,8 +1,8 @@
 //! `cargo xtask test`: runs every test in its own process, with a timeout.
 //!
 //! Most tests mainly wait for other nodes, so several run per processor as long as there is spare
-//! CPU capacity. Tests named `timed_*` assert time limits, so they run last, at most one per
-//! processor. cargo-nextest could do most of this, but needs to be installed.
+//! CPU capacity. Tests named `timed_*` assert time limits, so they run last, and share a
+//! processor only while it is idle. cargo-nextest could do most of this, but needs to be installed.
 
 mod list;
 
@@ -23,20 +23,42 @@ use {
 
 /// The timeout of one test, before `TIME_FACTOR` is applied.
 const TIMEOUT_SECONDS: u32 = 600;
-const MAX_TESTS_PER_PROCESSOR: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How many more idle than busy CPU load samples are required before starting a test beyond
-/// the minimum concurrency.
-const IDLE_SAMPLES: usize = 8;
+/// A test that ends within this time is replaced at once. Most tests do, and sampling the load for
+/// each of them would take minutes.
+const QUICK_TEST: Duration = Duration::from_millis(250);
+
+/// When more than one test per processor may run.
+struct Pace {
+    max_per_processor: usize,
+    /// The most runnable threads per processor that still count as idle.
+    idle_load: f64,
+    /// How many more idle than busy samples it takes to start another test.
+    idle_samples: usize,
+}
+
+const ORDINARY: Pace = Pace {
+    max_per_processor: 5,
+    idle_load: 1.0,
+    idle_samples: 8,
+};
+const TIMED: Pace = Pace {
+    max_per_processor: 3,
+    idle_load: 0.25,
+    idle_samples: 50,
+};
 
 struct Outcome {
     failure: Option<String>,
     output: String,
 }
 
-/// Runs the tests whose binary or name contains one of `filters`, or all tests and the doctests.
-pub(crate) fn run(root: &Path, filters: &[&str]) -> Result<()> {
-    let mut tests = list::build(root)?;
+/// Runs the tests whose binary or name contains one of the arguments, or all tests and the doctests.
+/// Options such as `--lib` and `--test=NAME` go to Cargo, which then builds only those binaries.
+pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
+    let (options, filters): (Vec<&str>, Vec<&str>) =
+        arguments.iter().partition(|word| word.starts_with("--"));
+    let mut tests = list::build(root, &options)?;
     if !filters.is_empty() {
         tests.retain(|test| filters.iter().any(|part| test.to_string().contains(part)));
     }
@@ -45,10 +67,14 @@ pub(crate) fn run(root: &Path, filters: &[&str]) -> Result<()> {
     }
     let processors = thread::available_parallelism()?.get();
     let (timed, others): (Vec<_>, Vec<_>) = tests.iter().partition(|test| test.is_timed());
-    let mut results = run_all(&others, processors, processors * MAX_TESTS_PER_PROCESSOR);
-    results.extend(run_all(&timed, 1, processors));
-    let doctests_pass =
-        !filters.is_empty() || list::cargo_test(root).arg("--doc").status()?.success();
+    let mut doctests = cargo_test(root);
+    let doctests = arguments.is_empty().then(|| doctests.arg("--doc").spawn());
+    let mut results = run_all(&others, processors, &ORDINARY);
+    let doctests_pass = match doctests {
+        Some(child) => child?.wait()?.success(),
+        None => true,
+    };
+    results.extend(run_all(&timed, processors, &TIMED));
 
     let mut failed = Vec::new();
     let mut skipped = 0;
@@ -76,19 +102,25 @@ pub(crate) fn run(root: &Path, filters: &[&str]) -> Result<()> {
     }
 }
 
-/// Keeps `min` tests running, and up to `max` while the processors have spare capacity.
-fn run_all<'t>(tests: &[&'t Test], min: usize, max: usize) -> Vec<(&'t Test, Outcome)> {
+/// Keeps one test per processor running, and more while the processors have spare capacity.
+fn run_all<'t>(tests: &[&'t Test], processors: usize, pace: &Pace) -> Vec<(&'t Test, Outcome)> {
+    let max = processors * pace.max_per_processor;
     thread::scope(|scope| {
         let mut threads: Vec<thread::ScopedJoinHandle<'_, _>> = Vec::new();
         for &test in tests {
             let mut idle: usize = 0;
+            let since = Instant::now();
             loop {
                 let running = threads.iter().filter(|one| !one.is_finished()).count();
-                if running < min || running < max && idle >= IDLE_SAMPLES {
+                let was_quick = since.elapsed() < QUICK_TEST
+                    && threads
+                        .last()
+                        .is_some_and(thread::ScopedJoinHandle::is_finished);
+                if running < processors || was_quick || running < max && idle >= pace.idle_samples {
                     break;
                 }
                 thread::sleep(POLL_INTERVAL);
-                let is_busy = testkit::load().is_some_and(|load| load > 1.0);
+                let is_busy = testkit::load().is_some_and(|load| load > pace.idle_load);
                 idle = if is_busy {
                     idle.saturating_sub(1)
                 } else {

@@ -1,6 +1,7 @@
 //! Tracks a network's tasks and cancels them when it closes.
 
 use {
+    futures::future::BoxFuture,
     std::{future::Future, time::Duration},
     tokio::{runtime::Handle, task::JoinHandle},
     tokio_util::{
@@ -11,6 +12,9 @@ use {
 
 /// How long a node that leaves waits for the cleanup after cancelled calls.
 pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Futures are boxed because tokio compiles about 200 functions for each type that it spawns.
+type Task = BoxFuture<'static, ()>;
 
 /// Spawns and tracks a network's tasks, so that closing can wait for all of them.
 #[derive(Clone, Debug)]
@@ -38,14 +42,7 @@ impl Default for Tasks {
 impl Tasks {
     /// Spawns `future`, and cancels it when the network closes.
     pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
-        let cancel = self.cancel.clone();
-        self.spawn_to_end(async move {
-            tokio::select! {
-                biased;
-                () = cancel.cancelled_owned() => {}
-                () = future => {}
-            }
-        });
+        drop(self.start_cancellable(Box::pin(future)));
     }
 
     /// Like [`Tasks::spawn`], but dropping the returned handle also cancels the task.
@@ -53,19 +50,12 @@ impl Tasks {
         &self,
         future: impl Future<Output = ()> + Send + 'static,
     ) -> AbortOnDropHandle<()> {
-        let cancel = self.cancel.clone();
-        AbortOnDropHandle::new(self.start(async move {
-            tokio::select! {
-                biased;
-                () = cancel.cancelled_owned() => {}
-                () = future => {}
-            }
-        }))
+        AbortOnDropHandle::new(self.start_cancellable(Box::pin(future)))
     }
 
     /// Spawns `future` without cancelling it on close. It must watch [`Tasks::cancelled`] itself.
     pub(crate) fn spawn_to_end(&self, future: impl Future<Output = ()> + Send + 'static) {
-        drop(self.start(future));
+        drop(self.start(Box::pin(future) as Task));
     }
 
     /// Like [`Tasks::spawn`], for work that should end before the node leaves its groups.
@@ -91,6 +81,17 @@ impl Tasks {
     /// Returns a guard that cancels the tasks unless it is disarmed.
     pub(crate) fn cancel_on_drop(&self) -> DropGuard {
         self.cancel.clone().drop_guard()
+    }
+
+    fn start_cancellable(&self, task: Task) -> JoinHandle<()> {
+        let cancelled = self.cancelled();
+        self.start(async move {
+            tokio::select! {
+                biased;
+                () = cancelled => {}
+                () = task => {}
+            }
+        })
     }
 
     fn start(&self, future: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {

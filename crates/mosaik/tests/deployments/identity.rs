@@ -98,8 +98,10 @@ type Value = (
 fn values() -> impl Strategy<Value = Value> {
     use proptest::{collection::vec, option};
     let times = [0, 1, 1 << 55].map(Duration::from_secs).to_vec();
+    // A plain `&str` would be parsed again for every value.
+    let texts = proptest::string::string_regex("[\\x00\\x01]{0,2}").unwrap();
     (
-        vec("[\\x00\\x01]{0,2}", 0..3),
+        vec(texts, 0..3),
         option::of(vec(option::of(0..2u8), 0..3)),
         vec(vec(any::<bool>(), 0..2), 0..3),
         proptest::sample::select(times),
