@@ -4,23 +4,12 @@ use {
     super::{
         client::{clock::Clock, proposals::Proposals, reads::Reads},
         config::{Config, ConfigError},
-        damage::{abstention::Abstention, reuse::first_sequence},
+        damage::{Damage, reuse::first_sequence},
         election::{Candidate, Following},
         entry::{Entry, EntryBody},
         ids::{Index, LogIndex, Member, PeerKey, Position},
         input::{Event, Input, NotDone, Outcome, Output, Outputs},
-        lineage::{
-            continuation::Gathering,
-            fork::Fork,
-            formation::Fresh,
-            guarded::Attempt,
-            leaderless::{Leaderless, Stall},
-            merge::Foreign,
-            rank::Age,
-            resubmit::Retired,
-            rival::Rival,
-            survey::Survey,
-        },
+        lineage::{Lineages, formation::Fresh, resubmit::Retired},
         membership::{
             Preference,
             lives::record_location,
@@ -29,6 +18,7 @@ use {
         message::Body,
         mutants::mutant,
         replication::{
+            apply::Applying,
             fetches::Fetches,
             leader::{Cx, Leader},
             log::{Log, Mark},
@@ -41,7 +31,7 @@ use {
         prng::Prng,
         time::{Instant, UnixMillis},
     },
-    std::collections::{BTreeMap, BTreeSet, VecDeque},
+    std::collections::{BTreeMap, BTreeSet},
 };
 
 /// A member's current role, with the state specific to that role.
@@ -88,53 +78,24 @@ pub struct Core {
     pub(super) storing: Storing,
     pub(super) log: Log,
     pub(super) commit: LogIndex,
-    /// The last committed entry that was handed to the driver to be applied.
-    pub(super) emitted: LogIndex,
-    /// The number of commands emitted to the driver.
-    pub(super) emitted_commands: Index,
-    pub(super) applied: LogIndex,
-    /// Entries handed to the driver but not yet applied. Each tuple holds the entry's index, the
-    /// number of commands in the log up to that entry, and the entry's size in bytes.
-    pub(super) unapplied: VecDeque<(LogIndex, Index, usize)>,
-    pub(super) unapplied_bytes: usize,
+    pub(super) applying: Applying,
     pub(super) role: Role,
     pub(super) following: Following,
     pub(super) proposals: Proposals,
     pub(super) reads: Reads,
     pub(super) links: BTreeSet<PeerKey>,
-    pub(super) discovered: BTreeSet<PeerKey>,
-    /// Members of other lineages, by peer.
-    pub(super) foreign: BTreeMap<PeerKey, Foreign>,
     pub(super) fetches: Fetches,
     pub(super) snapshot: Option<Box<SnapshotMeta>>,
     /// The snapshot being fetched.
     pub(super) installing: Option<Box<SnapshotMeta>>,
-    /// Elections started since a leader was last heard from, used to back off further elections.
-    pub(super) campaigns: u32,
     pub(super) stopping: Option<Stopping>,
     /// When to repeat a join or leave request.
     pub(super) ask_at: Instant,
     /// For each peer that has come back with a newer incarnation than the membership lists,
     /// that newer incarnation.
     pub(super) later: BTreeMap<PeerKey, u64>,
-    pub(super) survey: Survey,
-    pub(super) leaderless: Option<Box<Leaderless>>,
-    pub(super) gathering: Option<Gathering>,
-    pub(super) rival: Option<Box<Rival>>,
-    /// The last reported reason why the group cannot make progress.
-    pub(super) stall: Option<Stall>,
-    /// Whether a member refuses to admit this node. See [`Input::Refused`].
-    pub(super) refused: bool,
-    pub(super) attempt: Attempt,
-    pub(super) age: Age,
-    pub(super) fork: Option<Box<Fork>>,
-    pub(super) abstention: Option<Box<Abstention>>,
-    /// Whether to report [`Event::Repaired`] once the pending writes are stored.
-    pub(super) is_repairing: bool,
-    /// The leader that contradicts a committed entry, while this member's store is set aside.
-    pub(super) conflict: Option<Member>,
-    /// Whether a durable voter may have restarted since this member last skipped terms.
-    pub(super) saw_restart: bool,
+    pub(super) lineages: Lineages,
+    pub(super) damage: Damage,
 }
 
 /// Returns the stored or a new hard state, with its start counter incremented.
@@ -229,41 +190,20 @@ impl Core {
             rng,
             clock: Clock::default(),
             commit,
-            emitted: applied,
-            emitted_commands: snapshot.as_ref().map_or(Index::ZERO, |meta| meta.commands),
-            applied,
-            unapplied: VecDeque::new(),
-            unapplied_bytes: 0,
+            applying: snapshot.as_ref().map(Applying::after).unwrap_or_default(),
             role: Role::Follower,
-            following: Following {
-                heard: now,
-                ..Following::default()
-            },
+            following: Following::default(),
             proposals: Proposals::new(sequence),
             reads: Reads::new(sequence),
             links: BTreeSet::new(),
-            discovered: BTreeSet::new(),
-            foreign: BTreeMap::new(),
             fetches: Fetches::default(),
             snapshot: snapshot.map(Box::new),
             installing: None,
-            campaigns: 0,
             stopping: None,
             ask_at: now,
             later: BTreeMap::new(),
-            survey: Survey::default(),
-            leaderless: None,
-            gathering: None,
-            rival: None,
-            stall: None,
-            refused: false,
-            attempt: Attempt::default(),
-            age: Age::new(age.saturating_sub(config.bootstrap_delay), now),
-            fork: None,
-            abstention: None,
-            is_repairing: false,
-            conflict: None,
-            saw_restart: !fresh,
+            lineages: Lineages::new(age.saturating_sub(config.bootstrap_delay), now),
+            damage: Damage::new(!fresh),
             storing: Storing::new(hard, log.last_index()),
             log,
             config,
@@ -271,6 +211,7 @@ impl Core {
         // Persist the incremented start counter before sending anything. Operation ids contain it,
         // so losing it in a crash would lead to reused ids.
         core.storing.change();
+        core.following.heard = now;
         if wipe {
             core.storing.reset(core.log.base().at);
         }
@@ -331,20 +272,17 @@ impl Core {
             Input::SnapshotFailed(position) => self.on_snapshot_failed(position),
             Input::LinkUp(peer) => self.on_link_up(peer, out),
             Input::LinkDown(peer) => self.on_link_down(peer),
-            Input::Discovered(peers) => {
-                let known = super::config::limits::FRESH_MEMBERS;
-                self.discovered = peers.into_iter().take(known).collect();
-            }
+            Input::Discovered(peers) => self.lineages.set_discovered(peers),
             Input::Transfer(to) => self.on_transfer(to),
             Input::Vote(preference) => self.take_part(preference),
             Input::Leave => self.begin_to_stop(Intent::Leave),
-            Input::Connecting(connecting) => self.survey.connecting = connecting,
-            Input::LocalHolders(peers) => self.survey.local_holders = peers,
+            Input::Connecting(connecting) => self.lineages.set_connecting(connecting),
+            Input::LocalHolders(peers) => self.lineages.set_local_holders(peers),
             Input::Stop => self.on_stop(),
             Input::Process { member, running } => self.on_process(member, running, out),
-            Input::SetAside if self.conflict.is_some() => self.leave_conflict(out),
+            Input::SetAside if self.damage.has_conflict() => self.leave_conflict(out),
             Input::SetAside => self.on_set_aside(),
-            Input::Horizon(horizon) => self.survey.horizon = horizon,
+            Input::Horizon(horizon) => self.lineages.set_horizon(horizon),
             Input::Recover => self.recover(out),
             Input::Permitted(token) => self.on_permitted(token),
             Input::Remove(member) => self.on_leave_request(member, member, out),
@@ -386,7 +324,7 @@ impl Core {
         }
         self.track_leader();
         if let Some(leader) = self.following.leader
-            && self.gathering.is_none()
+            && !self.lineages.is_gathering()
         {
             self.report_rival(leader, out);
         }
@@ -407,14 +345,10 @@ impl Core {
         let can_ask = self.leader_to_read_from().is_some();
         let is_leaving = self.is_leaving() && !matches!(self.role, Role::Leader(_));
         let asking = (is_leaving || self.could_ask_to_vote()).then_some(self.ask_at);
-        let gathering = self.gathering.as_ref().map(|gathering| gathering.until);
         [
             role,
             asking,
-            gathering.filter(|until| *until > self.now),
-            self.leaderless.as_ref().map(|state| state.look_at),
-            self.rival.as_ref().map(|rival| rival.probe_at),
-            self.fork.as_ref().map(|fork| fork.forget_at),
+            self.lineages.deadline(self.now),
             self.fetches.again_at,
             self.proposals.deadline(),
             self.reads.deadline(can_ask),
@@ -435,7 +369,7 @@ impl Core {
 
     /// Returns whether this member's log is too doubtful to lead or continue the group with.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.abstention.is_some() || self.conflict.is_some()
+        self.damage.abstains() || self.damage.has_conflict()
     }
 
     pub(super) fn is_voter(&self) -> bool {

@@ -17,7 +17,7 @@ impl Core {
         if !to_me || message.from.peer == me.peer {
             return;
         }
-        if self.conflict.is_some() || self.abstains_from(&message) {
+        if self.damage.has_conflict() || self.abstains_from(&message) {
             return;
         }
         match message.body {
@@ -192,7 +192,7 @@ impl Core {
             age_ms: if self.lineage().is_none() {
                 self.now.since(self.started).as_millis() as u64
             } else {
-                self.age.advertised(self.now)
+                self.lineages.age().advertised(self.now)
             },
             preference: self.config.preference,
             formed: !self.commit.is_zero(),

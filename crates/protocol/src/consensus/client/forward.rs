@@ -44,16 +44,11 @@ impl Core {
         }
     }
 
-    /// Returns whether new commands must wait even if there is a leader. See `Status::suspended`.
-    pub(crate) const fn is_suspended(&self) -> bool {
-        self.gathering.is_some() || self.rival.is_some()
-    }
-
     /// Returns whether the leader may append more commands, given a limit of `entries`
     /// uncommitted entries. The leader uses a lower limit for its own proposals than for
     /// forwarded ones, because its own can wait in the local queue and be batched.
     pub(crate) fn has_capacity(&self, entries: usize) -> bool {
-        !self.is_suspended()
+        !self.lineages.is_suspended()
             && self.log.last_index().distance(self.commit) < entries as u64
             && self.log.bytes_after(self.commit) < limits::BACKLOG_BYTES
     }

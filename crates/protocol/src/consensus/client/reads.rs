@@ -342,7 +342,7 @@ impl Core {
                 let index = Some(index);
                 self.send(member, Body::ReadIndexAnswer { seq, index }, out);
             }
-            self.reads.release(self.emitted, out);
+            self.reads.release(self.applying.emitted(), out);
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Abstention {
 
 impl Core {
     pub(crate) fn abstain(&mut self) {
-        self.abstention = Some(Box::new(Abstention {
+        self.damage.abstention = Some(Box::new(Abstention {
             member: self.me(),
             lineage: self.lineage(),
             heard: BTreeMap::new(),
@@ -48,7 +48,7 @@ impl Core {
     /// Returns whether this member must ignore `message` because it abstains. Notes what a hello
     /// says about its sender.
     pub(crate) fn abstains_from(&mut self, message: &Message) -> bool {
-        let Some(state) = &mut self.abstention else {
+        let Some(state) = &mut self.damage.abstention else {
             return false;
         };
         let Body::Hello(hello) = &message.body else {
@@ -90,7 +90,7 @@ impl Core {
     /// While this member abstains after [`Core::after_damage`], returns the members that have yet to
     /// answer. The list is empty while the member copies their log.
     pub fn abstains_for(&self) -> Option<Vec<Member>> {
-        let state = self.abstention.as_ref()?;
+        let state = self.damage.abstention.as_ref()?;
         let membership = self.log.membership();
         // With at most two voters, this member and a learner may have committed the learner's
         // promotion without any other voter.
@@ -106,7 +106,7 @@ impl Core {
 
     /// Ends the abstention as soon as that is safe.
     pub(crate) fn review_abstention(&mut self, out: &mut Outputs) {
-        if let Some(state) = &self.abstention {
+        if let Some(state) = &self.damage.abstention {
             let has_moved = (state.member, state.lineage) != (self.me(), self.lineage());
             // A leader without a majority steps down within two election timeouts.
             let is_spare = state.leader.is_some_and(|(_, since, heard)| {
@@ -124,8 +124,8 @@ impl Core {
                 self.end_abstention();
             }
         }
-        if self.is_repairing && !self.storing.is_busy() {
-            self.is_repairing = false;
+        if self.damage.is_repairing && !self.storing.is_busy() {
+            self.damage.is_repairing = false;
             out.push(Output::Event(Event::Repaired));
         }
     }
@@ -157,9 +157,7 @@ impl Core {
     }
 
     pub(crate) fn end_abstention(&mut self) {
-        self.is_repairing |= self.abstention.take().is_some();
-        if let Some(state) = &mut self.leaderless {
-            state.copying = None;
-        }
+        self.damage.is_repairing |= self.damage.abstention.take().is_some();
+        self.lineages.stop_copying();
     }
 }

@@ -39,7 +39,7 @@ impl Core {
         self.become_follower(self.storing.hard().term, None, out);
         self.reads.change_lineage();
         self.installing = None;
-        self.conflict = Some(leader);
+        self.damage.conflict = Some(leader);
         out.push(Output::Event(Event::Conflict { leader, index }));
         if self.config.process.is_none() {
             out.push(Output::SetAside);
@@ -50,7 +50,7 @@ impl Core {
 
     /// Drops the conflicting state, if there is one, and asks the leader to be admitted again.
     pub(crate) fn leave_conflict(&mut self, out: &mut Outputs) {
-        if let Some(leader) = self.conflict.take() {
+        if let Some(leader) = self.damage.conflict.take() {
             self.join_afresh(self.lineage(), Some(leader), out);
             out.push(Output::Event(Event::Reset));
         }

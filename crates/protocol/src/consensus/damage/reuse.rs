@@ -35,7 +35,10 @@ impl Core {
         };
         let mut voters = self.log.membership().counted();
         let is_unused = transfer || voters.all(|voter| is_unaware(voter.peer));
-        if is_unused || !core::mem::take(&mut self.saw_restart) || mutant!("loss-reuses-term") {
+        if is_unused
+            || !core::mem::take(&mut self.damage.saw_restart)
+            || mutant!("loss-reuses-term")
+        {
             return next;
         }
         next.plus(self.rng.next() % SKIPPED_TERMS)

@@ -24,18 +24,20 @@ use {
     std::collections::BTreeSet,
 };
 
-/// What a follower knows of its leader.
+/// What a follower knows of its leader, and when it campaigns to replace that leader.
 #[derive(Debug, Default)]
 pub(crate) struct Following {
     pub(crate) leader: Option<Member>,
     pub(crate) heard: Instant,
     /// When to campaign, unless the leader is heard first.
-    pub(crate) election_at: Instant,
+    election_at: Instant,
     /// Whether the leader has paused its heartbeats because the group is idle.
     pub(crate) quiet: bool,
     pub(crate) pinged: Option<Instant>,
     /// When to campaign, if the leader is suspected to have failed.
-    pub(crate) suspect_at: Option<Instant>,
+    suspect_at: Option<Instant>,
+    /// Elections started since a leader was last heard from, used to back off further elections.
+    campaigns: u32,
     /// The last entry known to match the leader's log.
     pub(crate) matched: LogIndex,
     /// The last entry acknowledged to the leader.
@@ -48,6 +50,16 @@ pub(crate) struct Following {
 }
 
 impl Following {
+    /// Forgets the previous leader, but not the backoff.
+    pub(crate) fn reset(&mut self, leader: Option<Member>, heard: Instant) {
+        *self = Self {
+            leader,
+            heard,
+            campaigns: self.campaigns,
+            ..Self::default()
+        };
+    }
+
     pub(crate) fn hear_strength(&mut self, strength: Strength) {
         self.strength = (strength, self.strength.1.saturating_add(1));
     }
@@ -92,7 +104,7 @@ impl Core {
     }
 
     pub(crate) fn heard_leader(&mut self) {
-        self.campaigns = 0;
+        self.following.campaigns = 0;
         self.following.heard = self.now;
         self.following.pinged = None;
         self.following.suspect_at = None;
@@ -233,12 +245,8 @@ impl Core {
         let changed = new_term || self.following.leader != leader;
         if changed {
             let election_at = self.following.election_at;
-            self.following = Following {
-                leader,
-                heard: self.now,
-                election_at,
-                ..Following::default()
-            };
+            self.following.reset(leader, self.now);
+            self.following.election_at = election_at;
             self.proposals.requeue();
             self.reads.requeue();
             if self.is_leaving() {
@@ -268,7 +276,7 @@ impl Core {
     fn candidate(&mut self, standing: Standing) -> Candidate {
         // Back off exponentially, so that a round eventually outlasts network and disk latency.
         let wait = self.retry_interval() + self.rng.upto(self.config.heartbeat_interval);
-        let wait = Backoff::new(wait, wait * 64).after(self.campaigns);
+        let wait = Backoff::new(wait, wait * 64).after(self.following.campaigns);
         Candidate {
             standing,
             votes: BTreeSet::new(),
@@ -289,7 +297,7 @@ impl Core {
             return;
         }
         self.lose_leader(out);
-        self.campaigns = self.campaigns.saturating_add(1);
+        self.following.campaigns = self.following.campaigns.saturating_add(1);
         let (me, term) = (self.me(), self.term_to_campaign_in(transfer));
         let hard = self.storing.change();
         hard.term = term;
@@ -372,15 +380,11 @@ impl Core {
         let (me, now) = (self.me(), self.now);
         let term = self.storing.hard().term;
         assert!(self.storing.hard_stored(), "a leader's own vote is stored");
-        self.campaigns = 0;
+        self.following.campaigns = 0;
 
         self.take_over_time();
         self.role = Role::Leader(Box::new(Leader::new(&self.log, me, now)));
-        self.following = Following {
-            leader: Some(me),
-            heard: now,
-            ..Following::default()
-        };
+        self.following.reset(Some(me), now);
         self.proposals.requeue();
         self.reads.requeue();
         out.push(Output::Event(Event::Leader {

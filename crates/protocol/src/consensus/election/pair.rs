@@ -36,7 +36,8 @@ impl Core {
         // Proceed only if the other voter has sent its `Profile`. Older mosaik versions send none,
         // and they could not rejoin the group after this member has continued it alone.
         let report = self
-            .survey
+            .lineages
+            .survey()
             .reports
             .get(&partner.peer)
             .filter(|report| report.member == partner);

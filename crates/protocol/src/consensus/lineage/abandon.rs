@@ -31,7 +31,8 @@ impl Core {
             .copied();
         if let Some(member) = replaced {
             let lineage = Lineage::NONE;
-            self.foreign
+            self.lineages
+                .foreign
                 .insert(member.peer, Foreign { member, lineage });
             self.abandon_if_blocked(out);
         }
@@ -57,7 +58,7 @@ impl Core {
     fn lost_to(&self, lineage: impl Fn(&Lineage) -> bool) -> usize {
         let voters = self.log.membership().voters().iter();
         let lost = voters.filter(|voter| {
-            let Some(known) = self.foreign.get(&voter.peer) else {
+            let Some(known) = self.lineages.foreign.get(&voter.peer) else {
                 return false;
             };
             // A voter that has restarted has a higher incarnation than the membership lists for it.

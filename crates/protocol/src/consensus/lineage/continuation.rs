@@ -55,7 +55,7 @@ impl Core {
         let may_be_gone = |voter: &Member| {
             self.has_ended(voter)
                 || self.fate(voter).is_some()
-                    && !self.survey.running.contains(voter)
+                    && !self.lineages.survey.running.contains(voter)
                     && !self.links.contains(&voter.peer)
                 || mutant!("continue-without-disk")
         };
@@ -99,10 +99,11 @@ impl Core {
 
     pub(crate) fn continue_if_allowed(&mut self, out: &mut Outputs) {
         let recovering = self
+            .lineages
             .leaderless
             .as_ref()
             .is_some_and(|state| state.recovering);
-        if self.abstention.is_some() && !recovering {
+        if self.damage.abstains() && !recovering {
             if let Some(source) = self.better_copy() {
                 self.copy_from(source, out);
             }
@@ -118,6 +119,7 @@ impl Core {
         // Once this member has started to copy a peer's log, it must finish. `grounds()` cannot
         // decide this, because it may return `None` while the log is only partly copied.
         let has_begun = self
+            .lineages
             .leaderless
             .as_ref()
             .is_some_and(|state| state.copying.is_some());
@@ -158,7 +160,7 @@ impl Core {
                 out,
             );
             let until = self.now + self.config.election_timeout;
-            self.gathering = Some(Gathering { peers, until });
+            self.lineages.gathering = Some(Gathering { peers, until });
         }
     }
 
@@ -202,7 +204,7 @@ impl Core {
             Grounds::Disks => {
                 all_cut_off
                     && !self.is_superseded()
-                    && (self.has_best_log() || self.attempt.has_asked())
+                    && (self.has_best_log() || self.lineages.attempt.has_asked())
             }
         }
     }
@@ -230,7 +232,7 @@ impl Core {
 
     /// Lets a new lineage's first leader accept commands once the peers in `gathering` have joined.
     pub(crate) fn gather(&mut self, out: &mut Outputs) {
-        let (Some(gathering), Role::Leader(leader)) = (&self.gathering, &self.role) else {
+        let (Some(gathering), Role::Leader(leader)) = (&self.lineages.gathering, &self.role) else {
             return;
         };
         let has_joined = |peer: &PeerKey| {
@@ -244,7 +246,7 @@ impl Core {
         let voters = self.log.membership().voters().len();
         let writers_needed = (self.config.min_voters as usize).saturating_sub(voters);
         if writers_needed == 0 && (is_late || gathering.peers.iter().all(has_joined)) {
-            self.gathering = None;
+            self.lineages.gathering = None;
         } else if is_late && self.log.membership().learners().len() < writers_needed {
             self.set_stall(
                 Some(Stall {

@@ -44,7 +44,7 @@ impl Core {
     /// Requests the next log entries from `source`, unless a request is already in flight.
     pub(crate) fn copy_from(&mut self, source: Member, out: &mut Outputs) {
         let committed = self.log.mark(self.commit).unwrap_or_default().at;
-        let Some(state) = &mut self.leaderless else {
+        let Some(state) = &mut self.lineages.leaderless else {
             return;
         };
         state
@@ -143,7 +143,7 @@ impl Core {
 
     /// Returns the progress of copying a log from `from`, if that peer still has the newest log.
     fn copying_from(&self, from: Member) -> Option<Copying> {
-        let copying = self.leaderless.as_ref()?.copying?;
+        let copying = self.lineages.leaderless.as_ref()?.copying?;
         (copying.source == from && self.better_copy() == Some(from)).then_some(copying)
     }
 
@@ -174,7 +174,7 @@ impl Core {
             return violation(from.peer, what, out);
         }
         self.commit_to(commit.min(matched.index), out);
-        if let Some(state) = &mut self.leaderless {
+        if let Some(state) = &mut self.lineages.leaderless {
             state.copying = Some(Copying {
                 source: from,
                 matched,

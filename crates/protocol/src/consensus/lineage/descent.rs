@@ -190,7 +190,7 @@ impl Core {
         hard.lineage = into;
         hard.term = term;
         hard.history.ancestry = ancestry;
-        self.foreign.clear();
+        self.lineages.foreign.clear();
         self.later.clear();
         self.fetches.give_up(|_| true);
         self.reads.change_lineage();
@@ -215,7 +215,7 @@ impl Core {
             if self.leaderless_for() < self.config.death_timeout() {
                 return;
             }
-            if let Some(state) = &mut self.leaderless
+            if let Some(state) = &mut self.lineages.leaderless
                 && self.config.process.is_none()
                 && state.set_aside != Some(true)
             {
@@ -231,6 +231,7 @@ impl Core {
 
     pub(crate) fn on_set_aside(&mut self) {
         if let Some(done) = self
+            .lineages
             .leaderless
             .as_mut()
             .and_then(|state| state.set_aside.as_mut())

@@ -25,16 +25,16 @@ impl Core {
     pub(crate) fn note_fork(&mut self, leader: Member, lineage: Lineage, hello: &Hello) {
         let (now, timeout) = (self.now, self.config.election_timeout * 2);
         // A restored group and its original stall instead.
-        if hello.sealed || self.rival.is_some() {
-            self.fork.take_if(|fork| fork.lineage == lineage);
+        if hello.sealed || self.lineages.rival.is_some() {
+            self.lineages.fork.take_if(|fork| fork.lineage == lineage);
             return;
         }
-        let since = match &self.fork {
+        let since = match &self.lineages.fork {
             Some(fork) if fork.lineage != lineage => return,
             Some(fork) => fork.since,
             None => now,
         };
-        self.fork = Some(Box::new(Fork {
+        self.lineages.fork = Some(Box::new(Fork {
             leader,
             lineage,
             since,
@@ -45,13 +45,14 @@ impl Core {
 
     pub(crate) fn fork_tick(&mut self) {
         let (now, own) = (self.now, self.lineage());
-        self.fork
+        self.lineages
+            .fork
             .take_if(|fork| now >= fork.forget_at || fork.lineage == own || own.is_none());
     }
 
     /// Returns the leader of another lineage that commits beside this member's and does not merge.
     pub fn forked_from(&self) -> Option<Member> {
-        let fork = self.fork.as_ref()?;
+        let fork = self.lineages.fork.as_ref()?;
         let commits = self.following.leader.is_some() && !self.is_giving_way();
         (fork.is_lasting && commits).then_some(fork.leader)
     }

@@ -9,7 +9,7 @@ use {
     crate::consensus::{
         config::limits,
         core::{Core, Role, violation},
-        election::{Candidate, Following, Standing},
+        election::{Candidate, Standing},
         entry::{Entry, EntryBody, Genesis},
         ids::{Lineage, LogIndex, Member, PeerKey, Term},
         input::{Event, Horizon, Output, Outputs},
@@ -145,9 +145,11 @@ impl Core {
             .map(|(member, _)| member)
             .find(|member| member.peer == peer)
             .copied();
-        self.saw_restart |= known.is_some_and(|member| {
+        if known.is_some_and(|member| {
             self.log.membership().is_voter(&member) && self.fate(&member).is_none()
-        });
+        }) {
+            self.damage.note_restart();
+        }
         // Send a hello even to a known member, because it may have restarted as a new incarnation.
         self.say_hello(known.unwrap_or(Member::new(peer, 0)), true, out);
         if let Role::Leader(leader) = &mut self.role {
@@ -158,7 +160,7 @@ impl Core {
     pub(crate) fn on_link_down(&mut self, peer: PeerKey) {
         self.links.remove(&peer);
         self.forget_hello(&peer);
-        self.foreign.remove(&peer);
+        self.lineages.foreign.remove(&peer);
         self.wake();
         if let Role::Fresh(fresh) = &mut self.role {
             fresh.others.remove(&peer);
@@ -234,11 +236,11 @@ impl Core {
     /// towards the delay before this node bootstraps a group of its own.
     pub(crate) fn on_refused(&mut self, refused: bool) {
         if let Role::Fresh(fresh) = &mut self.role
-            && self.refused
+            && self.lineages.refused
         {
             fresh.since = self.now;
         }
-        self.refused = refused;
+        self.lineages.refused = refused;
     }
 
     /// Asks `contact` to admit this member to `lineage`. Unlike other messages, the request is
@@ -266,8 +268,8 @@ impl Core {
             .map(|other| other.started)
             .fold(self.started, Instant::min);
         fresh.bootstrap_at = earliest.max(fresh.since) + delay;
-        let all_here = !self.discovered.is_empty()
-            && self.discovered.iter().all(|peer| {
+        let all_here = !self.lineages.discovered.is_empty()
+            && self.lineages.discovered.iter().all(|peer| {
                 *peer == me.peer
                     || fresh
                         .others
@@ -275,7 +277,8 @@ impl Core {
                         .is_some_and(|other| circle.contains(&other.member))
             });
         // Meeting other newcomers says nothing about members on other machines.
-        let sees_all = self.survey.horizon == Horizon::Machine || mutant!("newcomers-skip-wait");
+        let sees_all =
+            self.lineages.survey.horizon == Horizon::Machine || mutant!("newcomers-skip-wait");
         if all_here && sees_all {
             let settled = *fresh.settled.get_or_insert(now) + self.config.settle_delay;
             fresh.bootstrap_at = fresh.bootstrap_at.min(settled);
@@ -357,22 +360,19 @@ impl Core {
         self.log
             .append(entry.clone(), &EntryBody::Genesis(genesis.clone()));
         self.storing.append(entry);
-        self.age = Age::new(Duration::ZERO, self.now);
+        self.lineages.age = Age::new(Duration::ZERO, self.now);
         self.enter_lineage(out);
     }
 
     pub(crate) fn enter_lineage(&mut self, out: &mut Outputs) {
-        self.leaderless = None;
-        self.gathering = None;
-        self.rival = None;
-        self.attempt = Attempt::default();
+        self.lineages.leaderless = None;
+        self.lineages.gathering = None;
+        self.lineages.rival = None;
+        self.lineages.attempt = Attempt::default();
         self.learn_ancestry();
         self.learn_age();
         self.role = Role::Follower;
-        self.following = Following {
-            heard: self.now,
-            ..Default::default()
-        };
+        self.following.reset(None, self.now);
         self.reset_election_timer();
         out.push(Output::Event(Event::Lineage(self.lineage())));
         if !self.log.membership().is_empty() {
@@ -386,7 +386,7 @@ impl Core {
         hard.lineage = lineage;
         hard.term = Term::ZERO;
         hard.vote = None;
-        self.age = Age::new(Duration::ZERO, self.now);
+        self.lineages.age = Age::new(Duration::ZERO, self.now);
         self.enter_lineage(out);
     }
 
@@ -459,7 +459,7 @@ impl Core {
                 // Stop following the leader, because it has moved on to a successor lineage.
                 self.become_follower(self.storing.hard().term, None, out);
             }
-            if let Some(state) = &mut self.leaderless {
+            if let Some(state) = &mut self.lineages.leaderless {
                 state.look_at = self.now;
             }
             self.on_foreign(from, lineage, hello, out);

@@ -113,7 +113,7 @@ impl Core {
 
     /// Returns whether `permit` has been granted, and otherwise asks for it from time to time.
     pub(crate) fn obtain(&mut self, permit: Permit, out: &mut Outputs) -> bool {
-        let attempt = &mut self.attempt;
+        let attempt = &mut self.lineages.attempt;
         if !attempt.is_permitted && self.now >= attempt.ask_at {
             attempt.ask_at = self.now + self.config.heartbeat_interval * 2;
             let token = *attempt.token.get_or_insert_with(|| self.rng.next());
@@ -125,9 +125,9 @@ impl Core {
     }
 
     pub(crate) fn on_permitted(&mut self, token: u64) {
-        if self.attempt.token == Some(token) {
-            self.attempt.is_permitted = true;
-            if let Some(state) = &mut self.leaderless {
+        if self.lineages.attempt.token == Some(token) {
+            self.lineages.attempt.is_permitted = true;
+            if let Some(state) = &mut self.lineages.leaderless {
                 state.look_at = self.now;
             }
         }
@@ -135,7 +135,7 @@ impl Core {
 
     /// Returns whether this member was permitted to bootstrap, and has not done so.
     pub fn has_unused_permit(&self) -> bool {
-        self.attempt.is_permitted && self.lineage().is_none()
+        self.lineages.attempt.is_permitted && self.lineage().is_none()
     }
 
     /// Ends the attempt to start a lineage if it has turned out to be unnecessary.
@@ -145,7 +145,7 @@ impl Core {
         }
         let sees_leader = self.sees_leader();
         let sees_state = self.holders().next().is_some();
-        if let Some(state) = &mut self.leaderless {
+        if let Some(state) = &mut self.lineages.leaderless {
             state.recovering &= !sees_leader;
         }
         let is_over = match &mut self.role {
@@ -156,7 +156,7 @@ impl Core {
             _ => self.following.leader.is_some() && !mutant!("guarded-saves-its-permit"),
         };
         if is_over {
-            self.attempt = Attempt::default();
+            self.lineages.attempt = Attempt::default();
         }
     }
 
@@ -173,17 +173,17 @@ impl Core {
         is_lowest: bool,
         out: &mut Outputs,
     ) -> bool {
-        if self.attempt.is_ordered {
+        if self.lineages.attempt.is_ordered {
             // A peer that has not answered yet may hold the state, and would have to drop it.
             return is_due || self.has_heard_everyone();
         }
-        let asks = is_due && is_lowest || self.attempt.has_asked();
+        let asks = is_due && is_lowest || self.lineages.attempt.has_asked();
         if asks && self.obtain(Permit::Bootstrap, out) {
             return true;
         }
         // A refusal is normal for a moment, while the members that have the state are connecting.
         if is_due || asks {
-            let since = *self.attempt.due_since.get_or_insert(self.now);
+            let since = *self.lineages.attempt.due_since.get_or_insert(self.now);
             if self.now.since(since) >= self.config.stall_timeout() {
                 self.set_stall(Some(Stall::default()), out);
             }
@@ -196,11 +196,11 @@ impl Core {
         if self.following.leader.is_some() || self.sees_leader() {
             return;
         }
-        let overrides = self.stall.is_some() && self.must_not_bootstrap();
-        match (&mut self.role, &mut self.leaderless) {
+        let overrides = self.lineages.stall.is_some() && self.must_not_bootstrap();
+        match (&mut self.role, &mut self.lineages.leaderless) {
             (Role::Fresh(fresh), _) => {
                 fresh.recovering |= overrides;
-                self.attempt.is_ordered = true;
+                self.lineages.attempt.is_ordered = true;
             }
             (Role::Retired(_), _) => self.continue_alone(false, out),
             (_, Some(state)) => {
@@ -214,7 +214,7 @@ impl Core {
     /// Returns whether to carry out an order to continue: no election is about to succeed, and the
     /// peers have had time to show their logs.
     pub(crate) fn is_order_due(&self) -> bool {
-        (self.is_cut_off() || self.stall.is_some())
+        (self.is_cut_off() || self.lineages.stall.is_some())
             && (self.has_heard_everyone() || self.leaderless_for() >= self.peer_wait())
     }
 }

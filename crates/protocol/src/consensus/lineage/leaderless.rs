@@ -47,11 +47,11 @@ impl Core {
     pub(crate) fn track_leader(&mut self) {
         let waits = matches!(self.role, Role::Follower | Role::Candidate(_));
         if !waits || self.following.leader.is_some() {
-            self.leaderless = None;
-        } else if self.leaderless.is_none() {
+            self.lineages.leaderless = None;
+        } else if self.lineages.leaderless.is_none() {
             // Give a normal election time to finish before checking whether the group is stalled.
             let look_at = self.now + self.retry_interval() / 4;
-            self.leaderless = Some(Box::new(Leaderless {
+            self.lineages.leaderless = Some(Box::new(Leaderless {
                 since: self.now,
                 look_at,
                 hello_at: look_at,
@@ -63,7 +63,7 @@ impl Core {
     }
 
     pub(crate) fn leaderless_for(&self) -> Duration {
-        let state = self.leaderless.as_ref();
+        let state = self.lineages.leaderless.as_ref();
         state.map_or(Duration::ZERO, |state| self.now.since(state.since))
     }
 
@@ -99,6 +99,7 @@ impl Core {
         self.track_leader();
         let (now, interval) = (self.now, self.config.heartbeat_interval);
         let Some(state) = self
+            .lineages
             .leaderless
             .as_mut()
             .filter(|state| now >= state.look_at)
@@ -114,10 +115,10 @@ impl Core {
         if self.storing.is_busy() {
             // This member cannot continue the group or move to another lineage until its pending
             // writes are on disk. Check again soon.
-            if let Some(state) = &mut self.leaderless {
+            if let Some(state) = &mut self.lineages.leaderless {
                 state.look_at = now + interval / 32;
             }
-        } else if self.conflict.is_none() && !self.follow_successor(out) {
+        } else if !self.damage.has_conflict() && !self.follow_successor(out) {
             self.continue_if_allowed(out);
         }
         self.track_leader();
@@ -132,7 +133,7 @@ impl Core {
 
     fn report_stall(&mut self, out: &mut Outputs) {
         let (waited, timeout) = (self.leaderless_for(), self.config.stall_timeout());
-        if waited < timeout || self.conflict.is_some() {
+        if waited < timeout || self.damage.has_conflict() {
             return;
         }
         self.storing.save_commit();
@@ -143,12 +144,12 @@ impl Core {
         });
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
-        let is_electing = !self.is_cut_off() && self.abstention.is_none();
+        let is_electing = !self.is_cut_off() && !self.damage.abstains();
         // Do not update an already reported stall while an election or an automatic recovery is
         // in progress, because either may end the stall.
         let needs_permit = self.grounds() == Some(Grounds::Disks);
         let is_under_way = is_electing || writers_help && lacking == 0 && !needs_permit;
-        if is_electing && waited < timeout * 2 || is_under_way && self.stall.is_some() {
+        if is_electing && waited < timeout * 2 || is_under_way && self.lineages.stall.is_some() {
             return;
         }
         let stall = Stall {
@@ -166,14 +167,14 @@ impl Core {
     }
 
     pub(crate) fn set_stall(&mut self, stall: Option<Stall>, out: &mut Outputs) {
-        if self.stall != stall && !mutant!("stall-untold") {
-            self.stall.clone_from(&stall);
+        if self.lineages.stall != stall && !mutant!("stall-untold") {
+            self.lineages.stall.clone_from(&stall);
             out.push(Output::Event(Event::Stalled(stall)));
         }
     }
 
     /// Returns why the group cannot commit, or `None` if it is healthy or only briefly interrupted.
     pub const fn stall(&self) -> Option<&Stall> {
-        self.stall.as_ref()
+        self.lineages.stall.as_ref()
     }
 }

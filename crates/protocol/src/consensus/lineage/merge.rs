@@ -24,7 +24,6 @@ use crate::consensus::{
     ancestry::Prefix,
     config::{MergePolicy, limits},
     core::{Core, Role},
-    election::Following,
     entry::{EntryBody, Seal},
     ids::{Index, Lineage, LogIndex, Member, Position, Term},
     input::{Event, Output, Outputs},
@@ -121,8 +120,11 @@ impl Core {
             // Ignore a relayed hello from an earlier incarnation of this node.
             return;
         }
-        if self.foreign.len() < limits::MEMBERS || self.foreign.contains_key(&member.peer) {
-            self.foreign
+        if self.lineages.foreign.len() < limits::MEMBERS
+            || self.lineages.foreign.contains_key(&member.peer)
+        {
+            self.lineages
+                .foreign
                 .insert(member.peer, Foreign { member, lineage });
         }
         self.wake();
@@ -304,7 +306,7 @@ impl Core {
     /// commands. First waits, up to a timeout, until all followers know that the lineage's
     /// final entry (the seal) is committed.
     pub(crate) fn retire_once_seal_announced(&mut self, out: &mut Outputs) {
-        let emitted = self.emitted;
+        let emitted = self.applying.emitted();
         let Some((leader, mut cx)) = self.leading() else {
             return;
         };
@@ -341,7 +343,7 @@ impl Core {
             return;
         }
         if let Some((index, winner)) = self.seal_in_log()
-            && index <= self.emitted
+            && index <= self.applying.emitted()
         {
             self.acknowledge(out);
             self.retire_sealed(winner, out);
@@ -350,6 +352,7 @@ impl Core {
 
     fn retire_sealed(&mut self, winner: Lineage, out: &mut Outputs) {
         let mut of_winner = self
+            .lineages
             .foreign
             .values()
             .filter(|foreign| foreign.lineage == winner);
@@ -378,6 +381,7 @@ impl Core {
         let death_timeout = self.config.death_timeout();
         let grace = death_timeout * 8 + self.rng.upto(death_timeout);
         let of_winner = self
+            .lineages
             .survey
             .reports
             .values()
@@ -475,22 +479,19 @@ impl Core {
             backup: hard.history.backup,
             ..History::default()
         };
-        self.gathering = None;
-        self.leaderless = None;
-        self.attempt = Attempt::default();
+        self.lineages.gathering = None;
+        self.lineages.leaderless = None;
+        self.lineages.attempt = Attempt::default();
         self.storing.drop_held();
         self.storing.reset(Position::ZERO);
         self.log = Log::after(&SnapshotMeta::default());
-        (self.commit, self.emitted, self.applied) = Default::default();
-        self.emitted_commands = Index::ZERO;
-        self.unapplied.clear();
-        self.unapplied_bytes = 0;
+        (self.commit, self.applying) = Default::default();
         self.snapshot = None;
         self.installing = None;
         self.fetches.leave();
-        self.foreign.clear();
+        self.lineages.foreign.clear();
         self.later.clear();
-        self.following = Following::default();
+        self.following.reset(None, Instant::ZERO);
         self.reads.change_lineage();
         self.proposals.change_lineage(out);
     }

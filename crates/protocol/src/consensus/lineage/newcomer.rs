@@ -11,7 +11,12 @@ use crate::consensus::{
 impl Core {
     /// Returns the reports of linked peers that already hold the group's state.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Report> {
-        let reports = self.survey.reports.values().map(|report| &**report);
+        let reports = self
+            .lineages
+            .survey
+            .reports
+            .values()
+            .map(|report| &**report);
         reports.filter(|report| report.has_state() && !is_orphan(report))
     }
 
@@ -31,15 +36,15 @@ impl Core {
         let is_recovering = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
         let is_held = self.holders().next().is_some() && !mutant!("found-beside-state")
             || self.silent_holder().is_some();
-        let awaits_seed = self.survey.horizon == Horizon::SilentSeed;
-        self.refused || awaits_seed || is_held && !is_recovering
+        let awaits_seed = self.lineages.survey.horizon == Horizon::SilentSeed;
+        self.lineages.refused || awaits_seed || is_held && !is_recovering
     }
 
     /// Returns a peer on this machine that holds the group's state but has sent no hello about it.
     fn silent_holder(&self) -> Option<PeerKey> {
-        let mut holders = self.survey.local_holders.iter().copied();
+        let mut holders = self.lineages.survey.local_holders.iter().copied();
         let silent = holders.find(|peer| {
-            let report = self.survey.reports.get(peer);
+            let report = self.lineages.survey.reports.get(peer);
             report.is_none_or(|report| report.lineage.is_none())
         });
         silent.filter(|_| !mutant!("found-beside-paused"))
@@ -110,6 +115,7 @@ impl Core {
                 self.set_stall(Some(stall), out);
             }
             _ if self
+                .lineages
                 .stall
                 .as_ref()
                 .is_some_and(|stall| stall.silent_holder.is_some()) =>

@@ -30,7 +30,7 @@ const SIMULTANEOUS: Duration = Duration::from_millis(2_500);
 const JUST_FOUNDED: u32 = 12;
 
 /// A lower bound on the time since a lineage, or its first ancestor, was founded.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Age {
     age: Duration,
     at: Instant,
@@ -42,7 +42,7 @@ impl Age {
     }
 
     fn at(self, now: Instant) -> Duration {
-        self.age.saturating_add(now.since(self.at))
+        self.lineages.age.saturating_add(now.since(self.at))
     }
 
     /// Returns the value for [`Hello::age_ms`].
@@ -58,11 +58,13 @@ fn age_in(hello: &Hello) -> Option<Duration> {
 impl Core {
     /// Adopts the lineage's age from members that have known the lineage for longer.
     pub(crate) fn learn_age(&mut self) {
-        let reports = self.survey.reports.values();
+        let reports = self.lineages.survey.reports.values();
         let fellows = reports.filter(|it| it.lineage == self.lineage() && it.trusted().is_some());
         let ages = fellows.filter_map(|it| Some(Age::new(age_in(&it.hello)?, it.heard)));
-        let oldest = ages.chain([self.age]).max_by_key(|age| age.at(self.now));
-        self.age = oldest.unwrap_or(self.age);
+        let oldest = ages
+            .chain([self.lineages.age])
+            .max_by_key(|age| age.at(self.now));
+        self.lineages.age = oldest.unwrap_or(self.lineages.age);
     }
 
     /// Returns whether `lineage` wins a merge with this member's. Both have the first `inherited`

@@ -17,7 +17,7 @@ use crate::consensus::{
 impl Core {
     /// Handles an operator's request to continue without the lost majority.
     pub(crate) fn recover(&mut self, out: &mut Outputs) {
-        if self.is_observer() || self.conflict.is_some() {
+        if self.is_observer() || self.damage.has_conflict() {
             return;
         }
         if self.lineage().is_none()
@@ -30,10 +30,10 @@ impl Core {
             return self.on_order(out);
         }
         let must_copy = self.better_copy().is_some() || self.log.last_index().is_zero();
-        let is_stalled = self.stall.is_some();
-        match (&mut self.role, &mut self.leaderless) {
+        let is_stalled = self.lineages.stall.is_some();
+        match (&mut self.role, &mut self.lineages.leaderless) {
             (Role::Fresh(fresh), _) => fresh.recovering = is_stalled,
-            (Role::Leader(_) | Role::Stopped, _) => self.gathering = None,
+            (Role::Leader(_) | Role::Stopped, _) => self.lineages.gathering = None,
             (_, Some(state)) if must_copy => state.recovering = true,
             _ => self.continue_alone(false, out),
         }
@@ -64,6 +64,7 @@ impl Core {
         // fencing tokens of locks. Older mosaik versions would compute different tokens, so do
         // this only if every peer is recent enough to send a profile in its hello.
         let knows_epochs = self
+            .lineages
             .survey
             .reports
             .values()
@@ -86,13 +87,13 @@ impl Core {
         hard.continued = Some((last.index.next(), parent));
         self.storing.drop_held();
         self.append_recovery();
-        self.foreign.clear();
+        self.lineages.foreign.clear();
         self.fetches.give_up(|_| true);
         self.role = Role::Follower;
-        self.leaderless = None;
-        self.gathering = None;
+        self.lineages.leaderless = None;
+        self.lineages.gathering = None;
         self.installing = None;
-        self.attempt = Attempt::default();
+        self.lineages.attempt = Attempt::default();
         self.reads.change_lineage();
         out.push(Output::Event(Event::Continued {
             from: parent,

@@ -249,7 +249,7 @@ impl Core {
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
         // Read-only members running older versions also resubmit commands. They may not write, so
         // acknowledge their batches without appending them.
-        let report = self.survey.reports.get(&from.peer);
+        let report = self.lineages.survey.reports.get(&from.peer);
         let reads_only =
             report.is_some_and(|report| !report.votes() && report.hello.profile.is_none());
         if leading && fits && !reads_only && !resubmit.commands.is_empty() {

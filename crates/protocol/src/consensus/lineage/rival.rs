@@ -42,13 +42,13 @@ impl Core {
     pub(crate) fn note_rival(&mut self, leader: Member, lineage: Lineage, hello: &Hello) {
         let generation = self.kinship(lineage, hello).generation;
         // Track one rival at a time: ignore others while the current rival still responds.
-        let has_other = self.rival.as_ref().is_some_and(|known| {
+        let has_other = self.lineages.rival.as_ref().is_some_and(|known| {
             known.lineage != lineage && self.now.since(known.heard) < self.config.election_timeout
         });
         if generation.is_eq() || has_other || mutant!("generations-both-write") {
             return;
         }
-        self.rival = Some(Box::new(Rival {
+        self.lineages.rival = Some(Box::new(Rival {
             leader,
             lineage,
             is_newer: generation.is_gt(),
@@ -63,8 +63,15 @@ impl Core {
         let now = self.now;
         // Give the other side enough time to elect a new leader before forgetting it.
         let timeout = self.config.election_timeout * 2;
-        self.rival.take_if(|rival| now.since(rival.heard) > timeout);
-        if let Some(rival) = self.rival.as_mut().filter(|rival| now >= rival.probe_at) {
+        self.lineages
+            .rival
+            .take_if(|rival| now.since(rival.heard) > timeout);
+        if let Some(rival) = self
+            .lineages
+            .rival
+            .as_mut()
+            .filter(|rival| now >= rival.probe_at)
+        {
             rival.probe_at = now + self.config.heartbeat_interval;
             let leader = rival.leader;
             if self.links.contains(&leader.peer) {
@@ -75,8 +82,8 @@ impl Core {
 
     /// Returns whether to refuse `joiner`: new members must wait while a rival leader exists.
     pub(crate) fn must_wait_for_rival(&self, joiner: &Member) -> bool {
-        let report = self.survey.reports.get(&joiner.peer);
-        self.rival.is_some() && report.is_none_or(|report| report.lineage.is_none())
+        let report = self.lineages.survey.reports.get(&joiner.peer);
+        self.lineages.rival.is_some() && report.is_none_or(|report| report.lineage.is_none())
     }
 
     /// If members of both a restored group and its original are reachable, returns their leaders.
@@ -116,7 +123,7 @@ impl Core {
     /// Reports a stall while the restored group and the original group both have a leader, and
     /// clears the stall otherwise. `own` is the leader that this member's side has.
     pub(crate) fn report_rival(&mut self, own: Member, out: &mut Outputs) {
-        let Some(rival) = &self.rival else {
+        let Some(rival) = &self.lineages.rival else {
             return self.set_stall(None, out);
         };
         let (restored, earlier) = if rival.is_newer {
@@ -129,7 +136,7 @@ impl Core {
             generations: Some(Generations { restored, earlier }),
             ..Stall::default()
         });
-        if self.stall != stall {
+        if self.lineages.stall != stall {
             let apart = Event::Apart(rival.lineage);
             self.set_stall(stall, out);
             out.push(Output::Event(apart));

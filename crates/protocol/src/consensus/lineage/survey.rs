@@ -104,17 +104,20 @@ impl Core {
             term,
             heard: self.now,
         };
-        self.survey.reports.insert(member.peer, Box::new(report));
-        self.survey.noted = None;
+        self.lineages
+            .survey
+            .reports
+            .insert(member.peer, Box::new(report));
+        self.lineages.survey.noted = None;
     }
 
     /// Drops the hello of a peer whose link went down.
     pub(crate) fn forget_hello(&mut self, peer: &PeerKey) {
-        if let Some(report) = self.survey.reports.remove(peer)
+        if let Some(report) = self.lineages.survey.reports.remove(peer)
             && self.log.membership().standing(&report.member) == Some(Standing::Learner)
             && let Some(process) = report.trusted().and_then(|profile| profile.process)
         {
-            let learners = &mut self.survey.unlinked_learners;
+            let learners = &mut self.lineages.survey.unlinked_learners;
             learners.insert(report.member, Fate::Open(process));
         }
     }
@@ -123,8 +126,9 @@ impl Core {
     /// leaderless member polls its peers for hellos, so for such a member the result covers
     /// every reachable peer.
     pub(crate) fn in_reach(&self) -> impl Iterator<Item = &Report> {
-        let since = self.leaderless.as_ref().map(|state| state.since);
-        self.survey
+        let since = self.lineages.leaderless.as_ref().map(|state| state.since);
+        self.lineages
+            .survey
             .reports
             .values()
             .map(|report| &**report)
@@ -137,7 +141,7 @@ impl Core {
 
     /// Returns whether a hello has come over the current link to this peer.
     pub fn has_heard(&self, peer: &PeerKey) -> bool {
-        self.survey.reports.contains_key(peer)
+        self.lineages.survey.reports.contains_key(peer)
     }
 
     /// Returns this member or a linked writer, if one of them keeps the log on disk.
@@ -145,7 +149,7 @@ impl Core {
         if self.config.process.is_none() {
             return Some(self.me());
         }
-        let mut reports = self.survey.reports.values();
+        let mut reports = self.lineages.survey.reports.values();
         let durable = reports.find(|report| {
             report.votes() && report.trusted().is_some_and(|it| it.process.is_none())
         });
@@ -170,7 +174,7 @@ impl Core {
             .chain([self.me()])
             .map(|member| member.peer)
             .collect();
-        self.links.is_subset(&known) && self.discovered.is_subset(&known)
+        self.links.is_subset(&known) && self.lineages.discovered.is_subset(&known)
     }
 
     /// Returns how long to wait for peers before starting a new lineage. The wait is longer if
@@ -179,7 +183,7 @@ impl Core {
     pub(crate) fn peer_wait(&self) -> core::time::Duration {
         let factor = if self.has_heard_everyone() {
             1
-        } else if self.survey.connecting {
+        } else if self.lineages.survey.connecting {
             10
         } else {
             2
@@ -201,7 +205,9 @@ impl Core {
     /// descends, and the voters that keep their state only in memory.
     pub(crate) fn update_survey(&mut self, out: &mut Outputs) {
         let index = Some(self.log.membership_index());
-        if core::mem::replace(&mut self.survey.noted, index) == index || self.lineage().is_none() {
+        if core::mem::replace(&mut self.lineages.survey.noted, index) == index
+            || self.lineage().is_none()
+        {
             return;
         }
         self.learn_ancestry();
@@ -220,10 +226,12 @@ impl Core {
             })
             .take(limits::VOLATILE)
             .collect();
-        self.survey
+        self.lineages
+            .survey
             .running
             .retain(|member| fate_in(&volatile, member).is_some());
-        self.survey
+        self.lineages
+            .survey
             .unlinked_learners
             .retain(|member, _| self.log.membership().standing(member).is_some());
         if volatile != self.storing.hard().history.volatile {
@@ -243,6 +251,7 @@ impl Core {
             return;
         }
         let fellows = self
+            .lineages
             .survey
             .reports
             .values()
@@ -258,12 +267,12 @@ impl Core {
         if *voter == me {
             return self.config.process.map(Fate::Open);
         }
-        let direct = self.survey.reports.get(&voter.peer);
+        let direct = self.lineages.survey.reports.get(&voter.peer);
         let own_word = direct
             .filter(|report| report.member == *voter)
             .and_then(|report| report.trusted()?.process.map(Fate::Open))
-            .or_else(|| self.survey.unlinked_learners.get(voter).copied());
-        let reports = self.survey.reports.values();
+            .or_else(|| self.lineages.survey.unlinked_learners.get(voter).copied());
+        let reports = self.lineages.survey.reports.values();
         let hearsay = reports.filter_map(|report| fate_in(&report.trusted()?.volatile, voter));
         let fate = hearsay.chain(own_word).chain(self.fate(voter)).max()?;
         // If the node has restarted with a later incarnation, its in-memory state is gone.
@@ -277,15 +286,15 @@ impl Core {
     /// Periodically asks connected voters for their hello message if it is missing, and asks the
     /// driver to check whether the processes of unresponsive voters are still running.
     pub(crate) fn survey_tick(&mut self, out: &mut Outputs) {
-        if self.now < self.survey.ask_at || self.lineage().is_none() {
+        if self.now < self.lineages.survey.ask_at || self.lineage().is_none() {
             return;
         }
-        self.survey.ask_at = self.now + self.retry_interval();
+        self.lineages.survey.ask_at = self.now + self.retry_interval();
         let me = self.me();
         let voters: Vec<_> = self.log.membership().counted().copied().collect();
         for member in voters.into_iter().filter(|voter| voter.peer != me.peer) {
             let linked = self.links.contains(&member.peer);
-            let report = self.survey.reports.get(&member.peer);
+            let report = self.lineages.survey.reports.get(&member.peer);
             if linked && report.is_none_or(|known| known.member.incarnation < member.incarnation) {
                 self.say_hello(member, true, out);
             }
@@ -307,7 +316,7 @@ impl Core {
         if !running || mutant!("paused-counts-as-ended") {
             self.on_ended(member, Position::ZERO, out);
         } else if self.fate(&member).is_some() {
-            self.survey.running.insert(member);
+            self.lineages.survey.running.insert(member);
         }
     }
 

@@ -23,7 +23,6 @@ use {
     crate::consensus::{
         config::Config,
         core::{Core, Role},
-        election::Following,
         ids::{Lineage, LogIndex, Member},
         input::{Event, Output, Outputs},
         message::Body,
@@ -116,10 +115,7 @@ impl Core {
             return;
         }
         self.role = Role::Follower;
-        self.following = Following {
-            heard: self.now,
-            ..Following::default()
-        };
+        self.following.reset(None, self.now);
         self.reset_election_timer();
         let term = self.storing.hard().term;
         out.push(Output::Event(Event::Leader { leader: None, term }));

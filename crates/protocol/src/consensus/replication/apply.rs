@@ -1,16 +1,80 @@
 //! Emits committed entries to the driver: in order, exactly once, and with backpressure.
 
-use crate::consensus::{
-    core::{Core, Role},
-    entry::{Entry, EntryBody},
-    ids::{Index, LogIndex},
-    input::{CommittedEntry, Output, Outputs},
-    mutants::mutant,
-    replication::{fetches::Purpose, log::ENTRY_OVERHEAD},
+use {
+    crate::consensus::{
+        core::{Core, Role},
+        entry::{Entry, EntryBody},
+        ids::{Index, LogIndex},
+        input::{CommittedEntry, Output, Outputs},
+        mutants::mutant,
+        replication::{fetches::Purpose, log::ENTRY_OVERHEAD},
+        state::SnapshotMeta,
+    },
+    std::collections::VecDeque,
 };
 
 /// Maximum number of cached entries in one `Output::Apply`.
 const APPLY_ENTRIES: usize = 1_024;
+
+/// How far the committed entries have been handed to the driver, and applied.
+#[derive(Debug, Default)]
+pub(crate) struct Applying {
+    /// The last committed entry that was handed to the driver to be applied.
+    emitted: LogIndex,
+    /// The number of commands emitted to the driver.
+    emitted_commands: Index,
+    applied: LogIndex,
+    /// Entries handed to the driver but not yet applied. Each tuple holds the entry's index, the
+    /// number of commands in the log up to that entry, and the entry's size in bytes.
+    unapplied: VecDeque<(LogIndex, Index, usize)>,
+    unapplied_bytes: usize,
+}
+
+impl Applying {
+    pub(crate) fn after(snapshot: &SnapshotMeta) -> Self {
+        Self {
+            emitted: snapshot.last.index,
+            emitted_commands: snapshot.commands,
+            applied: snapshot.last.index,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn emitted(&self) -> LogIndex {
+        self.emitted
+    }
+
+    pub(crate) const fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    fn emit(&mut self, entry: Entry, before: Index, count: u32) -> CommittedEntry {
+        let commands = before.plus(u64::from(count));
+        let bytes = entry.body.len() + ENTRY_OVERHEAD;
+        (self.emitted, self.emitted_commands) = (entry.index, commands);
+        self.unapplied.push_back((entry.index, commands, bytes));
+        self.unapplied_bytes += bytes;
+        CommittedEntry {
+            entry,
+            before,
+            count,
+        }
+    }
+
+    /// Frees the capacity of the entries up to `index`, and returns the last one's command count.
+    fn release(&mut self, index: LogIndex) -> Option<Index> {
+        let mut applied = None;
+        while let Some((_, commands, bytes)) = self.unapplied.pop_front_if(|(at, ..)| *at <= index)
+        {
+            applied = Some(commands);
+            self.unapplied_bytes -= bytes;
+        }
+        if self.unapplied.is_empty() {
+            self.unapplied.shrink_to(16);
+        }
+        applied
+    }
+}
 
 impl Core {
     pub(crate) fn committed_commands(&self) -> Index {
@@ -43,50 +107,38 @@ impl Core {
         } else {
             self.commit
         };
-        while self.emitted < commit && self.unapplied_bytes < self.config.apply_bytes {
-            if self.emitted < self.log.first_cached().prev() {
+        while self.applying.emitted < commit
+            && self.applying.unapplied_bytes < self.config.apply_bytes
+        {
+            if self.applying.emitted < self.log.first_cached().prev() {
                 self.fetch_to_apply(out);
                 break;
             }
             let mut batch = Vec::new();
-            while self.emitted < commit
+            while self.applying.emitted < commit
                 && batch.len() < APPLY_ENTRIES
-                && self.unapplied_bytes < self.config.apply_bytes
+                && self.applying.unapplied_bytes < self.config.apply_bytes
             {
-                let index = self.emitted.next();
+                let index = self.applying.emitted.next();
                 let numbered = self.log.numbered(index);
                 let (entry, before, count) = numbered.expect("the entry is cached");
-                self.emitted_commands = before.plus(u64::from(count));
-                self.count_unapplied(index, entry.body.len());
-                batch.push(CommittedEntry {
-                    entry,
-                    before,
-                    count,
-                });
+                batch.push(self.applying.emit(entry, before, count));
             }
             out.push(Output::Apply(batch));
         }
         let (me, window) = (self.me(), self.log.window());
         self.proposals
-            .settle(me, window, self.emitted_commands, out);
-        self.reads.release(self.emitted, out);
+            .settle(me, window, self.applying.emitted_commands, out);
+        self.reads.release(self.applying.emitted, out);
         self.log.evict(
-            self.emitted.min(self.storing.durable()),
+            self.applying.emitted.min(self.storing.durable()),
             self.config.cache_bytes,
         );
         self.retire_when_sealed(out);
     }
 
-    fn count_unapplied(&mut self, index: LogIndex, bytes: usize) {
-        self.emitted = index;
-        let bytes = bytes + ENTRY_OVERHEAD;
-        self.unapplied
-            .push_back((index, self.emitted_commands, bytes));
-        self.unapplied_bytes += bytes;
-    }
-
     fn fetch_to_apply(&mut self, out: &mut Outputs) {
-        let from = self.emitted.next();
+        let from = self.applying.emitted.next();
         if self.fetches.is_asked(from, Purpose::Apply) || self.fetches.again_at.is_some() {
             return;
         }
@@ -97,21 +149,12 @@ impl Core {
     }
 
     pub(crate) fn on_applied(&mut self, index: LogIndex) {
-        let index = index.min(self.emitted);
-        let mut applied = None;
-        while let Some((_, commands, bytes)) = self.unapplied.pop_front_if(|(at, ..)| *at <= index)
-        {
-            applied = Some(commands);
-            self.unapplied_bytes -= bytes;
-        }
-        if let Some(commands) = applied {
+        let index = index.min(self.applying.emitted);
+        if let Some(commands) = self.applying.release(index) {
             self.log.forget_operations(commands);
         }
-        if self.unapplied.is_empty() {
-            self.unapplied.shrink_to(16);
-        }
-        if index > self.applied {
-            self.applied = index;
+        if index > self.applying.applied {
+            self.applying.applied = index;
             self.log.forget_memberships(index);
         }
     }
@@ -142,7 +185,7 @@ impl Core {
             self.fetches.again_at = Some(self.now + self.retry_interval());
             return;
         };
-        if first.index != self.emitted.next() {
+        if first.index != self.applying.emitted.next() {
             return;
         }
         let commit = self.commit;
@@ -156,14 +199,8 @@ impl Core {
                     return;
                 }
             };
-            let before = self.emitted_commands;
-            self.emitted_commands = before.plus(u64::from(count));
-            self.count_unapplied(entry.index, entry.body.len());
-            batch.push(CommittedEntry {
-                entry: entry.clone(),
-                before,
-                count,
-            });
+            let before = self.applying.emitted_commands;
+            batch.push(self.applying.emit(entry.clone(), before, count));
         }
         if !batch.is_empty() {
             out.push(Output::Apply(batch));

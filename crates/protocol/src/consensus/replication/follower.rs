@@ -47,7 +47,7 @@ impl Core {
             self.become_follower(term, Some(from), out);
         }
         self.heard_leader();
-        self.gathering = None;
+        self.lineages.stop_gathering();
         if self.storing.hard().history.restored_at != 0 {
             // The group has a leader, so this member does not need to restart the group from the
             // backup that it was restored from.
@@ -213,7 +213,7 @@ impl Core {
             quiesce && idle && self.config.quiesce && self.links.contains(&from.peer);
         let quiesced = self.following.quiet;
         if quiesced {
-            self.log.evict(self.emitted, 0);
+            self.log.evict(self.applying.emitted(), 0);
         }
         let stored = matched.min(self.storing.durable());
         self.send(

@@ -1,6 +1,6 @@
 //! Log replication: the leader and follower roles, persistence, snapshots and applying entries.
 
-mod apply;
+pub(super) mod apply;
 pub(super) mod fetches;
 mod follower;
 pub(super) mod leader;

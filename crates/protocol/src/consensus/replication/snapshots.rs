@@ -5,7 +5,10 @@ use crate::consensus::{
     ids::{LogIndex, Member, Position},
     input::{Output, Outputs},
     mutants::mutant,
-    replication::log::{Log, Mark},
+    replication::{
+        apply::Applying,
+        log::{Log, Mark},
+    },
     state::SnapshotMeta,
     window::Window,
 };
@@ -16,7 +19,7 @@ impl Core {
     /// Returns `None` if nothing is applied, if `at` is not the index last reported as applied, or
     /// during a merge in which this member must resubmit its log to the winning side.
     pub fn snapshot_meta(&self, at: LogIndex) -> Option<SnapshotMeta> {
-        if at != self.applied || at.is_zero() || self.is_giving_way() {
+        if at != self.applying.applied() || at.is_zero() || self.is_giving_way() {
             return None;
         }
         let mark = self.log.mark(at)?;
@@ -40,7 +43,7 @@ impl Core {
             .snapshot
             .as_ref()
             .is_none_or(|old| old.last.index < meta.last.index);
-        if !newer || meta.last.index > self.applied {
+        if !newer || meta.last.index > self.applying.applied() {
             return;
         }
         if self.is_giving_way() {
@@ -120,11 +123,7 @@ impl Core {
             self.following.matched = position.index;
         }
         self.storing.note_commit(self.commit);
-        self.emitted = position.index;
-        self.emitted_commands = meta.commands;
-        self.applied = position.index;
-        self.unapplied.clear();
-        self.unapplied_bytes = 0;
+        self.applying = Applying::after(&meta);
         self.snapshot = Some(meta);
         self.announce_membership(out);
         self.following.matched = self.following.matched.max(position.index);
