@@ -7,12 +7,12 @@ use {
     super::{
         SyncConfig,
         metrics::Metrics,
+        replicated::ticking::Time,
         state::{
             Cx, History, Lease, Notes, PREFETCH_BATCH, State, Step,
             merge::{self, Findings, Journal, Rewriter},
             snapshot::{Command, Content},
         },
-        ticking::Time,
     },
     crate::{
         groups::{

@@ -86,39 +86,31 @@
 //! cancelled `leave`, `delete`, `recover` or `remove_member` may also have taken effect, and
 //! `delete` may have removed the content without leaving.
 
-mod claim;
+mod claims;
 mod config;
 mod definition;
 mod displaced;
-mod disposal;
 pub mod dynamic;
 mod error;
 mod handle;
 mod lifecycle;
-mod lock_target;
+mod locks;
 mod machine;
 mod metrics;
-mod ordered;
-mod permit;
 mod reading;
-mod release;
 mod replacing;
 mod replicated;
 mod state;
-mod ticking;
 mod token;
 mod transaction;
-mod turns;
 mod type_names;
 mod types;
-mod unreadable;
 mod value;
 mod version;
-mod watch;
 mod when;
 
 pub use {
-    claim::{Claim, RetryPolicy},
+    claims::{Claim, RetryPolicy},
     config::{CollectionConfig, SyncConfig},
     definition::{
         CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef, ReaderOf,
@@ -126,6 +118,10 @@ pub use {
     },
     displaced::Displaced,
     error::{Error, Mismatch},
+    reading::{
+        unreadable::Unreadable,
+        watch::{Change, Changes, Update},
+    },
     token::Token,
     transaction::Transaction,
     types::{
@@ -141,10 +137,8 @@ pub use {
         set::{Set, SetReader, SetWriter},
         vec::{Vec, VecReader, VecWriter},
     },
-    unreadable::Unreadable,
     value::{Integer, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, OrderedKey, Value},
     version::Version,
-    watch::{Change, Changes, Update},
     when::When,
 };
 

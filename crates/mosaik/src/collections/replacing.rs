@@ -8,9 +8,9 @@ use {
     super::{
         MAX_VALUE_BYTES, Value,
         error::Refusal,
+        reading::unreadable::Place,
         replicated::Replicated,
         state::{Fingerprint, Item, State},
-        unreadable::Place,
         value::Encoded,
     },
     crate::primitives::{

@@ -4,10 +4,10 @@ use {
     super::{
         Error, Key, Value, Version,
         error::Refusal,
+        reading::unreadable::Place,
         replacing::{Original, encode},
         replicated::Replicated,
         state::{Edit, Entry, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
-        unreadable::Place,
         value::Encoded,
     },
     core::{fmt, future::Future, time::Duration},

@@ -13,15 +13,16 @@ mod tests;
 
 use {
     super::{
-        carrier::Carrier,
-        driver::{ErasedQuery, Inbox, Reply, Slot},
+        driver::{
+            ErasedQuery, Inbox, Reply, Slot,
+            proposing::results::Awaited,
+            setup::{Machine, SaveRequest, Shared, StoredState},
+        },
         error::QueryError,
         index::Index,
         machine::StateMachine,
         query::QueryResultAt,
-        replica::Replica,
-        results::Awaited,
-        setup::{Machine, SaveRequest, Shared, StoredState},
+        replica::{Replica, carrier::Carrier},
     },
     crate::{transport::tasks::Tasks, util::PeerId},
     bytes::Bytes,

@@ -2,7 +2,6 @@
 
 use {
     super::{
-        carrier::Carrier,
         config::GroupConfig,
         consensus::ConsensusConfig,
         handle::Group,
@@ -10,7 +9,7 @@ use {
         log_store::{InMemoryLogStore, Storage},
         machine::{NoOp, StateMachine},
         registry::Groups,
-        replica::MachineFactory,
+        replica::{MachineFactory, carrier::Carrier},
         secrets::GroupSecret,
     },
     crate::tickets::TicketValidator,

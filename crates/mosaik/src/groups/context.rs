@@ -3,9 +3,9 @@
 use {
     super::{
         cursor::Cursor,
+        driver::proposing::results::{Awaited, Filled, ResultSlot},
         index::Term,
         machine::{QueryResult, StateMachine},
-        results::{Awaited, Filled, ResultSlot},
     },
     crate::util::{GroupId, NetworkId},
     core::{cell::Cell, time::Duration},

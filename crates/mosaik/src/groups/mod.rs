@@ -12,12 +12,9 @@
 #![doc = include_str!("example.rs")]
 //! ```
 
-mod admission;
 mod applier;
-mod blocked;
 mod bond;
 mod builder;
-mod carrier;
 mod config;
 mod consensus;
 mod context;
@@ -36,36 +33,31 @@ mod link;
 mod log_store;
 mod machine;
 mod manage;
-mod managed;
 mod metrics;
-mod problems;
 mod query;
 mod registry;
 mod replica;
-mod results;
 pub(crate) mod secrets;
-mod setup;
 mod stall;
 mod status;
 mod store;
-mod stored;
 mod sync;
-mod token_floor;
-mod warden;
 mod watcher;
 mod when;
 
 pub(crate) use {
-    carrier::{Carrier, Handover},
     registry::Overview,
+    replica::carrier::{Carrier, Handover},
     status::is_forming,
-    store::NodeStore,
-    stored::{Stored, stored},
-    token_floor::TokenFloor,
+    store::{
+        NodeStore,
+        stored::{Stored, stored},
+        token_floor::TokenFloor,
+    },
 };
 
 #[cfg_attr(not(feature = "zones"), allow(unused_imports))]
-pub(crate) use warden::{Permit, Warden};
+pub(crate) use driver::warden::{Permit, Warden};
 
 pub use {
     crate::util::GroupId,

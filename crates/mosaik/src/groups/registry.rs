@@ -1,28 +1,32 @@
 //! [`Groups`]: the groups of one node.
 
+mod managed;
+
 use {
     super::{
-        admission::Admission,
         applier::Applier,
         builder::{GroupBuilder, View},
         config::{Config, Durability, GroupConfig},
-        driver::{Action, Command, Driver, Inbox, Slot, random, wall_clock},
+        driver::{
+            Action, Command, Driver, Inbox, Slot,
+            membership::admission::Admission,
+            random,
+            setup::{Join, Shared, SharedGuard},
+            wall_clock,
+            warden::Warden,
+        },
         error::Halted,
         handle::{Group, Inner as GroupInner},
         key::GroupKey,
         log_store::Storage,
         machine::{LeadershipPreference, StateMachine},
         manage::ManageError,
-        managed::Managed,
         metrics::Metrics,
         replica::{MachineFactory, Outlet, Replica},
         secrets,
-        setup::{Join, Shared, SharedGuard},
         status::is_forming,
-        store::NodeStore,
+        store::{NodeStore, token_floor::TokenFloor},
         sync::LogReplaySync,
-        token_floor::TokenFloor,
-        warden::Warden,
         when::When,
     },
     crate::{
@@ -31,6 +35,7 @@ use {
         util::{GroupId, PeerId},
     },
     core::{any::Any, fmt, time::Duration},
+    managed::Managed,
     mosaik_primitives::ShortFmtExt,
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
     parking_lot::Mutex,

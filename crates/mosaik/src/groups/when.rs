@@ -5,8 +5,8 @@
 
 use {
     super::{
-        blocked::Blocked,
         cursor::Cursor,
+        driver::blocked::Blocked,
         index::{Index, Term},
         stall::Stall,
         watcher::{CursorWatcher, Place},

@@ -10,10 +10,10 @@ use {
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
             handle::{handle, single},
+            reading::unreadable::Place,
             replicated::{Opening, Replicated, Role},
             state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
             type_names,
-            unreadable::Place,
             value::Encoded,
         },
         network::Network,

@@ -5,13 +5,17 @@ use {
         collections::{
             CollectionConfig, Error, StoreId, Token, Version, When,
             config::warn_if_split_brain_possible,
-            disposal::Disposal,
             lifecycle::lifecycle,
-            lock_target::Target,
-            release::{release_in_background, release_with_retry},
-            replicated::{Opening, Replicated, Role},
+            locks::{
+                disposal::Disposal,
+                target::Target,
+                turns::{Step, View, Waiter},
+            },
+            replicated::{
+                Opening, Replicated, Role,
+                release::{release_in_background, release_with_retry},
+            },
             state::{Lease, LeaseOperation, Raw, Schema, State, timers},
-            turns::{Step, View, Waiter},
         },
         groups::GroupStatus,
         network::Network,

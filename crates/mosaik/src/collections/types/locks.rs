@@ -7,7 +7,7 @@ use {
             CollectionConfig, Error, Guard, StoreId, When,
             config::warn_if_split_brain_possible,
             lifecycle::lifecycle,
-            lock_target::Target,
+            locks::target::Target,
             replicated::{Opening, Replicated, Role},
             state::{Leases, Schema},
         },

@@ -12,7 +12,7 @@ use {
             Version, WRITER,
             error::Refusal,
             handle::handle,
-            reading::try_key,
+            reading::{try_key, unreadable::Place},
             replacing::Exchange,
             replicated::{Opening, Replicated, Role},
             state::{
@@ -20,7 +20,6 @@ use {
                 timers::millis,
             },
             type_names,
-            unreadable::Place,
             value::Encoded,
         },
         network::Network,

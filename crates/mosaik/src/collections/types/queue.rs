@@ -17,10 +17,10 @@ use {
         collections::{
             CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
             handle::handle,
+            reading::unreadable::Place,
             replicated::{Opening, Replicated, Role},
             state::{KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
             type_names,
-            unreadable::Place,
             value::Encoded,
         },
         network::Network,

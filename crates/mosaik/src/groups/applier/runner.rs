@@ -12,12 +12,16 @@ use {
             index::Index,
             machine::StateMachine,
             replica::{CaughtUp, Replica},
-            results::Awaited,
-            setup::{SaveError, SaveRequest, StoredState},
         },
         Applied, Applier, MAX_QUERIES, PendingQuery, Work,
     },
-    crate::util::warn_while_slow,
+    crate::{
+        groups::driver::{
+            proposing::results::Awaited,
+            setup::{SaveError, SaveRequest, StoredState},
+        },
+        util::warn_while_slow,
+    },
     core::{future::poll_fn, task::Poll},
     mosaik_protocol::consensus::{CommittedEntry, Outcome, ReadOutcome},
     std::{

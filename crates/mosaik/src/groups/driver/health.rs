@@ -64,7 +64,7 @@ impl Member {
             leaders.map(|(one, other)| Finding::Forked([one.min(other), one.max(other)])),
             health.merged.as_ref().map(|(merged, _)| merged.clone()),
             // A full disk is reported as a stall, with its own remedy.
-            (core.is_store_stuck() && self.low_space.is_none()).then_some(Finding::StuckStore),
+            (core.is_store_stuck() && !self.log.lacks_space()).then_some(Finding::StuckStore),
             (!stuck.is_empty()).then_some(Finding::StuckVoters(stuck)),
             health
                 .durable

@@ -1,6 +1,10 @@
 //! The driver's commands and their queue.
 
 use {
+    super::{
+        proposing::results::ResultSlot,
+        setup::{Join, SaveError},
+    },
     crate::{
         discovery::SharedKey,
         groups::{
@@ -9,8 +13,6 @@ use {
             lanes::{Frame, LaneKind, LaneSender},
             link::Link,
             machine::LeadershipPreference,
-            results::ResultSlot,
-            setup::{Join, SaveError},
             store::{Opened, Saved},
         },
         transport::links::LinkError,

@@ -2,9 +2,8 @@
 
 use {
     super::{
-        holders::Holders,
         inbox::{Action, Command, Inbox, Slot},
-        peers::Peers,
+        membership::{holders::Holders, peers::Peers},
         timers::Timers,
     },
     crate::{

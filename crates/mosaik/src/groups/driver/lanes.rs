@@ -6,7 +6,7 @@ use {
         inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
         io::{Io, peer_key},
         member::Member,
-        peers::Change,
+        membership::peers::Change,
         run::Driver,
     },
     crate::{

@@ -7,37 +7,33 @@
 //!
 //! The driver does not know the types of commands and queries. The applier, the task that
 //! runs a group's state machine, handles those.
+//!
+//! A group's `Member` has one part for each job: `membership` (its peers), `proposing` (the program's
+//! calls), `log` (storing and applying), `publishing` (its status) and `leaving`. The fields of a part
+//! are private to its module.
 
-mod bond;
-mod carrying;
-mod catalog;
-mod compaction;
-mod continuity;
-mod damage;
-mod disposal;
-mod handshake;
+pub(super) mod blocked;
 mod health;
-mod holders;
-mod horizon;
 mod inbox;
 mod io;
 mod lanes;
-mod linger;
-mod marks;
+mod leaving;
+mod log;
 mod member;
+pub(super) mod membership;
 mod outputs;
-mod pacing;
-mod peers;
 mod permits;
-mod probe;
-mod refusals;
+mod problems;
+pub(super) mod proposing;
+mod publishing;
 mod run;
-mod space;
+pub(super) mod setup;
 mod timers;
+pub(super) mod warden;
 
 pub(super) use {
     inbox::{Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot},
     io::{random, wall_clock},
-    member::HAND_OVER_WINDOWS,
+    leaving::HAND_OVER_WINDOWS,
     run::Driver,
 };

@@ -5,8 +5,9 @@ use {
         inbox::{Command, Slot},
         io::Io,
         run::Driver,
+        warden::Permit,
     },
-    crate::{groups::warden::Permit, util::GroupId},
+    crate::util::GroupId,
     mosaik_protocol::consensus::Input,
     std::sync::Arc,
 };

@@ -2,11 +2,12 @@
 
 use {
     super::{
-        catalog::SeenVersions,
         inbox::{Action, Command, Inbox, Propose, Slot},
         io::Io,
         lanes,
         member::{EndReason, Member, NotStarted},
+        membership::catalog::SeenVersions,
+        setup::{Join, Machine},
         timers::Timer,
     },
     crate::{
@@ -14,7 +15,6 @@ use {
         groups::{
             Config,
             error::Halted,
-            setup::{Join, Machine},
             store::{self, Disk, Done, Opened, Store},
         },
         transport::links::Links,
@@ -433,7 +433,7 @@ impl Driver {
         match started {
             Ok(mut member) => {
                 member.on_shortage(&self.io);
-                self.io.list(id, member.observes);
+                self.io.list(id, member.membership.observes());
                 self.members.insert(slot, member);
                 self.dirty.insert(slot);
                 self.read_catalog_for(slot, &id);

@@ -5,8 +5,11 @@
 //! still share the checkpoints of the longer one (ADR 27).
 
 use {
-    super::digests::{Checkpoint, Statement},
-    crate::groups::{carrier::Carrier, context::Committed},
+    super::{
+        carrier::Carrier,
+        digests::{Checkpoint, Statement},
+    },
+    crate::groups::context::Committed,
     core::{
         pin::Pin,
         sync::atomic::{AtomicU64, Ordering},

@@ -6,11 +6,12 @@
 use {
     super::{
         super::{
-            carrier::Carrier, config::GroupConfig, context::Committed, error::Halted, event::Event,
-            index::Index, machine::StateMachine, sync::SyncContext,
+            config::GroupConfig, context::Committed, error::Halted, event::Event, index::Index,
+            machine::StateMachine, sync::SyncContext,
         },
         Replica,
         audit::Audit,
+        carrier::Carrier,
         divergence::Divergence,
         guarded,
         parts::Kind,

@@ -5,6 +5,7 @@
 //! makes these calls, and its work queue, are in the `applier` module.
 
 mod audit;
+pub(super) mod carrier;
 mod catching_up;
 mod digests;
 mod divergence;
@@ -19,13 +20,13 @@ use {
         consensus::PanicPolicy,
         context::{ApplyContext, Applying, Committed},
         cursor::Cursor,
+        driver::proposing::results::Awaited,
         error::{Halted, QueryError},
         event::Event,
         index::{Index, Term},
         log_store::{InMemoryLogStore, Storage},
         machine::{Command, StateMachine},
         query::QueryResultAt,
-        results::Awaited,
         sync::{LogReplaySync, Provider, StateSync, StateSyncProvider},
     },
     crate::{primitives::Datum, util::NetworkId},

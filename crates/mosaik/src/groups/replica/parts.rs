@@ -8,10 +8,10 @@ use {
         driver::{Command, Inbox, Propose, Reply, Slot},
         log_store::Storage,
         machine::StateMachine,
-        setup::Shared,
         sync::{Message, Sealed, SyncContext, SyncProviderContext, SyncSessionContext},
     },
     crate::{
+        groups::driver::setup::Shared,
         primitives::{Datum, encoding::EncodeError},
         util::{GroupId, NetworkId, PeerId},
     },

@@ -5,6 +5,8 @@
 mod chunks;
 mod disk;
 mod memory;
+pub(super) mod stored;
+pub(super) mod token_floor;
 
 pub(crate) use {
     chunks::{ChunkReader, ChunkWriter, Saved},

@@ -1,11 +1,16 @@
 //! The control client: queries a running node, or reads a stopped node's data directory.
 
+#[cfg(unix)]
+use {
+    super::message::{Arrived, Kind},
+    tokio::time::timeout,
+};
 use {
     super::{
         Refused,
         backup::{self, BackUp},
         listed::Listed,
-        message::{self, Arrived, Kind, Request},
+        message::{self, Request},
         overview::{GroupOverview, NodeOverview},
         stopped,
     },
@@ -19,7 +24,6 @@ use {
         io,
         path::{Path, PathBuf},
     },
-    tokio::time::timeout,
 };
 
 /// Response timeout. A busy node sends a heartbeat every second.

@@ -5,10 +5,9 @@ use {
     crate::collections::{
         Key, OrderedKey, Unreadable, Value,
         error::Refusal,
-        reading::try_key,
+        reading::{try_key, unreadable::Place},
         replicated::Replicated,
         state::{Item, Queue, Queued},
-        unreadable::Place,
         value::Encoded,
     },
     core::{borrow::Borrow, hash::Hash},

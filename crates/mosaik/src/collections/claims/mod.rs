@@ -1,0 +1,239 @@
+//! [`Claim`]: a queue entry leased to one worker.
+
+mod next;
+mod retry;
+mod search;
+
+pub use retry::RetryPolicy;
+pub(super) use search::Cancelled;
+use {
+    super::{
+        Error, Key, OrderedKey, Token, Value, Version,
+        replicated::{Replicated, release::release_in_background},
+        state::{Item, Next, Queue, QueueOperation, State, timers::millis},
+    },
+    crate::groups::Role,
+    core::{fmt, future::Future, time::Duration},
+};
+
+/// The delay after a failure while the queue is not upgraded, and so counts no attempts.
+const FIXED_BACKOFF_MS: u64 = 1_000;
+
+/// How a worker ends its claim.
+#[derive(Clone, Copy)]
+enum Ending {
+    Done,
+    Released,
+    Failed(Next),
+}
+
+impl Ending {
+    const FAILED: Self = Self::Failed(Next::AfterBackoff);
+}
+
+/// A claim without its decoded entry.
+#[derive(Clone)]
+struct Grant<P: OrderedKey> {
+    shared: Replicated<Queue<P>>,
+    /// The log index of the command that created the claim.
+    command: u64,
+    token: Token,
+    attempt: u32,
+}
+
+impl<P: OrderedKey> Grant<P> {
+    /// Returns the claim that the command at `version` created, and its entry. Returns `None` if
+    /// the command was refused or the claim has already expired.
+    fn of(shared: &Replicated<Queue<P>>, version: Version) -> Option<(Self, Item)> {
+        let (command, state) = (version.as_u64(), &shared.store.read().state);
+        let item = state.claimed(command)?.clone();
+        let grant = Self {
+            shared: shared.clone(),
+            command,
+            token: Token {
+                lock: shared.id().derive(item.key()),
+                number: state.token(command),
+            },
+            attempt: state.attempts(item.key()).max(1),
+        };
+        Some((grant, item))
+    }
+
+    /// Returns the claim's id if it still holds the entry for which the token was issued, and
+    /// otherwise 0, which is never a valid claim id. Comparing the entry is necessary because a
+    /// claim id can be reused for another entry after a merge or recovery.
+    fn current(&self) -> u64 {
+        let shared = &self.shared;
+        let item = shared.store.read().state.claimed(self.command).cloned();
+        let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == self.token.lock);
+        if is_same && shared.status().role != Role::Merging {
+            self.command
+        } else {
+            0
+        }
+    }
+
+    /// Returns whether the claim holds, and its entry is still `item`.
+    fn holds(&self, item: &Item) -> bool {
+        let claim = self.current();
+        let state = &self.shared.store.read().state;
+        state.claimed(claim).is_some_and(|it| it.is_same(item))
+    }
+
+    fn end(
+        &self,
+        ending: Ending,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
+        let claim = self.current();
+        let is_upgraded = self.shared.store.read().state.is_upgraded();
+        let operation = match ending {
+            Ending::Done | Ending::Released => QueueOperation::Settle {
+                claim,
+                is_done: matches!(ending, Ending::Done),
+            },
+            // Older versions know no delays, but an abandoned lease has the same effect.
+            Ending::Failed(Next::AfterBackoff) if !is_upgraded => QueueOperation::Renew {
+                claim,
+                lease: FIXED_BACKOFF_MS,
+            },
+            Ending::Failed(Next::AfterMillis(lease)) if !is_upgraded => {
+                QueueOperation::Renew { claim, lease }
+            }
+            Ending::Failed(next) => QueueOperation::Fail { claim, next },
+        };
+        self.shared.submit((), Ok(operation))
+    }
+
+    fn end_in_background(&self, ending: Ending) {
+        let grant = self.clone();
+        release_in_background(&self.shared.tasks, move || grant.end(ending));
+    }
+}
+
+/// A [claimed](super::PriorityQueue::claim) entry. Dropping it counts as a [failure](Claim::fail).
+///
+/// If the entry's key is inserted again during the claim, the claim holds, and the new entry is a
+/// new job. It can be claimed as soon as this claim ends, whatever the outcome.
+///
+/// # Cancel safety
+/// Once the future of `done`, `release`, `fail` or `retry_after` has been polled, the claim ends in
+/// that way even if the future is dropped. Dropping it earlier drops the claim, which counts as a
+/// failure; so may cancelling `dead_letter`. `renew` takes effect even if it is never polled.
+#[must_use = "dropping a claim counts as a failed attempt"]
+pub struct Claim<P: OrderedKey, K: Key, V: Value> {
+    grant: Grant<P>,
+    entry: (P, K, V),
+    /// How dropping ends the claim. `None` once it has ended.
+    on_drop: Option<Ending>,
+}
+
+impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
+    const fn new(grant: Grant<P>, entry: (P, K, V)) -> Self {
+        Self {
+            grant,
+            entry,
+            on_drop: Some(Ending::FAILED),
+        }
+    }
+
+    /// Returns the entry's priority at the time of the claim.
+    pub const fn priority(&self) -> &P {
+        &self.entry.0
+    }
+
+    /// Returns the entry's key.
+    pub const fn key(&self) -> &K {
+        &self.entry.1
+    }
+
+    /// Returns the entry's value at the time of the claim.
+    pub const fn value(&self) -> &V {
+        &self.entry.2
+    }
+
+    /// Returns this claim's fencing [`Token`].
+    pub const fn token(&self) -> Token {
+        self.grant.token
+    }
+
+    /// Returns which attempt at the job this is, starting at 1.
+    pub const fn attempt(&self) -> u32 {
+        self.grant.attempt
+    }
+
+    /// Resets the lease to `lease` from now. [`Version::applied`] is `false` if the claim was lost.
+    pub fn renew(
+        &self,
+        lease: Duration,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P, K, V>
+    {
+        let operation = QueueOperation::Renew {
+            claim: self.grant.current(),
+            lease: millis(lease),
+        };
+        self.grant.shared.submit((), Ok(operation))
+    }
+
+    /// Completes the job and removes its entry. If the claim was lost, this has no effect and
+    /// [`Version::applied`] is `false`. Another worker may then repeat the job.
+    pub async fn done(self) -> Result<Version, Error<Self>> {
+        self.settle(Ending::Done).await
+    }
+
+    /// Hands the job back untried, as when the worker shuts down. It can be claimed again at once,
+    /// and the attempt is not counted. [`Version::applied`] is `false` if the claim was lost.
+    pub async fn release(self) -> Result<Version, Error<Self>> {
+        self.settle(Ending::Released).await
+    }
+
+    /// Reports that the attempt has failed. The claim's [`RetryPolicy`] delays the job or gives it
+    /// up. [`Version::applied`] is `false` if the claim was lost.
+    pub async fn fail(self) -> Result<Version, Error<Self>> {
+        self.settle(Ending::FAILED).await
+    }
+
+    /// Like [`Claim::fail`], but delays the job by `delay` instead of the policy's backoff.
+    pub async fn retry_after(self, delay: Duration) -> Result<Version, Error<Self>> {
+        let next = Next::AfterMillis(retry::delay_ms(delay));
+        self.settle(Ending::Failed(next)).await
+    }
+
+    /// Like [`Claim::fail`], but makes the job a [dead letter](super::PriorityQueue::dead_letters)
+    /// however many attempts it has left. Fails with [`Error::OutdatedMember`] while a member runs
+    /// an older version of mosaik.
+    pub async fn dead_letter(self) -> Result<Version, Error<Self>> {
+        match self.grant.shared.check_upgrade().await {
+            Ok(()) => self.settle(Ending::Failed(Next::Never)).await,
+            Err(error) => Err(error.map(|()| self)),
+        }
+    }
+
+    async fn settle(mut self, ending: Ending) -> Result<Version, Error<Self>> {
+        // If this call is cancelled, nobody else would retry the command.
+        self.on_drop = Some(ending);
+        let settled = self.grant.end(ending).await;
+        self.on_drop = None;
+        settled.map_err(|error| {
+            error.map(|()| {
+                self.on_drop = Some(Ending::FAILED);
+                self
+            })
+        })
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value> Drop for Claim<P, K, V> {
+    fn drop(&mut self) {
+        if let Some(ending) = self.on_drop {
+            self.grant.end_in_background(ending);
+        }
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value> fmt::Debug for Claim<P, K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Claim")
+            .field("token", &self.grant.token)
+            .finish_non_exhaustive()
+    }
+}

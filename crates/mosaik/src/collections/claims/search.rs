@@ -1,0 +1,200 @@
+//! Keeps the search for a job alive when the call that began it is cancelled.
+//!
+//! A submitted claim cannot be withdrawn. If it were always released, a loop that cancels sooner
+//! than a commit takes would never get a job. So the next call with the same [`Terms`] resumes the
+//! search, and the job is released only if there is no such call.
+
+use {
+    super::{Claim, Ending, RetryPolicy},
+    crate::{
+        collections::{
+            Error, Key, OrderedKey, Token, Value,
+            replicated::{Replicated, release::release_with_retry},
+            state::{Item, Queue},
+        },
+        transport::tasks::{CLEANUP_TIMEOUT, Tasks},
+    },
+    core::{
+        any::Any,
+        future::poll_fn,
+        pin::Pin,
+        sync::atomic::{AtomicBool, Ordering},
+        task::{Context, Poll},
+        time::Duration,
+    },
+    futures::{
+        FutureExt,
+        future::{BoxFuture, MaybeDone, maybe_done},
+    },
+    parking_lot::Mutex,
+    std::sync::{Arc, Weak},
+    sync_wrapper::SyncWrapper,
+    tokio::sync::{Notify, watch},
+};
+
+/// How long a search waits to be resumed.
+const MAX_PARKED: Duration = Duration::from_secs(1);
+/// A claimed job waits for at most its lease divided by this, which leaves the worker the rest.
+const LEASE_DIVISOR: u32 = 10;
+
+/// A claim, with its entry as it was stored.
+pub(super) type Outcome<P, K, V> = Result<Option<(Claim<P, K, V>, Item)>, Error<()>>;
+
+/// What two calls must agree on for one to use the other's claim.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Terms {
+    pub(super) lease: Duration,
+    pub(super) policy: RetryPolicy,
+    pub(super) token: Option<Token>,
+}
+
+/// The searches of the cancelled calls of a handle and its clones.
+#[derive(Default)]
+pub(in crate::collections) struct Cancelled {
+    /// Each is a [`Parked`], which its task owns.
+    parked: Mutex<Vec<(Terms, Weak<dyn Any + Send + Sync>)>>,
+    /// Each of those tasks holds a receiver.
+    tasks: watch::Sender<()>,
+}
+
+impl Cancelled {
+    /// Waits until every search has been resumed or undone, for up to [`CLEANUP_TIMEOUT`].
+    pub(in crate::collections) async fn settled(&self) {
+        let settled = tokio::time::timeout(CLEANUP_TIMEOUT, self.tasks.closed());
+        if settled.await.is_err() {
+            tracing::warn!("leaving before a cancelled claim was released; its lease will expire");
+        }
+    }
+}
+
+type Work<P, K, V> = MaybeDone<BoxFuture<'static, Outcome<P, K, V>>>;
+
+/// A search on behalf of a call. Dropping it before it has resolved parks it.
+pub(super) struct Search<'q, P: OrderedKey, K: Key, V: Value> {
+    shared: &'q Replicated<Queue<P>>,
+    terms: Terms,
+    work: Option<SyncWrapper<Box<Work<P, K, V>>>>,
+    has_submitted: Arc<AtomicBool>,
+}
+
+impl<'q, P: OrderedKey, K: Key, V: Value> Search<'q, P, K, V> {
+    /// Begins a search. `work` must set the flag that it is given before it submits a claim.
+    pub(super) fn new(
+        shared: &'q Replicated<Queue<P>>,
+        terms: Terms,
+        work: impl FnOnce(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
+    ) -> Self {
+        let has_submitted = Arc::default();
+        let work = Box::new(maybe_done(work(Arc::clone(&has_submitted))));
+        Self {
+            shared,
+            terms,
+            work: Some(SyncWrapper::new(work)),
+            has_submitted,
+        }
+    }
+
+    /// Takes over the oldest parked search with these terms.
+    pub(super) fn resume(shared: &'q Replicated<Queue<P>>, terms: Terms) -> Option<Self> {
+        let mut all = shared.reader.cancelled.parked.lock();
+        let mut matching = all.extract_if(.., |(theirs, _)| *theirs == terms);
+        matching.find_map(|(_, parked)| {
+            let parked = parked.upgrade()?.downcast::<Parked<P, K, V>>().ok()?;
+            let work = parked.work.lock().take()?;
+            parked.resumed.notify_one();
+            Some(Self {
+                shared,
+                terms,
+                work: Some(SyncWrapper::new(work)),
+                has_submitted: Arc::clone(&parked.has_submitted),
+            })
+        })
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value> Future for Search<'_, P, K, V> {
+    type Output = Outcome<P, K, V>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        // Taken out, so that it is not parked if the program's decoder panics.
+        let mut work = self.work.take().expect("not yet resolved").into_inner();
+        if work.poll_unpin(cx).is_pending() {
+            self.work = Some(SyncWrapper::new(work));
+            return Poll::Pending;
+        }
+        Poll::Ready(Pin::new(&mut *work).take_output().expect("it is ready"))
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value> Drop for Search<'_, P, K, V> {
+    fn drop(&mut self) {
+        let Some(work) = self.work.take() else {
+            return;
+        };
+        let parked = Arc::new(Parked {
+            work: Mutex::new(Some(work.into_inner())),
+            has_submitted: Arc::clone(&self.has_submitted),
+            resumed: Notify::new(),
+        });
+        let (cancelled, listed) = (&self.shared.reader.cancelled, Arc::downgrade(&parked));
+        let mut all = cancelled.parked.lock();
+        all.retain(|(_, parked)| parked.strong_count() > 0);
+        all.push((self.terms, listed));
+        drop(all);
+        let (tasks, lease) = (self.shared.tasks.clone(), self.terms.lease);
+        let running = cancelled.tasks.subscribe();
+        self.shared.tasks.spawn_cleanup(async move {
+            tokio::select! {
+                () = parked.resumed.notified() => {}
+                () = parked.expired(&tasks, lease) => {}
+            }
+            parked.release().await;
+            drop(running);
+        });
+    }
+}
+
+/// A search that no call waits for.
+struct Parked<P: OrderedKey, K: Key, V: Value> {
+    /// `None` once it has been resumed or released.
+    work: Mutex<Option<Box<Work<P, K, V>>>>,
+    has_submitted: Arc<AtomicBool>,
+    resumed: Notify,
+}
+
+impl<P: OrderedKey, K: Key, V: Value> Parked<P, K, V> {
+    /// Resolves when no claim is in flight, and the search has waited long enough to be resumed.
+    async fn expired(&self, tasks: &Tasks, lease: Duration) {
+        let mut timeout = MAX_PARKED;
+        // Any other search stays suspended, so that it claims nothing without a caller.
+        if self.has_submitted.load(Ordering::Relaxed) {
+            poll_fn(|cx| match &mut *self.work.lock() {
+                Some(work) => work.poll_unpin(cx),
+                None => Poll::Ready(()),
+            })
+            .await;
+            timeout = timeout.min(lease / LEASE_DIVISOR);
+        }
+        tokio::select! {
+            () = tokio::time::sleep(timeout) => {}
+            () = tasks.closing() => {}
+        }
+    }
+
+    async fn release(&self) {
+        let work = self.work.lock().take();
+        let outcome = work.and_then(|mut work| Pin::new(&mut *work).take_output());
+        let released = match outcome {
+            Some(Ok(Some((mut claim, _)))) => {
+                claim.on_drop = None;
+                let grant = claim.grant.clone();
+                release_with_retry(move || grant.end(Ending::Released)).await
+            }
+            Some(Err(error @ Error::Unknown(()))) => Err(error),
+            _ => return,
+        };
+        if let Err(error) = released {
+            tracing::warn!(%error, "cannot release a cancelled claim, so a job may lose an attempt");
+        }
+    }
+}

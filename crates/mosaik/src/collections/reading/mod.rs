@@ -1,0 +1,175 @@
+//! Decodes entries, handling schema evolution and type mismatches.
+
+mod ordered;
+pub(super) mod unreadable;
+pub(super) mod watch;
+
+use {
+    super::{
+        Key, Mismatch, Unreadable, Value,
+        claims::Cancelled,
+        replicated::Replicated,
+        state::{Fingerprint, Item, Schema, State, Tabled},
+        types::queue::Skipped,
+        value::Encoded,
+    },
+    crate::primitives::shape::Reading,
+    core::{
+        borrow::Borrow,
+        hash::Hash,
+        sync::atomic::{AtomicUsize, Ordering},
+    },
+    ordered::IndexCache,
+    parking_lot::Mutex,
+    std::collections::BTreeMap,
+    unreadable::{Hidden, Place},
+};
+
+/// A handle's state for decoding values.
+pub(super) struct Reader {
+    /// The collection's kind and types, as shown in mismatch reports.
+    pub(super) description: String,
+    pub(super) schema: Schema,
+    /// Cached conversions for values written with other schemas.
+    readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
+    /// The number of value types declared in the collection at the last successful
+    /// compatibility check. The check is skipped until this number changes.
+    checked: AtomicUsize,
+    pub(super) hidden: Hidden,
+    pub(super) order: IndexCache,
+    pub(super) skipped: Skipped,
+    /// Kept here because the jobs were chosen and decoded for this handle's types.
+    pub(super) cancelled: Cancelled,
+}
+
+impl Reader {
+    pub(super) fn new(description: String, schema: Schema, group: String) -> Self {
+        Self {
+            description,
+            schema,
+            readings: Mutex::default(),
+            checked: AtomicUsize::new(0),
+            hidden: Hidden::new(group),
+            order: IndexCache::default(),
+            skipped: Skipped::default(),
+            cancelled: Cancelled::default(),
+        }
+    }
+}
+
+impl<S: State> Replicated<S> {
+    /// Returns the mismatch between the local and stored value types, if any.
+    pub(super) fn mismatch_of_values(&self) -> Option<Mismatch> {
+        let Reader {
+            schema, checked, ..
+        } = &*self.reader;
+        let content = self.store.read();
+        let declared = content.schemas.iter().len();
+        if checked.load(Ordering::Relaxed) == declared {
+            return None;
+        }
+        let mismatch = content.schemas.mismatch(schema);
+        if mismatch.is_none() {
+            checked.store(declared, Ordering::Relaxed);
+        }
+        mismatch.map(|(theirs, why)| Mismatch::new(schema, theirs, why))
+    }
+
+    pub(super) fn schema(&self) -> Fingerprint {
+        self.reader.schema.fingerprint
+    }
+
+    /// Decodes the value of an item.
+    pub(super) fn try_value<V: Value>(&self, place: Place, item: &Item) -> Result<V, Unreadable> {
+        let value = self.decode(item.schema(), item.value());
+        value.map_err(|why| self.unreadable(place, item, why))
+    }
+
+    /// Describes an item that cannot be decoded.
+    pub(super) fn unreadable(&self, place: Place, item: &Item, why: String) -> Unreadable {
+        Unreadable::new(place, item.key(), self.type_name(item.schema()), why)
+    }
+
+    /// Returns the name of a declared value type.
+    fn type_name(&self, written_as: Fingerprint) -> Option<String> {
+        let content = self.store.read();
+        content.schemas.get(written_as).map(|one| one.name.clone())
+    }
+
+    /// Turns an error into `None`, for the methods that cannot report it. See [`Hidden`].
+    pub(super) fn hide<T>(&self, read: Result<T, Unreadable>) -> Option<T> {
+        self.reader.hidden.hide(read)
+    }
+
+    /// Decodes a value. Failures return `None` and are logged once.
+    pub(super) fn value<V: Value>(&self, written_as: Fingerprint, bytes: &[u8]) -> Option<V> {
+        let unreadable = |why| Unreadable::new(Place::Only, &[], self.type_name(written_as), why);
+        self.hide(self.decode(written_as, bytes).map_err(unreadable))
+    }
+
+    pub(super) fn decode<V: Value>(
+        &self,
+        written_as: Fingerprint,
+        bytes: &[u8],
+    ) -> Result<V, String> {
+        let reading = if written_as == self.schema() {
+            Reading::default()
+        } else {
+            self.reading(written_as)?
+        };
+        reading.decode(bytes).map_err(|why| why.to_string())
+    }
+
+    fn reading(&self, written_as: Fingerprint) -> Result<Reading, String> {
+        let Reader {
+            schema, readings, ..
+        } = &*self.reader;
+        if let Some(reading) = readings.lock().get(&written_as) {
+            return reading.clone();
+        }
+        let reading = self.store.read().schemas.reading(written_as, schema);
+        match reading {
+            Some(reading) => {
+                readings.lock().insert(written_as, reading.clone());
+                reading
+            }
+            None => Ok(Reading::default()),
+        }
+    }
+
+    /// Decodes a key. Failures return `None` and are logged.
+    pub(super) fn key<K: Key>(&self, bytes: &[u8]) -> Option<K> {
+        self.hide(try_key(bytes))
+    }
+
+    /// Returns a predicate that matches items holding `value`, or `None` if no item can.
+    pub(super) fn is_same<V: Value>(&self, value: &V) -> Option<impl Fn(&Item) -> bool> {
+        let wanted = Encoded::default().value(value).ok()?;
+        Some(move |item: &Item| {
+            if item.schema() == self.schema() {
+                return item.value() == wanted.nth(0);
+            }
+            let read = self.value::<V>(item.schema(), item.value());
+            let again = read.and_then(|value| Encoded::default().value(&value).ok());
+            again.is_some_and(|again| again.nth(0) == wanted.nth(0))
+        })
+    }
+}
+
+pub(super) fn try_key<K: Key>(bytes: &[u8]) -> Result<K, Unreadable> {
+    K::decode(bytes).map_err(|why| {
+        let why = format!("the key itself cannot be decoded: {why}");
+        Unreadable::new(Place::key::<K>(), bytes, None, why)
+    })
+}
+
+impl<S: State + Tabled> Replicated<S> {
+    pub(super) fn find<K, Q>(&self, key: &Q) -> Option<Item>
+    where
+        K: Key + Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let content = self.store.read();
+        content.state.table().look_up::<K, Q>(key).cloned()
+    }
+}

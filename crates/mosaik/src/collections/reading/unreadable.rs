@@ -1,0 +1,217 @@
+//! [`Unreadable`]: an entry that this program cannot decode.
+
+use {
+    crate::{collections::Key, primitives::Digest},
+    core::{
+        fmt,
+        sync::atomic::{AtomicBool, Ordering},
+    },
+    parking_lot::Mutex,
+    std::{collections::HashSet, sync::Arc},
+};
+
+/// Maximum number of characters of a key in a message.
+const SHOWN_KEY_CHARS: usize = 128;
+/// Maximum number of unreadable entries that a handle logs.
+const MAX_LOGGED: usize = 16;
+/// Maximum number of hidden keys that a handle remembers. Beyond that, every key counts as hidden.
+const MAX_HIDDEN: usize = 4_096;
+
+/// An entry that exists, but that this program cannot decode. Usually another version of the
+/// program wrote it, for example with an enum variant that this version lacks.
+///
+/// | method | for an unreadable entry |
+/// |---|---|
+/// | `try_get`, `try_read`, `try_iter` and the other `try_` methods, [`Changes::with_unreadable`](crate::collections::Changes::with_unreadable) | return this error |
+/// | `get_strong`, `read_strong`, `update`, `compare_exchange`, a transaction's `expect` | fail with [`Error::Unreadable`](crate::collections::Error::Unreadable) |
+/// | `len`, `contains_key`, `is_some`, `remove`, `clear` | treat it like any other entry |
+/// | `get`, `read`, `iter`, `range`, `changes` and others that cannot fail | leave it out, and log an error that names its key |
+///
+/// Once a handle or one of its clones has left an entry out, the program may take it for absent. So
+/// that handle's `insert` or `write` fails rather than overwrite it. To overwrite it on purpose, use
+/// [`Map::lossy`](crate::collections::Map::lossy). A handle logs at most 16 entries, each once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unreadable(Arc<Details>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct Details {
+    /// The entry as messages name it.
+    subject: String,
+    key: Option<Vec<u8>>,
+    index: Option<u64>,
+    written_as: Option<String>,
+    reason: String,
+}
+
+/// Where an item is in its collection.
+#[derive(Clone, Copy)]
+pub(crate) enum Place {
+    /// The item has neither a key nor an index.
+    Only,
+    Index(u64),
+    /// The item has a key, which the function formats.
+    Key(fn(&[u8]) -> String),
+}
+
+impl Place {
+    pub(crate) fn key<K: Key>() -> Self {
+        Self::Key(show::<K>)
+    }
+
+    /// Names the item with this encoded key in a message.
+    pub(crate) fn subject(self, key: &[u8]) -> String {
+        match self {
+            Self::Only => "the value".to_owned(),
+            Self::Index(index) => format!("the value at index {index}"),
+            Self::Key(show) => format!("the entry with key {}", show(key)),
+        }
+    }
+}
+
+/// Formats a key as JSON, because keys need not implement `Debug`, or else as escaped bytes.
+fn show<K: Key>(bytes: &[u8]) -> String {
+    let key = K::decode(bytes).ok();
+    let json = key.and_then(|key| key.inspect(serde_json::value::Serializer).ok());
+    let text = json.map_or_else(
+        || format!("b\"{}\"", bytes.escape_ascii()),
+        |json| json.to_string(),
+    );
+    match text.char_indices().nth(SHOWN_KEY_CHARS) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
+    }
+}
+
+impl Unreadable {
+    pub(crate) fn new(
+        place: Place,
+        key: &[u8],
+        written_as: Option<String>,
+        reason: String,
+    ) -> Self {
+        Self(Arc::new(Details {
+            subject: place.subject(key),
+            key: matches!(place, Place::Key(_)).then(|| key.to_vec()),
+            index: match place {
+                Place::Index(index) => Some(index),
+                Place::Only | Place::Key(_) => None,
+            },
+            written_as,
+            reason,
+        }))
+    }
+
+    /// Returns the entry's key, or `None` if it has none or it cannot be decoded. `K` must be the
+    /// collection's key type.
+    pub fn key<K: Key>(&self) -> Option<K> {
+        K::decode(self.0.key.as_ref()?).ok()
+    }
+
+    /// Returns the entry's index, if it is in a vector.
+    pub fn index(&self) -> Option<u64> {
+        self.0.index
+    }
+
+    /// Returns the name of the Rust type that wrote the value, if it is known.
+    pub fn written_as(&self) -> Option<&str> {
+        self.0.written_as.as_deref()
+    }
+
+    /// Describes why decoding failed.
+    pub fn reason(&self) -> &str {
+        &self.0.reason
+    }
+}
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cannot read {}", self.0.subject)?;
+        if let Some(name) = self.written_as() {
+            write!(f, ", which was written as {name:?}")?;
+        }
+        write!(f, ": {}", self.reason())
+    }
+}
+
+impl core::error::Error for Unreadable {}
+
+/// The unreadable entries that a handle has presented to the program as absent.
+pub(crate) struct Hidden {
+    group: String,
+    /// Whether `entries` has any, so that writes need not lock it.
+    has_any: AtomicBool,
+    /// The hashes of the entries' keys, with their indices.
+    entries: Mutex<HashSet<(Digest, Option<u64>)>>,
+    /// Whether an iterator over a vector has skipped a value, so that the program may have counted
+    /// positions wrongly.
+    pub(crate) has_shifted: AtomicBool,
+}
+
+impl Hidden {
+    pub(crate) fn new(group: String) -> Self {
+        Self {
+            group,
+            has_any: AtomicBool::new(false),
+            entries: Mutex::default(),
+            has_shifted: AtomicBool::new(false),
+        }
+    }
+
+    /// Turns an error into `None`, and records and logs it.
+    pub(crate) fn hide<T>(&self, read: Result<T, Unreadable>) -> Option<T> {
+        read.inspect_err(|unreadable| self.record(unreadable)).ok()
+    }
+
+    fn record(&self, unreadable: &Unreadable) {
+        let key = Digest::hash(unreadable.0.key.as_deref().unwrap_or_default());
+        let mut entries = self.entries.lock();
+        let is_new = entries.len() < MAX_HIDDEN && entries.insert((key, unreadable.index()));
+        let count = entries.len();
+        self.has_any.store(true, Ordering::Release);
+        drop(entries);
+        if is_new && count <= MAX_LOGGED {
+            let more = match count {
+                MAX_LOGGED => ", and further ones are not logged",
+                _ => "",
+            };
+            tracing::error!(collection = %self.group, "{unreadable}; it is left out{more}");
+        }
+    }
+
+    /// Returns whether the entry with this encoded key may have been hidden.
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        self.has_any.load(Ordering::Acquire) && {
+            let entries = self.entries.lock();
+            entries.len() == MAX_HIDDEN || entries.contains(&(Digest::hash(key), None))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::primitives::Datum};
+
+    fn unreadable<K: Key>(key: &K) -> Unreadable {
+        let key = key.encode().expect("the key encodes");
+        Unreadable::new(Place::key::<K>(), &key, None, "why".to_owned())
+    }
+
+    #[test]
+    fn hidden_keys_are_bounded_and_never_forgotten() {
+        let hidden = Hidden::new(String::new());
+        let contains = |key: usize| hidden.contains(&key.encode().expect("the key encodes"));
+        for key in 0..MAX_HIDDEN * 2 {
+            assert_eq!(contains(key), key >= MAX_HIDDEN);
+            assert_eq!(hidden.hide::<()>(Err(unreadable(&key))), None);
+            assert!(contains(key));
+        }
+        assert_eq!(hidden.entries.lock().len(), MAX_HIDDEN);
+    }
+
+    #[test]
+    fn keys_are_escaped_and_shortened_in_messages() {
+        let text = unreadable(&"\né".repeat(1_000)).to_string();
+        assert!(text.starts_with("cannot read the entry with key \"\\né"));
+        assert!(text.ends_with("...: why") && text.len() < 256, "{text}");
+    }
+}

@@ -1,0 +1,22 @@
+//! [`Blocked`]: why this node cannot use a group.
+
+use crate::{discovery::TicketVersion, groups::stall::Stall, util::PeerId};
+
+/// The reasons why a group is unusable. They are copied from the group's status, so that
+/// pending calls can watch for changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Blocked {
+    pub(crate) stall: Option<Stall>,
+    pub(crate) refused_by: Option<PeerId>,
+    /// The tickets that were refused. Without them, adding a ticket does not suspend the refusal.
+    pub(crate) refused_tickets: Option<TicketVersion>,
+}
+
+impl Blocked {
+    /// Returns the member that refuses this node, unless it has yet to judge a new ticket.
+    pub(crate) fn refuser(&self) -> Option<PeerId> {
+        let tickets = self.refused_tickets.as_ref();
+        let is_outdated = tickets.is_some_and(TicketVersion::is_outdated);
+        self.refused_by.filter(|_| !is_outdated)
+    }
+}

@@ -1,0 +1,186 @@
+//! Uses the discovery catalog to choose the peers that each group connects to.
+
+use {
+    crate::{
+        groups::driver::{
+            inbox::Slot,
+            io::{Io, peer_key},
+            member::Member,
+            run::Driver,
+        },
+        peer::{PeerEntryVersion, PeerInfo},
+        util::PeerId,
+    },
+    mosaik_primitives::Digest,
+    mosaik_protocol::consensus::{Input, PeerKey},
+    std::collections::{BTreeSet, HashMap},
+};
+
+/// How many other observers an observer bonds with, to take catch-up load off the voters.
+const OBSERVER_BONDS: usize = 2;
+
+/// The peers that discovery shows in a group.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Listed {
+    pub(crate) peers: BTreeSet<PeerKey>,
+    /// Those of `peers` that are observers.
+    observers: BTreeSet<PeerKey>,
+}
+
+impl Listed {
+    fn add(&mut self, info: &PeerInfo, group: &Digest) {
+        let key = peer_key(info.id());
+        self.peers.insert(key);
+        if info.observes(group) {
+            self.observers.insert(key);
+        }
+    }
+
+    /// Returns the group members to connect to. That is all of them, except that an observer
+    /// connects to only `OBSERVER_BONDS` other observers: those that follow it in a ring sorted by
+    /// key.
+    fn wanted(&self, me: PeerKey, observes: bool) -> BTreeSet<PeerKey> {
+        if !observes {
+            return self.peers.clone();
+        }
+        let others = self.peers.difference(&self.observers);
+        let after = self.observers.range(me..).chain(&self.observers);
+        others.chain(after.take(OBSERVER_BONDS)).copied().collect()
+    }
+}
+
+/// Each peer's entry version at the last catalog scan.
+#[derive(Debug, Default)]
+pub(crate) struct SeenVersions(HashMap<PeerId, PeerEntryVersion>);
+
+impl Driver {
+    pub(crate) fn read_catalog(&mut self) {
+        let mut listed: HashMap<Slot, Listed> = HashMap::new();
+        let mut changed = Vec::new();
+        let mut seen = HashMap::new();
+        for info in self.io.discovery.infos() {
+            let peer = *info.id();
+            let version = info.update_version();
+            if self.seen.0.get(&peer) != Some(&version) {
+                changed.push(peer_key(&peer));
+                if let Some(entry) = info.as_signed() {
+                    self.io.peers.set_entry(&peer, entry);
+                }
+            }
+            seen.insert(peer, version);
+            if !self.io.discovery.is_eligible(&info) {
+                continue;
+            }
+            for group in info.groups() {
+                if let Some(slot) = self.by_id.get(group) {
+                    listed.entry(*slot).or_default().add(&info, group);
+                }
+            }
+        }
+        self.seen = SeenVersions(seen);
+        let slots: Vec<_> = self.members.keys().copied().collect();
+        for slot in slots {
+            let listed = listed.remove(&slot).unwrap_or_default();
+            let Some(member) = self.members.get_mut(&slot) else {
+                continue;
+            };
+            if member.membership.listed != listed {
+                member.set_listed(listed, &mut self.io);
+                self.dirty.insert(slot);
+            }
+            if member.membership.admission.needs_tickets() {
+                for key in &changed {
+                    member.check_ticket(*key, &mut self.io);
+                }
+            }
+        }
+    }
+}
+
+impl Driver {
+    /// Looks up the peers of a newly joined group.
+    pub(crate) fn read_catalog_for(&mut self, slot: Slot, group: &Digest) {
+        let mut listed = Listed::default();
+        for info in self.io.discovery.infos() {
+            if info.groups().contains(group) && self.io.discovery.is_eligible(&info) {
+                listed.add(&info, group);
+            }
+        }
+        self.with(slot, |member, io| member.set_listed(listed, io));
+    }
+}
+
+impl Member {
+    fn set_listed(&mut self, listed: Listed, io: &mut Io) {
+        self.membership.listed = listed;
+        self.schedule_probe(io);
+        let listed = self.membership.listed.peers.iter().copied().collect();
+        self.handle(Input::Discovered(listed), io);
+        self.want_bonds(io);
+    }
+
+    /// Stops advertising this member as an observer, and connects to all other members.
+    pub(crate) fn bond_as_voter(&mut self, io: &mut Io) {
+        if std::mem::replace(&mut self.membership.observes, false) && self.leaving.is_none() {
+            io.list(*self.config.group_id(), false);
+            self.want_bonds(io);
+        }
+    }
+
+    fn want_bonds(&mut self, io: &mut Io) {
+        let wanted = self
+            .membership
+            .listed
+            .wanted(peer_key(&io.local()), self.membership.observes);
+        let before = std::mem::replace(&mut self.membership.wanted, wanted);
+        let new: Vec<_> = self
+            .membership
+            .wanted
+            .difference(&before)
+            .copied()
+            .collect();
+        for key in new {
+            if let Ok(peer) = PeerId::from_bytes(&key.0) {
+                self.want(peer, io);
+            }
+        }
+        let gone: Vec<_> = before
+            .difference(&self.membership.wanted)
+            .copied()
+            .collect();
+        for key in gone {
+            self.unwant(key, io);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, std::collections::BTreeMap};
+
+    #[test]
+    fn observers_bond_with_all_voters_and_a_few_observers() {
+        let key = |n: u8| PeerKey([n; 32]);
+        let listed = Listed {
+            peers: (0..60).map(key).collect(),
+            observers: (10..60).map(key).collect(),
+        };
+        let mut asked = BTreeMap::<_, usize>::new();
+        for me in 10..60 {
+            let mut listed = Listed {
+                peers: listed.peers.clone(),
+                observers: listed.observers.clone(),
+            };
+            listed.peers.remove(&key(me));
+            listed.observers.remove(&key(me));
+            assert_eq!(listed.wanted(key(me), false), listed.peers);
+            let wanted = listed.wanted(key(me), true);
+            assert!((0..10).all(|voter| wanted.contains(&key(voter))));
+            assert_eq!(wanted.len(), 10 + OBSERVER_BONDS);
+            for observer in wanted.intersection(&listed.observers) {
+                *asked.entry(*observer).or_default() += 1;
+            }
+        }
+        assert!(asked.len() == 50 && asked.values().all(|times| *times == OBSERVER_BONDS));
+    }
+}

@@ -1,0 +1,147 @@
+//! Sends and receives the messages of consensus and state synchronisation over bonds.
+
+use {
+    crate::{
+        groups::{
+            driver::{
+                io::{Io, peer_key},
+                member::Member,
+            },
+            event::Event,
+            lanes::Frame,
+        },
+        transport::close::ProtocolViolation,
+        util::PeerId,
+    },
+    bytes::Bytes,
+    mosaik_primitives::time::Instant,
+    mosaik_protocol::consensus::{self, Authority, Message},
+};
+
+impl Member {
+    /// Queues a message for a peer. The message is dropped if the send queue is full or the
+    /// peer is disconnected. That is safe, because the consensus core retransmits.
+    pub(crate) fn send(&mut self, message: Message, now: Instant) {
+        let Some(up) = self.membership.up(&message.to.peer) else {
+            return;
+        };
+        let readable = if up.lane.is_legacy() {
+            message.for_legacy_peer()
+        } else {
+            Some(message)
+        };
+        let Some(message) = readable else {
+            return;
+        };
+        self.log.note_sent(&message, now);
+        let message = message.encode();
+        let len = message.len() as u64;
+        let slot = up.slot;
+        let metrics = &self.shared.metrics;
+        if up.lane.send(Frame::Core { slot, message }).is_ok() {
+            metrics.messages_sent.increment(1);
+            metrics.bytes_sent.increment(len);
+        } else {
+            metrics.messages_dropped.increment(1);
+        }
+    }
+
+    /// Handles a peer's consensus message. The error describes a protocol violation.
+    pub(crate) fn on_message(
+        &mut self,
+        peer: PeerId,
+        message: Bytes,
+        io: &mut Io,
+    ) -> Result<(), &'static str> {
+        let key = peer_key(&peer);
+        if self.membership.up(&key).is_none() {
+            // The peer may have sent this just before it was disconnected, so it is no violation.
+            return Ok(());
+        }
+        let metrics = &self.shared.metrics;
+        metrics.messages_received.increment(1);
+        metrics.bytes_received.increment(message.len() as u64);
+        let bytes = message.len();
+        if !self.log.compaction.try_reserve(bytes) {
+            metrics.messages_dropped.increment(1);
+            return Ok(());
+        }
+        let mut message = Message::decode(message).map_err(|_| "malformed consensus message")?;
+        if message.from.peer != key {
+            return Err("message with a forged sender");
+        }
+        if self.lacks_space_for(&message.body) {
+            metrics.messages_dropped.increment(1);
+            return Ok(());
+        }
+        if !self.may_send(key, peer, &mut message) {
+            return Ok(());
+        }
+        self.receive_paced(message, bytes, io);
+        Ok(())
+    }
+
+    /// Returns whether the authenticated peer is allowed to send this message.
+    fn may_send(&mut self, key: consensus::PeerKey, peer: PeerId, message: &mut Message) -> bool {
+        let bond = self.membership.bonds.get_mut(&key);
+        let Some(up) = bond.and_then(|bond| bond.up.as_mut()) else {
+            return false;
+        };
+        if up.state.may_write() {
+            return true;
+        }
+        message.distrust();
+        let authority = message.authority();
+        if authority == Authority::OnlyWriter {
+            self.shared.metrics.not_allowed.increment(1);
+            if !std::mem::replace(&mut up.write_attempted, true) {
+                tracing::warn!(
+                    group = ?self.config.group_id(), peer = %peer.fmt_short(),
+                    "ignored a write from a member without a writer ticket",
+                );
+                self.shared.notify(Event::NotAllowed(peer));
+            }
+        }
+        authority == Authority::Member
+    }
+
+    pub(crate) fn on_sync(&self, peer: PeerId, message: Bytes) {
+        if self.membership.up(&peer_key(&peer)).is_some() {
+            self.machine.receive(peer, message);
+        }
+    }
+
+    pub(crate) fn send_sync(&self, peer: PeerId, message: Bytes, io: &mut Io) {
+        let Some(up) = self.membership.up(&peer_key(&peer)) else {
+            return;
+        };
+        if self.is_left_behind(&peer_key(&peer)) {
+            return;
+        }
+        let frame = Frame::Sync {
+            slot: up.slot,
+            message,
+        };
+        if !io.peers.send_bulk(peer, frame) {
+            self.shared.metrics.messages_dropped.increment(1);
+        }
+    }
+
+    pub(crate) fn on_violation(&mut self, key: consensus::PeerKey, what: &'static str, io: &Io) {
+        let Ok(peer) = PeerId::from_bytes(&key.0) else {
+            return;
+        };
+        self.report_violation(peer, what.to_owned());
+        // Disconnect the peer later: the consensus core takes no input while we handle its outputs.
+        io.close_bond(self.slot, peer, ProtocolViolation::REASON.code);
+    }
+
+    pub(crate) fn report_violation(&self, peer: PeerId, what: String) {
+        tracing::warn!(
+            group = ?self.config.group_id(), peer = %peer.fmt_short(), what,
+            "peer violated the protocol",
+        );
+        self.shared.metrics.violations.increment(1);
+        self.shared.notify(Event::Violation { peer, what });
+    }
+}

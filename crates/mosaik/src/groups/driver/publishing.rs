@@ -1,0 +1,191 @@
+//! Shows a member's status, leadership and events to the program.
+
+use {
+    super::{io::Io, member::Member, membership::holders::holds_state},
+    crate::{
+        groups::{
+            cursor::Cursor,
+            status::{self, GroupStatus},
+            when::Leadership,
+        },
+        util::PeerId,
+    },
+    mosaik_primitives::Digest,
+    mosaik_protocol::consensus::{self, RoleName, Standing, Status},
+};
+
+/// What a member remembers from one publication of its status to the next.
+pub(super) struct Published {
+    /// The last known leader and its cached peer id.
+    leader: Option<(consensus::Member, PeerId)>,
+    /// This member's incarnation number when [`is_role_settled`] last returned `true`. The
+    /// member goes online only if that is still its incarnation.
+    settled: Option<u64>,
+}
+
+impl Published {
+    pub(super) fn new(status: &Status) -> Self {
+        let returns = status.membership.standing(&status.me).is_some();
+        Self {
+            leader: None,
+            settled: returns.then_some(status.me.incarnation),
+        }
+    }
+
+    /// Returns the leader's id, which is cached because deriving it from a key is expensive.
+    fn leader_of(&mut self, status: &Status) -> Option<PeerId> {
+        let leader = status.leader?;
+        match self.leader {
+            Some((known, peer)) if known == leader => Some(peer),
+            _ => {
+                let peer = status::peer_id(&leader)?;
+                self.leader = Some((leader, peer));
+                Some(peer)
+            }
+        }
+    }
+}
+
+impl Member {
+    pub(super) fn publish(&mut self, io: &mut Io) {
+        let status = self.core.status();
+        let leader = self.published.leader_of(&status);
+        self.set_holding(holds_state(&status), io);
+        if is_role_settled(&status) {
+            self.published.settled = Some(status.me.incarnation);
+        }
+        let settled = self.published.settled == Some(status.me.incarnation);
+        let can_lose = status.strength.map(|strength| strength.spare);
+        self.log_fault_tolerance(can_lose, &status);
+        let leadership = Leadership {
+            leader,
+            term: status.term.into(),
+            online: settled && !self.log.is_stateless() && is_online(&status),
+            can_lose,
+        };
+        let log = Cursor::new(status.last.term.into(), status.last_command.into());
+        self.log.pace_non_voters(&status);
+        // Update the status first, so that woken tasks see it.
+        self.publish_status(&status, leader);
+        self.review_health(&status, io.now);
+        self.shared.leadership.send_if_modified(|shown| {
+            // Stay online while the leader is unchanged, even if this member lags briefly.
+            let stays = !self.log.is_stateless()
+                && shown.online
+                && leadership.leader == shown.leader
+                && leader.is_some();
+            let online = leadership.online || stays;
+            let next = Leadership {
+                online,
+                ..leadership
+            };
+            std::mem::replace(shown, next) != next
+        });
+        self.shared.progress.send_if_modified(|shown| {
+            let changed = shown.log != log;
+            shown.log = log;
+            changed
+        });
+        self.emit_events();
+    }
+
+    /// On the leader, logs changes in how many voter failures the group tolerates.
+    fn log_fault_tolerance(&self, can_lose: Option<u32>, status: &Status) {
+        let before = self.shared.leadership.borrow().can_lose;
+        let Some(losses) = can_lose.filter(|_| status.role == RoleName::Leader) else {
+            return;
+        };
+        let (group, voters) = (self.config.group_id(), status.membership.voters().len());
+        if before.is_some_and(|before| losses < before) {
+            tracing::warn!(
+                ?group,
+                voters,
+                losses,
+                "the group can survive fewer voter failures than before"
+            );
+        } else if before != can_lose {
+            tracing::info!(
+                ?group,
+                voters,
+                losses,
+                "the group can survive this many voter failures"
+            );
+        }
+    }
+
+    pub(super) fn emit_events(&mut self) {
+        for event in self.events.drain(..) {
+            self.shared.notify(event);
+        }
+    }
+
+    fn publish_status(&self, status: &Status, leader: Option<PeerId>) {
+        let log_entries = status.last.index.distance(status.base);
+        self.shared.metrics.log_entries.set(log_entries as f64);
+        let mut shown = self.shared.status.lock();
+        let members = if shown.membership_index == status.membership_index.0
+            && shown.lineage.map(|id| *id.as_bytes()) == Some(status.lineage.0)
+        {
+            std::mem::take(&mut shown.members)
+        } else {
+            let metrics = &self.shared.metrics;
+            let voters = status.membership.voters().len();
+            metrics.voters.set(voters as f64);
+            metrics.committee.set(status.membership.len() as f64);
+            metrics
+                .non_voters
+                .set((status.membership.len() - voters) as f64);
+            status::members(&status.membership)
+        };
+        *shown = GroupStatus {
+            role: status.role.into(),
+            incarnation: status.me.incarnation,
+            lineage: (!status.lineage.is_none()).then(|| Digest::from_bytes(status.lineage.0)),
+            term: status.term.into(),
+            leader,
+            last: status.last_command.into(),
+            committed: status.committed.into(),
+            log_entries,
+            snapshot: self.log.compaction.snapshot().into(),
+            members,
+            can_lose: status.strength.map(|strength| strength.spare),
+            membership_index: status.membership_index.0,
+            is_membership_committed: status.membership_index <= status.commit,
+            refused_by: shown.refused_by,
+            problems: std::mem::take(&mut shown.problems),
+            lost_voters: self
+                .core
+                .lost_voters()
+                .filter_map(status::peer_id)
+                .collect(),
+            outdated: self.outdated(),
+            quiet: status.quiet,
+            stall: shown.stall.take(),
+            halted: shown.halted.take(),
+        };
+    }
+}
+
+/// Returns whether a newly joined member has reached its final role. Every voter must be
+/// responsive or already considered dead, and if this member is a learner, there must be no
+/// vacancy that it is about to fill.
+fn is_role_settled(status: &Status) -> bool {
+    let standing = status.membership.standing(&status.me);
+    status.strength.is_some_and(|strength| match standing {
+        Some(Standing::Voter | Standing::Observer) => strength.whole,
+        Some(Standing::Learner) => strength.whole && !strength.open,
+        None => false,
+    })
+}
+
+/// Returns whether a leader recognizes this member and all entries known to be committed have been
+/// sent to the applier.
+fn is_online(status: &Status) -> bool {
+    let works = matches!(status.role, RoleName::Leader | RoleName::Follower);
+    works
+        && status.leader.is_some()
+        && !status.suspended
+        && status.membership.standing(&status.me).is_some()
+        && !status.commit.is_zero()
+        && status.emitted == status.commit
+}

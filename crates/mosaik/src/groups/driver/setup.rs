@@ -1,0 +1,311 @@
+//! The interface between the consensus driver, a group's handles and its state machine task.
+
+use {
+    super::{
+        Command, ErasedQuery, Inbox, Reply, Slot, blocked::Blocked,
+        membership::admission::Admission, proposing::results::Awaited,
+    },
+    crate::{
+        discovery::TicketVersion,
+        groups::{
+            bond::BondsSender,
+            config::GroupConfig,
+            error::Halted,
+            event::Event,
+            index::Index,
+            metrics::Metrics,
+            replica::carrier::Carrier,
+            status::{GroupStatus, Role},
+            store::{NodeStore, Saved},
+            when::{Leadership, Progress},
+        },
+        transport::close::Cancelled,
+        util::{
+            PeerId,
+            inspection::{FailedWrites, report::GroupReport},
+        },
+    },
+    bytes::Bytes,
+    core::{fmt, ops::Deref},
+    mosaik_primitives::Digest,
+    mosaik_protocol::consensus::{
+        self, CommittedEntry, LogIndex, Member, Outcome, ReadOutcome, SnapshotMeta,
+    },
+    parking_lot::Mutex,
+    std::sync::{Arc, OnceLock},
+    tokio::{
+        sync::{broadcast, watch},
+        time::Instant,
+    },
+};
+
+/// Events kept for a receiver that lags.
+const EVENTS_BACKLOG: usize = 256;
+
+/// The driver's type-erased interface to the task that runs the state machine. No method blocks.
+///
+/// Requests run in order, so a proposal's outcome is delivered after earlier entries are applied.
+pub(crate) trait Machine: Send + Sync {
+    fn apply(&self, entries: Vec<CommittedEntry>, awaited: Awaited);
+
+    /// Resets the state, because the following entries belong to another lineage.
+    fn start_over(&self);
+
+    fn resolve(&self, reply: Reply, outcome: Outcome);
+
+    fn answer(&self, question: ErasedQuery);
+
+    /// Fails a query with strong consistency, giving `outcome` as the reason.
+    fn refuse(&self, question: ErasedQuery, outcome: ReadOutcome);
+
+    /// Returns the last index applied in `epoch`. Each reset of the machine starts a new epoch.
+    fn applied(&self, epoch: u64) -> LogIndex;
+
+    fn receive(&self, peer: PeerId, message: Bytes);
+
+    /// Fetches state from other members until the machine reaches the position in `meta`.
+    fn synchronise(&self, meta: SnapshotMeta, source: Member);
+
+    /// Moves to a different lineage (a history of the group), abandoning any running state sync.
+    fn change_lineage(&self, lineage: Digest);
+
+    /// Moves to a lineage (a history of the group) that extends this one, keeping log and state.
+    fn continue_lineage(&self, lineage: Digest);
+
+    /// Asks how far the log may be compacted. The reply is [`Command::MayCompact`].
+    fn check_compaction(&self, epoch: u64);
+
+    /// Reports that the log was compacted up to command `upto`.
+    fn compact(&self, upto: Index);
+
+    /// Writes a snapshot of the state to the store, for the driver to install afterwards.
+    fn save(&self, request: SaveRequest);
+
+    fn restore(&self, state: StoredState);
+
+    /// Returns the hook that rewrites a collection's commands when two forks of it merge.
+    fn carrier(&self) -> Option<Arc<dyn Carrier>>;
+
+    /// Closes the queue of requests to the task that runs the state machine.
+    fn close(&self);
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SaveError {
+    Cannot,
+    NoSpace,
+    Failed(String),
+    /// Cancelled because the group is ending or the state is being replaced.
+    Ended,
+}
+
+/// A request to write a snapshot to the store. Dropping it sends the result to the driver.
+pub(crate) struct SaveRequest {
+    slot: Slot,
+    attempt: u64,
+    pub(crate) group: Digest,
+    store: Option<NodeStore>,
+    inbox: Arc<Inbox>,
+    saved: Result<Saved, SaveError>,
+}
+
+impl SaveRequest {
+    pub(crate) const fn new(
+        (slot, attempt): (Slot, u64),
+        group: Digest,
+        store: NodeStore,
+        inbox: Arc<Inbox>,
+    ) -> Self {
+        Self {
+            slot,
+            attempt,
+            group,
+            store: Some(store),
+            inbox,
+            saved: Err(SaveError::Ended),
+        }
+    }
+
+    /// Takes the store handle. Drop it before reporting the result, so that the store can close.
+    pub(crate) const fn take_store(&mut self) -> Option<NodeStore> {
+        self.store.take()
+    }
+
+    /// Sets the result and drops the request, which sends the result to the driver.
+    pub(crate) fn end(mut self, saved: Result<Saved, SaveError>) {
+        self.saved = saved;
+    }
+}
+
+impl Drop for SaveRequest {
+    fn drop(&mut self) {
+        self.store = None;
+        self.inbox.notify(Command::Saved {
+            slot: self.slot,
+            group: self.group,
+            attempt: self.attempt,
+            saved: self.saved.clone(),
+        });
+    }
+}
+
+pub(crate) struct StoredState {
+    pub(crate) store: NodeStore,
+    pub(crate) group: Digest,
+    pub(crate) chunks: u32,
+    /// The state reflects at least the entries up to this index.
+    pub(crate) last: LogIndex,
+}
+
+type Describe = dyn Fn(&mut GroupReport) + Send + Sync;
+
+/// State that the driver and the applier publish to a group's handles.
+pub(crate) struct Shared {
+    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) progress: watch::Sender<Progress>,
+    pub(crate) blocked: watch::Sender<Blocked>,
+    pub(crate) bonds: BondsSender,
+    /// The event channel. Created on first subscription, so that a group without subscribers
+    /// buffers no events.
+    events: OnceLock<broadcast::Sender<Event>>,
+    pub(crate) status: Mutex<GroupStatus>,
+    pub(crate) metrics: Metrics,
+    /// The name of a peer's state machine, if the peer has our group key but another machine.
+    pub(crate) other_machine: Mutex<Option<String>>,
+    /// Decides whether the stored group may be erased when it stops. See `Group::dispose_if`.
+    pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
+    /// Adds a collection's jobs or lock holders to its report.
+    pub(crate) describe: OnceLock<Box<Describe>>,
+    pub(crate) writes: FailedWrites,
+    /// When this member last gave up its side of a fork, and began to join the other.
+    pub(crate) merged_at: Mutex<Option<Instant>>,
+    /// Set when the group has ended on this node.
+    pub(crate) ended: watch::Sender<bool>,
+}
+
+impl Shared {
+    pub(crate) fn new(metrics: Metrics) -> Self {
+        Self {
+            leadership: watch::Sender::default(),
+            progress: watch::Sender::default(),
+            blocked: watch::Sender::default(),
+            bonds: BondsSender::new(),
+            events: OnceLock::new(),
+            status: Mutex::default(),
+            metrics,
+            other_machine: Mutex::default(),
+            can_discard: OnceLock::new(),
+            describe: OnceLock::new(),
+            writes: FailedWrites::default(),
+            merged_at: Mutex::default(),
+            ended: watch::Sender::new(false),
+        }
+    }
+
+    pub(crate) fn end(&self, why: Option<Halted>) {
+        self.leadership.send_modify(|shown| {
+            shown.online = false;
+            shown.leader = None;
+        });
+        let mut status = self.status.lock();
+        status.role = Role::Stopped;
+        status.leader = None;
+        status.halted.clone_from(&why);
+        drop(status);
+        self.notify(why.map_or(Event::Left, Event::Halted));
+        self.ended.send_replace(true);
+    }
+
+    /// Records in the group's status which member, if any, refuses to admit this node.
+    pub(crate) fn set_refused(&self, by: Option<PeerId>, tickets: Option<TicketVersion>) {
+        self.status.lock().refused_by = by;
+        self.blocked.send_if_modified(|blocked| {
+            let is_changed = (blocked.refused_by, &blocked.refused_tickets) != (by, &tickets);
+            (blocked.refused_by, blocked.refused_tickets) = (by, tickets);
+            is_changed
+        });
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        self.blocked.borrow().refuser().is_some()
+    }
+
+    pub(crate) fn notify(&self, event: Event) {
+        match &event {
+            Event::Stalled(stall) => self
+                .blocked
+                .send_modify(|now| now.stall = Some(stall.clone())),
+            Event::Merged { .. } => *self.merged_at.lock() = Some(Instant::now()),
+            Event::Resumed => self.blocked.send_modify(|now| now.stall = None),
+            _ => {}
+        }
+        if let Some(events) = self.events.get() {
+            // Fails only if there are no receivers.
+            let _ = events.send(event);
+        }
+    }
+
+    pub(crate) fn events(&self) -> broadcast::Receiver<Event> {
+        let events = self
+            .events
+            .get_or_init(|| broadcast::Sender::new(EVENTS_BACKLOG));
+        events.subscribe()
+    }
+}
+
+/// The driver's reference to [`Shared`]. Dropping it ends the group and wakes all waiters.
+pub(crate) struct SharedGuard(Arc<Shared>);
+
+impl SharedGuard {
+    pub(crate) const fn new(shared: Arc<Shared>) -> Self {
+        Self(shared)
+    }
+}
+
+impl Deref for SharedGuard {
+    type Target = Arc<Shared>;
+
+    fn deref(&self) -> &Arc<Shared> {
+        &self.0
+    }
+}
+
+impl Drop for SharedGuard {
+    fn drop(&mut self) {
+        // Close any bonds that were not shut down cleanly.
+        self.0.bonds.end(&Cancelled::REASON.into());
+        if !*self.0.ended.borrow() {
+            self.0.end(None);
+        }
+    }
+}
+
+pub(crate) struct Join {
+    pub(crate) slot: Slot,
+    pub(crate) config: Arc<GroupConfig>,
+    pub(crate) admission: Admission,
+    pub(crate) core: consensus::Config,
+    pub(crate) durable: bool,
+    pub(crate) machine: Arc<dyn Machine>,
+    pub(crate) shared: SharedGuard,
+}
+
+impl Join {
+    /// Ends the group without starting it.
+    pub(crate) fn refuse(&self, why: Option<Halted>) {
+        if let Some(why) = &why {
+            tracing::error!(group = ?self.config.group_id(), %why, "group cannot start on this node");
+        }
+        self.shared.end(why);
+        self.machine.close();
+    }
+}
+
+impl fmt::Debug for Join {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Join")
+            .field("slot", &self.slot)
+            .field("group", self.config.group_id())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,21 @@
+//! [`Managed`]: a type-erased group handle, used to serve requests on the control socket.
+
+use {
+    crate::{
+        groups::{Group, ManageError, StateMachine, handle::Inner},
+        util::PeerId,
+    },
+    futures::future::BoxFuture,
+    std::sync::Arc,
+};
+
+pub(crate) trait Managed: Send + Sync {
+    /// See [`Group::remove_member`].
+    fn remove_member(self: Arc<Self>, peer: PeerId) -> BoxFuture<'static, Result<(), ManageError>>;
+}
+
+impl<M: StateMachine> Managed for Inner<M> {
+    fn remove_member(self: Arc<Self>, peer: PeerId) -> BoxFuture<'static, Result<(), ManageError>> {
+        Box::pin(async move { Group(self).remove_member(peer).await })
+    }
+}
