@@ -25,7 +25,7 @@ const PACKAGES: [&str; 8] = [
     "mosaik-primitives",
 ];
 /// The packages that only the command-line tool needs.
-const TOOL: [&str; 2] = ["mosaik-cli", "mosaik-relay"];
+const TOOL: [&str; 3] = ["mosaik-cli", "mosaik-relay", "mosaik-toolkit"];
 /// The pages whose programs must compile without any of mosaik's features.
 const FIRST_STEPS: [&str; 2] = ["README.md", "docs/tutorial.md"];
 /// The page whose blocks are the parts of a single program.

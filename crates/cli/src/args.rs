@@ -6,8 +6,9 @@ use {
         Args, ValueHint,
         builder::{PossibleValuesParser, TypedValueParser},
     },
-    core::{str::FromStr, time::Duration},
-    mosaik::{PeerId, iroh::RelayUrl, network::Preset},
+    core::time::Duration,
+    mosaik::{iroh::RelayUrl, network::Preset},
+    mosaik_toolkit::network::{Peer, parse_host, parse_relay},
     std::path::PathBuf,
 };
 
@@ -58,32 +59,6 @@ pub(crate) struct TimeoutArgs {
     pub(crate) timeout: Option<Duration>,
 }
 
-/// A `--peer` argument: a node's id and, optionally, its address.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Peer {
-    pub(crate) id: PeerId,
-    /// `host:port`; the host is a name or an address.
-    pub(crate) address: Option<String>,
-}
-
-impl FromStr for Peer {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (id, address) = match text.trim().split_once('@') {
-            Some((id, address)) => (id, Some(address)),
-            None => (text.trim(), None),
-        };
-        let id = id
-            .parse()
-            .map_err(|error| format!("`{id}` is not a valid peer id: {error}"))?;
-        Ok(Self {
-            id,
-            address: address.map(parse_host).transpose()?,
-        })
-    }
-}
-
 fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
     match parse_time(text)? {
         Duration::ZERO => Err("the timeout must be positive; omit --timeout to wait indefinitely"),
@@ -121,28 +96,10 @@ pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
     }
 }
 
-/// Validates a `host:port` address for [`tokio::net::lookup_host`].
-fn parse_host(text: &str) -> Result<String, String> {
-    match text.trim().rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
-            Ok(text.trim().to_owned())
-        }
-        _ => Err(format!(
-            "`{text}` is not an address like 10.0.0.7:4433 or example.org:4433"
-        )),
-    }
-}
-
 /// Parses a preset from a fixed list of names, so that shells can complete them.
 fn preset() -> impl TypedValueParser<Value = Preset> {
     let names = PossibleValuesParser::new(["isolated", "local", "lan", "internet"]);
     names.try_map(|name| name.parse::<Preset>())
-}
-
-fn parse_relay(text: &str) -> Result<RelayUrl, &'static str> {
-    let url: Option<RelayUrl> = text.trim().parse().ok();
-    let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.host().is_some());
-    url.ok_or("expected a relay URL such as https://relay.example.com")
 }
 
 #[cfg(test)]

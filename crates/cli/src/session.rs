@@ -3,7 +3,7 @@
 use {
     crate::{
         admission::AdmissionArgs,
-        args::{NetworkArgs, Peer, TimeoutArgs},
+        args::{NetworkArgs, TimeoutArgs},
         failure::Failure,
         files,
         io::stderr::Stderr,
@@ -16,13 +16,12 @@ use {
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
     },
-    iroh::EndpointAddr,
     mosaik::{
         Network, NetworkId, Tag,
         discovery::{self, Event},
-        iroh,
         network::{NetworkBuilder, Preset, RelayMode},
     },
+    mosaik_toolkit::{logging, network},
     std::{
         fs::File,
         io::{IsTerminal, Write},
@@ -33,15 +32,9 @@ use {
         sync::{broadcast::error::RecvError, watch},
         time::timeout,
     },
-    tracing_subscriber::{
-        EnvFilter,
-        filter::{LevelFilter, dynamic_filter_fn, filter_fn},
-        prelude::*,
-    },
 };
 
 static QUIET: AtomicBool = AtomicBool::new(false);
-static LOGS_WARNINGS: AtomicBool = AtomicBool::new(true);
 /// Whether a full-screen view occupies the terminal that standard error goes to.
 static DRAWS: AtomicBool = AtomicBool::new(false);
 /// Whether a second signal ends the process.
@@ -73,35 +66,11 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
         DRAWS.store(true, Ordering::Relaxed);
         return;
     }
-    // Mute the warnings that gossip and QUIC log when a peer exits. Also mute the library's
-    // warnings about stalls, discarded writes and `min_voters`, because the commands have their own.
-    let muted = "iroh_gossip=error,noq_proto=error,mosaik::groups::stall=error,\
+    // The commands have their own warnings about stalls, discarded writes and `min_voters`.
+    let muted = "mosaik::groups::stall=error,\
                  mosaik::collections::displaced=error,mosaik::collections::config=error";
     let default = if quiet { "error" } else { "warn" };
-    let filter =
-        std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_else(|_| format!("{default},{muted}"));
-    // `Endpoint::close` in iroh 1.4 stops the relay task before the task that reads from it, which
-    // may then log "relay_recv_channel closed". That is this module's only error, and no caller of
-    // `close` can prevent it.
-    let not_from_closing = filter_fn(|event| {
-        event.target() != "iroh::socket::transports::relay" || *event.level() != LevelFilter::ERROR
-    });
-    let not_muted = dynamic_filter_fn(|event, _| {
-        *event.level() != LevelFilter::WARN || LOGS_WARNINGS.load(Ordering::Relaxed)
-    });
-    tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::builder().parse_lossy(filter))
-        .with_writer(|| Stderr)
-        .with_ansi(is_terminal)
-        .finish()
-        .with(not_from_closing)
-        .with(not_muted)
-        .init();
-}
-
-/// Stops logging warnings. Errors are still logged.
-pub(crate) fn mute_warnings() {
-    LOGS_WARNINGS.store(false, Ordering::Relaxed);
+    logging::start(&format!("{default},{muted}"), || Stderr);
 }
 
 /// Prints a status message to standard error, unless `--quiet` was given.
@@ -151,24 +120,13 @@ pub(crate) fn warn_odd_names<'n>(names: impl IntoIterator<Item = &'n str>) {
 impl NetworkArgs {
     /// Returns the preset from `--preset` or the environment. Defaults to `local`.
     pub(crate) fn preset(&self) -> Result<Preset, Failure> {
-        match self.preset {
-            Some(preset) => Ok(preset),
-            None if std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty()) => {
-                Ok(Preset::Local)
-            }
-            None => Preset::from_env()
-                .map_err(|error| Failure::usage(format!("{}: {error}", Preset::ENV))),
-        }
+        network::preset(self.preset, Preset::Local).map_err(Failure::usage)
     }
 
     /// Like [`Self::preset`], but falls back to the library's default preset instead of
     /// `local`, so that diagnostic commands see the network as an application would.
     pub(crate) fn preset_of_programs(&self) -> Result<Preset, Failure> {
-        if self.preset.is_none() && std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty())
-        {
-            return Ok(Preset::default());
-        }
-        self.preset()
+        network::preset(self.preset, Preset::default()).map_err(Failure::usage)
     }
 
     /// Returns the discovery settings, without bootstrap peers and tags.
@@ -182,7 +140,7 @@ impl NetworkArgs {
         warn_odd_names([self.network.as_str()]);
         let mut peers = Vec::new();
         for peer in &self.peers {
-            peers.push(peer.resolve().await?);
+            peers.push(peer.resolve().await.map_err(Failure::new)?);
         }
         let discovery = self.discovery().with_bootstrap(peers).with_tags(tags);
         let name = self.node_name.as_ref().or(COMMAND.get());
@@ -289,21 +247,6 @@ impl TimeoutArgs {
                 return Err(Failure::timeout(text));
             }
         }
-    }
-}
-
-impl Peer {
-    /// Resolves the peer's host name, if one was given.
-    async fn resolve(&self) -> Result<EndpointAddr, Failure> {
-        let mut addr = EndpointAddr::new(self.id);
-        if let Some(address) = &self.address {
-            let found = tokio::net::lookup_host(address.as_str()).await;
-            let found = found.map_err(|error| Failure::new(format!("{address}: {error}")))?;
-            for address in found {
-                addr = addr.with_ip_addr(address);
-            }
-        }
-        Ok(addr)
     }
 }
 

@@ -242,7 +242,7 @@ impl Auctioneer {
                 return Ok(());
             }
         };
-        // Older members could not decode it, and may be in the group until it follows a chain.
+        // Members of `bc0eff1` could not decode it, and may be in the group until it follows a chain.
         if let Some(kind) = signed.unknown_to_first_release()
             && self.council.overview(0).await?.chain.is_none()
         {

@@ -163,7 +163,7 @@ impl From<Proposal> for Command {
                 signed,
                 others,
             },
-            // Older members understand only the command for a single message.
+            // Members of `bc0eff1` understand only the command for a single message.
             Proposal::Publish(messages, terms) => match <[Verified; 1]>::try_from(messages) {
                 Ok([signed]) => Self::Publish { signed, terms },
                 Err(messages) => Self::PublishBatch { messages, terms },

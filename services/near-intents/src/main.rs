@@ -23,14 +23,8 @@ macro_rules! println {
     }};
 }
 
-/// Unlike the standard macro, this does not panic if the output is closed or its disk is full.
-macro_rules! eprintln {
-    ($($format:tt)*) => {{
-        let line = format!($($format)*) + "\n";
-        // A node does not depend on anyone reading its messages.
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
-    }};
-}
+#[macro_use(eprintln)]
+extern crate mosaik_toolkit;
 
 mod admission;
 mod auctioneer;
@@ -65,9 +59,9 @@ use {
     auctioneer_key::AuctioneerKey,
     clap::{Parser, Subcommand},
     mosaik::futures::future::OptionFuture,
+    mosaik_toolkit::{logging, process::stdin_closed},
     node::Node,
     std::{io::Write, path::PathBuf, process::ExitCode, time::Duration},
-    tracing_subscriber::EnvFilter,
 };
 
 /// Trades on NEAR Intents without a central relay.
@@ -159,11 +153,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 async fn main() -> ExitCode {
     let Arguments { attended, role } = Arguments::parse();
     // The library's warnings explain why a group has no leader or a peer is refused.
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| "mosaik=warn".into());
-    let logger = tracing_subscriber::fmt()
-        .log_internal_errors(false)
-        .with_env_filter(filter);
-    logger.with_writer(std::io::stderr).with_ansi(false).init();
+    logging::start("mosaik=warn", std::io::stderr);
     // `demo` and `load` only spawn nodes, and have no network of their own to shut down.
     let is_node = !matches!(role, Role::Demo { .. } | Role::Load { .. });
     let node = async {
@@ -192,7 +182,7 @@ async fn main() -> ExitCode {
     // Dropping `node` closes its network and waits for the shutdown to finish.
     let done = tokio::select! {
         done = node => done,
-        end = stdin_closed(), if attended => end.map_err(Into::into),
+        () = stdin_closed(), if attended => Ok(()),
         Some(()) = shutdown => Ok(()),
     };
     match done {
@@ -209,16 +199,4 @@ fn seconds(text: &str) -> Result<Duration, String> {
         Ok(seconds @ 1..=3600) => Ok(Duration::from_secs(seconds)),
         _ => Err("expected 1 to 3600 seconds".to_owned()),
     }
-}
-
-/// Resolves when standard input closes, which is the parent process's signal to exit.
-async fn stdin_closed() -> std::io::Result<()> {
-    let (gone, stdin_closed) = tokio::sync::oneshot::channel();
-    // Use a thread, because a task blocked on standard input would prevent runtime shutdown.
-    std::thread::spawn(move || {
-        let read = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        // The receiver is gone if the node has already finished.
-        let _ = gone.send(read.map(drop));
-    });
-    stdin_closed.await.unwrap_or(Ok(()))
 }

@@ -159,7 +159,7 @@ impl Market {
         }
     }
 
-    /// Returns the discovery tag of the market's nodes. Older nodes of the built-in market lack it.
+    /// Returns the discovery tag of the market's nodes. Nodes of `bc0eff1` lack it.
     pub(crate) fn tag(&self) -> Tag {
         self.signature().derive("tag")
     }

@@ -12,11 +12,15 @@ use {
         upgrade,
         waiters::Waiters,
     },
+    clap::error::ErrorKind,
     mosaik::{
         Group, GroupId, GroupKey, Network,
+        futures::future::try_join_all,
         groups::ConsensusConfig,
+        iroh::RelayUrl,
         network::{Preset, control},
     },
+    mosaik_toolkit::network::{self, Peer},
     std::{
         net::SocketAddr,
         num::NonZero,
@@ -35,9 +39,19 @@ pub(crate) struct Node {
     /// The market's configuration file. Without it, the built-in market runs on a simulated chain.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// How far the network reaches: isolated, local, lan or internet.
-    #[arg(long, default_value = "local")]
-    preset: Preset,
+    /// How far the network reaches: isolated, local, lan or internet [default: `MOSAIK_PRESET` if
+    /// set, otherwise local]
+    #[arg(long)]
+    preset: Option<Preset>,
+    /// A node through which to join. Repeatable.
+    #[arg(long = "peer", value_name = "ID@HOST:PORT")]
+    peers: Vec<Peer>,
+    /// The UDP address to listen on, for the --peer option of other nodes. Repeatable.
+    #[arg(long, value_name = "IP:PORT")]
+    bind: Vec<SocketAddr>,
+    /// A mosaik relay for peers that cannot be reached directly. Replaces the preset's. Repeatable.
+    #[arg(long = "relay", value_name = "URL", value_parser = network::parse_relay)]
+    relays: Vec<RelayUrl>,
     /// The directory for this node's identity and log. Without it, both are lost on exit.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
@@ -50,7 +64,7 @@ pub(crate) struct Node {
     metrics: Option<SocketAddr>,
 }
 
-/// The tag of nodes that can apply commands about the chain, unlike older versions.
+/// The tag of nodes that can apply commands about the chain, unlike `bc0eff1`.
 pub(crate) const FOLLOWS_CHAIN: &str = "near-intents.chain";
 /// How long a node waits for its group before it says what may be wrong.
 const WAITING_HINT_DELAY: Duration = Duration::from_secs(6);
@@ -78,14 +92,22 @@ impl Node {
 
     /// Joins the network, and advertises the node's `role`.
     pub(crate) async fn join(&self, market: &Market, role: &str) -> Result<Network, Failure> {
-        let mut builder = Network::builder(self.network.as_str())
-            .with_preset(self.preset)
+        let preset = network::preset(self.preset, Preset::Local)
+            .unwrap_or_else(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n").exit());
+        let peers = try_join_all(self.peers.iter().map(Peer::resolve)).await?;
+        let id = self.network.as_str().into();
+        let mut builder = network::builder(id, preset, peers, &self.bind, self.relays.clone())
             .with_prometheus_addr(self.metrics);
         if let Some(directory) = &self.data_dir {
             builder = builder.with_data_dir(directory);
         }
         // This future is large, so box it to keep the futures of all callers small.
         let network = Box::pin(builder.build()).await?;
+        if !self.bind.is_empty() {
+            for address in network.local().addr().ip_addrs() {
+                eprintln!("join with --peer {}@{address}", network.local().id());
+            }
+        }
         network
             .discovery()
             .add_tags([role, FOLLOWS_CHAIN, upgrade::TAG]);

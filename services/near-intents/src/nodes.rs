@@ -2,11 +2,10 @@
 
 use {
     crate::Failure,
+    mosaik_toolkit::process::spawn_attended,
     std::{
-        io::{BufRead, BufReader},
-        process::{Child, Command, Stdio},
+        process::Child,
         sync::mpsc::{Receiver, SyncSender, sync_channel},
-        thread,
     },
 };
 
@@ -72,27 +71,11 @@ impl Nodes {
     pub(crate) fn spawn(&mut self, title: &str, arguments: &[&str]) -> Result<usize, Failure> {
         // Killing and stopping nodes is part of the run, so warnings about it are noise.
         let filter = std::env::var_os("RUST_LOG").unwrap_or_else(|| "mosaik=error".into());
-        let mut child = Command::new(std::env::current_exe()?)
-            .env("RUST_LOG", filter)
-            .arg("--attended")
-            .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = child.stdout.take().ok_or("no output")?;
         let (node, sender) = (self.processes.len(), self.sender.clone());
-        thread::spawn(move || {
-            let lines = BufReader::new(output)
-                .lines()
-                .map_while(Result::ok)
-                .map(Some);
-            for line in lines.chain([None]) {
-                // Stop forwarding once the run has ended and dropped the receiver.
-                if sender.send((node, line)).is_err() {
-                    return;
-                }
-            }
-        });
+        let child = spawn_attended(
+            |command| command.env("RUST_LOG", filter).args(arguments),
+            move |line| sender.send((node, line)).is_ok(),
+        )?;
         self.processes.push((title.to_owned(), child));
         Ok(node)
     }

@@ -109,7 +109,7 @@ pub(crate) fn check_packages(metadata: &Value, tree: &str) -> Result<Vec<Violati
 fn check_direction(package: &Value) -> Vec<Violation> {
     let name = text(package, "name");
     let layer = MAY_IMPORT.iter().find(|(layer, _)| *layer == name);
-    let may_run = layer.is_none() || ["mosaik", "mosaik-relay"].contains(&name);
+    let may_run = layer.is_none() || ["mosaik", "mosaik-relay", "testkit"].contains(&name);
     let dependencies = package["dependencies"]
         .as_array()
         .map(Vec::as_slice)
@@ -126,6 +126,9 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                 _ if to.starts_with("near-intents") => name != "near-intents",
                 _ if to.starts_with("zipnet") => name != "zipnet",
                 Some((_, may)) => internal && !may.contains(&to),
+                None if to == "mosaik-toolkit" => {
+                    !["mosaik-cli", "near-intents", "zipnet"].contains(&name)
+                }
                 None if name == "mosaik-cli" => {
                     internal && !["mosaik", "mosaik-relay"].contains(&to)
                 }

@@ -6,27 +6,20 @@ pub(crate) use reload::{POLL_INTERVAL, Watched};
 use {
     crate::failure::Failure,
     core::fmt::Display,
+    mosaik_toolkit::files,
     std::{
-        fs::{File, OpenOptions},
-        io::{self, Read, Write},
+        fs::File,
+        io::{self, Read},
         path::Path,
     },
 };
 
-/// The maximum number of bytes read from a file or standard input.
-const MAX_TEXT: u64 = 16 << 20;
+/// The maximum size of a file or standard input.
+const MAX_TEXT_MIB: u64 = 16;
 
 /// Writes a line to a new file that only its owner can read. Fails if the file exists.
 pub(crate) fn create_secret_file(path: &Path, line: &str) -> Result<(), Failure> {
-    let mut options = OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.write(true).create_new(true).open(path);
-    let written = file.and_then(|mut file| {
-        writeln!(file, "{line}")?;
-        file.sync_all()
-    });
-    written.map_err(|error| in_file(path, error))
+    files::create(path, &format!("{line}\n"), true).map_err(|error| in_file(path, error))
 }
 
 pub(crate) fn in_file(path: &Path, why: impl Display) -> Failure {
@@ -40,12 +33,5 @@ pub(crate) fn read(path: &Path) -> Result<String, Failure> {
 }
 
 pub(crate) fn text(from: impl Read) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    if from.take(MAX_TEXT + 1).read_to_end(&mut bytes)? as u64 > MAX_TEXT {
-        return Err(io::Error::other(format!(
-            "it has more than {MAX_TEXT} bytes"
-        )));
-    }
-    let text = mosaik::primitives::text::decode(&bytes).map_err(io::Error::other)?;
-    Ok(mosaik::primitives::text::strip_bom(&text).to_owned())
+    files::read_text(from, MAX_TEXT_MIB)
 }

@@ -26,7 +26,7 @@ const STILL_RUNNING: &str =
 
 /// What the watcher knows about a node.
 pub(super) struct Seen<'w> {
-    /// Empty for a node of an earlier version.
+    /// Empty for a node of `bc0eff1`.
     pub(super) short_id: String,
     pub(super) local: Option<&'w LocalNode>,
     pub(super) state: NodeState,

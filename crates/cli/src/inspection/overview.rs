@@ -62,7 +62,7 @@ pub(crate) enum NodeState {
     Dead,
     /// The node has shut down. It is listed while other nodes mention it.
     Stopped,
-    /// Only its peers report this node, because it is remote or runs an earlier version.
+    /// Only its peers report this node, because it is remote or runs `bc0eff1` or earlier.
     Uninspected,
 }
 

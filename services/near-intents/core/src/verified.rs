@@ -165,7 +165,7 @@ impl Verified {
     }
 
     /// Returns whether the message may be proposed only to an [upgraded](crate::Auction::is_upgraded)
-    /// auction, because older members would refuse it or fail to decode it.
+    /// auction, because members up to `e3556a92` would refuse it or fail to decode it.
     pub fn needs_upgrade(&self) -> bool {
         self.0.payload.nonce.contents().is_err() || format::has_newer_spelling(self.0.signed.text())
     }

@@ -227,7 +227,7 @@ impl Auction {
     /// Runs messages against the ledger without changing it. Returns their imbalance.
     fn simulate(&self, messages: &[Verified]) -> Result<Deltas, Refusal> {
         self.check_locks(messages)?;
-        // Stored logs must replay as they did, and older members may still be in the group.
+        // Stored logs must replay as they did, and members up to `e3556a92` may still be in the group.
         let (ledger, is_old) = (&self.state.ledger, self.state.chain.is_none());
         let rules = match (is_old, self.is_upgraded()) {
             (true, _) => Rules::FirstRelease,

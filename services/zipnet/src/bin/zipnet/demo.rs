@@ -6,11 +6,12 @@ use {
         init::{Init, Window},
     },
     core::time::Duration,
+    mosaik_toolkit::process::spawn_attended,
     std::{
         collections::BTreeSet,
-        io::{BufRead, BufReader, Write},
+        io::Write,
         path::Path,
-        process::{Child, Command, Stdio},
+        process::Child,
         sync::mpsc::{Receiver, sync_channel},
         thread,
     },
@@ -28,27 +29,16 @@ struct Process {
 
 impl Process {
     fn start(directory: &Path, arguments: &str) -> Result<Self, Failure> {
-        let mut child = Command::new(std::env::current_exe()?)
-            .args(arguments.split(' '))
-            .args(["--attended", "--preset", "local"])
-            .current_dir(directory)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(
-                std::fs::File::options()
-                    .create(true)
-                    .append(true)
-                    .open(directory.join("log"))?,
-            )
-            .spawn()?;
-        let output = BufReader::new(child.stdout.take().ok_or("no output")?);
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(directory.join("log"))?;
+        let arguments = arguments.split(' ').chain(["--preset", "local"]);
         let (sender, lines) = sync_channel(1000);
-        thread::spawn(move || {
-            output
-                .lines()
-                .map_while(Result::ok)
-                .try_for_each(|line| sender.send(line))
-        });
+        let child = spawn_attended(
+            |command| command.args(arguments).current_dir(directory).stderr(log),
+            move |line| line.is_some_and(|line| sender.send(line).is_ok()),
+        )?;
         Ok(Self { child, lines })
     }
 

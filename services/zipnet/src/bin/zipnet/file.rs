@@ -10,6 +10,7 @@ use {
         time::Duration,
     },
     mosaik::{PeerId, iroh::RelayUrl, network::Preset, tickets::Revocations},
+    mosaik_toolkit::network::Peer,
     serde::{Deserialize, Deserializer, de},
     std::path::{Path, PathBuf},
     toml::de::DeTable,
@@ -137,28 +138,6 @@ impl FromStr for Key {
         let key = PeerId::from_bytes(&text.parse::<Hex>()?.0);
         key.map(Self)
             .or(Err("these digits are not an Ed25519 public key"))
-    }
-}
-
-/// A node's id, and optionally its `host:port`.
-#[derive(Clone)]
-pub(crate) struct Peer(pub(crate) PeerId, pub(crate) Option<String>);
-
-impl FromStr for Peer {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (id, address) = text
-            .split_once('@')
-            .map_or((text, None), |(id, at)| (id, Some(at.trim())));
-        let has_port = |at: &str| {
-            at.rsplit_once(':')
-                .is_some_and(|(_, port)| port.parse::<u16>().is_ok())
-        };
-        match id.parse::<Key>() {
-            Ok(id) if address.is_none_or(has_port) => Ok(Self(id.0, address.map(str::to_owned))),
-            _ => Err("expected a node's id, or ID@HOST:PORT".to_owned()),
-        }
     }
 }
 

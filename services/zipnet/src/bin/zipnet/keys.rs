@@ -11,7 +11,6 @@ use {
         tickets::{ChronoDuration, Expiration},
     },
     std::{
-        fs::OpenOptions,
         io::Write,
         path::{Path, PathBuf},
     },
@@ -26,16 +25,7 @@ pub(crate) fn read(path: &Path) -> Result<SecretKey, Failure> {
 
 /// Writes a file that must not exist yet. On Unix, only the owner can read a secret one.
 pub(crate) fn create(path: &Path, content: &str, is_secret: bool) -> Result<(), Failure> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_secret { 0o600 } else { 0o666 });
-    #[cfg(not(unix))]
-    let _ = is_secret;
-    let written = options.open(path).and_then(|mut file| {
-        file.write_all(content.as_bytes())?;
-        file.sync_all()
-    });
+    let written = mosaik_toolkit::files::create(path, content, is_secret);
     written.map_err(|why| format!("cannot create {}: {why}", path.display()).into())
 }
 

@@ -1,13 +1,7 @@
 //! The command-line tool `zipnet`, which runs every role from a configuration file.
 
-/// Unlike the standard macro, this does not panic if the output is closed or its disk is full.
-macro_rules! eprintln {
-    ($($format:tt)*) => {{
-        let line = format!($($format)*) + "\n";
-        // A node does not depend on anyone reading its messages.
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
-    }};
-}
+#[macro_use(eprintln)]
+extern crate mosaik_toolkit;
 
 mod bench;
 mod demo;
@@ -24,12 +18,7 @@ mod text;
 
 use {
     clap::{Parser, Subcommand},
-    std::{io::IsTerminal, path::PathBuf, process::ExitCode},
-    tracing_subscriber::{
-        EnvFilter,
-        filter::{LevelFilter, filter_fn},
-        prelude::*,
-    },
+    std::{path::PathBuf, process::ExitCode},
 };
 
 /// Anonymous broadcast: readers get every message, and nobody learns who sent which.
@@ -79,7 +68,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 #[tokio::main]
 async fn main() -> ExitCode {
     let Arguments { attended, command } = Arguments::parse();
-    start_logging();
+    mosaik_toolkit::logging::start("warn", std::io::stderr);
     let done = match command {
         Command::Demo => demo::run(),
         Command::Init(init) => init.run(),
@@ -100,22 +89,4 @@ async fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
-}
-
-fn start_logging() {
-    // Gossip and QUIC warn whenever a peer exits.
-    let default = "warn,iroh_gossip=error,noq_proto=error";
-    let filter = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_else(|_| default.to_owned());
-    // iroh can log an error from this module while it closes, which no caller can prevent.
-    let not_from_closing = filter_fn(|event| {
-        event.target() != "iroh::socket::transports::relay" || *event.level() != LevelFilter::ERROR
-    });
-    tracing_subscriber::fmt()
-        .log_internal_errors(false)
-        .with_env_filter(EnvFilter::builder().parse_lossy(filter))
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
-        .finish()
-        .with(not_from_closing)
-        .init();
 }

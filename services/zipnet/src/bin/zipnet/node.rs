@@ -1,22 +1,16 @@
 //! The options for joining the network, and the reasons for which a process stops.
 
 use {
-    crate::{
-        Failure,
-        file::{File, Peer},
-        init::CONFIG_FILE,
-        keys, tdx, text,
-    },
+    crate::{Failure, file::File, init::CONFIG_FILE, keys, tdx, text},
     core::time::Duration,
     mosaik::{
         Network, SecretKey,
         deployments::BindError,
-        discovery,
-        iroh::EndpointAddr,
-        network::{Preset, RelayMode},
+        network::Preset,
         tickets::{Jwt, Ticket},
     },
-    std::{collections::BTreeSet, net::SocketAddr, path::PathBuf},
+    mosaik_toolkit::network::{self, Peer},
+    std::{net::SocketAddr, path::PathBuf},
     zipnet::{Error, Role, Untyped},
 };
 
@@ -70,59 +64,26 @@ impl Node {
 
     async fn start(&self, file: &File, key: Option<SecretKey>) -> Result<Network, Failure> {
         let section = &file.network;
-        let preset = match self
-            .preset
-            .or(section.preset.as_ref().map(|preset| preset.0))
-        {
-            Some(preset) => preset,
-            None if std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty()) => {
-                Preset::Local
-            }
-            None => Preset::from_env()?,
-        };
+        let in_file = section.preset.as_ref().map(|preset| preset.0);
+        let preset = network::preset(self.preset.or(in_file), Preset::Local)?;
         let mut peers = Vec::new();
-        for Peer(id, address) in section.peers.iter().map(|peer| &peer.0).chain(&self.peers) {
-            let mut peer = EndpointAddr::new(*id);
-            if let Some(address) = address {
-                match tokio::net::lookup_host(address).await {
-                    Ok(found) => peer = found.fold(peer, EndpointAddr::with_ip_addr),
-                    // The other peers may be enough.
-                    Err(why) => {
-                        eprintln!("zipnet: cannot resolve {}: {why}", text::printable(address));
-                    }
-                }
-            }
+        for peer in section.peers.iter().map(|peer| &peer.0).chain(&self.peers) {
             // All servers can share one file, which lists each of them.
-            if key.as_ref().is_none_or(|key| key.public() != *id) {
-                peers.push(peer);
+            if key.as_ref().is_none_or(|key| key.public() != peer.id) {
+                peers.push(peer.resolve().await.unwrap_or_else(|why| {
+                    // The other peers may be enough.
+                    eprintln!("zipnet: cannot resolve {}", text::printable(&why));
+                    peer.id.into()
+                }));
             }
-        }
-        let mut addresses: BTreeSet<_> = self.bind.iter().copied().collect();
-        if addresses.is_empty() && preset == Preset::Isolated {
-            // This preset binds loopback, from which peers on other machines cannot be reached.
-            let remote = peers.iter().flat_map(EndpointAddr::ip_addrs);
-            addresses.extend(
-                remote
-                    .filter(|to| !to.ip().is_loopback())
-                    .map(|to| match to {
-                        SocketAddr::V4(_) => SocketAddr::from(([0; 4], 0)),
-                        SocketAddr::V6(_) => SocketAddr::from(([0u16; 8], 0)),
-                    }),
-            );
         }
         let name = section.name.as_ref();
-        let mut builder =
-            Network::builder(name.map_or(zipnet::UNIVERSE, |name| name.0.0.as_str().into()))
-                .with_preset(preset)
-                .with_addresses(addresses)
-                .with_discovery(discovery::Config::builder().with_bootstrap(peers))
-                .with_prometheus_addr(self.metrics);
+        let id = name.map_or(zipnet::UNIVERSE, |name| name.0.0.as_str().into());
+        let relays = section.relays.iter().map(|url| url.0.clone()).collect();
+        let mut builder = network::builder(id, preset, peers, &self.bind, relays)
+            .with_prometheus_addr(self.metrics);
         if let Some(key) = key {
             builder = builder.with_secret_key(key);
-        }
-        if !section.relays.is_empty() {
-            let relays = section.relays.iter().map(|url| url.0.clone());
-            builder = builder.with_relay_mode(RelayMode::custom(relays));
         }
         Ok(builder.build().await?)
     }
@@ -219,17 +180,8 @@ pub(crate) async fn when_served<T>(open: impl AsyncFn() -> Result<T, Error>) -> 
 
 /// Resolves on SIGTERM, SIGINT or SIGHUP. With `attended`, also when standard input closes.
 pub(crate) async fn stopped(attended: bool) {
-    let (closed, is_closed) = tokio::sync::oneshot::channel::<()>();
-    if attended {
-        // A task that blocks on standard input would keep the runtime from shutting down.
-        std::thread::spawn(move || {
-            // A failed read also means that the parent is gone.
-            drop(std::io::copy(&mut std::io::stdin(), &mut std::io::sink()));
-            drop(closed);
-        });
-    }
     tokio::select! {
         () = mosaik::shutdown_signal() => {}
-        _ = is_closed, if attended => {}
+        () = mosaik_toolkit::process::stdin_closed(), if attended => {}
     }
 }

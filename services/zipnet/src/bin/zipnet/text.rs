@@ -2,29 +2,20 @@
 
 use {
     crate::Failure,
-    mosaik::primitives::text,
-    std::{fs::File, io::Read, path::Path},
+    mosaik_toolkit::files::read_text,
+    std::{fs::File, path::Path},
 };
 
 /// The `message_type` of deployments whose messages are lines of text.
 pub(crate) const MESSAGE_TYPE: &str = "zipnet.text";
 /// Ends the text in a message. Zeros fill the rest.
 const END: u8 = 0x80;
-const MAX_FILE_BYTES: u64 = 1 << 20;
+const MAX_FILE_MIB: u64 = 1;
 
 /// Reads a small file in UTF-8, or in UTF-16 with a byte-order mark.
 pub(crate) fn read_file(path: &Path) -> Result<String, Failure> {
-    let read = || -> Result<String, Failure> {
-        let mut bytes = Vec::new();
-        File::open(path)?
-            .take(MAX_FILE_BYTES + 1)
-            .read_to_end(&mut bytes)?;
-        if bytes.len() as u64 > MAX_FILE_BYTES {
-            return Err("the file is larger than 1 MiB".into());
-        }
-        Ok(text::strip_bom(&text::decode(&bytes)?).to_owned())
-    };
-    read().map_err(|why| format!("{}: {why}", path.display()).into())
+    let text = File::open(path).and_then(|file| read_text(file, MAX_FILE_MIB));
+    text.map_err(|why| format!("{}: {why}", path.display()).into())
 }
 
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
