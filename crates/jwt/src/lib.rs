@@ -7,6 +7,9 @@
 //! A key determines its algorithms. Tokens that name another algorithm are rejected, as are unsigned
 //! tokens.
 //!
+//! The crate `jsonwebtoken` serves only as a reference in tests: it reads the clock itself, and lacks
+//! the algorithms ES256K and ES512.
+//!
 //! This crate does no I/O and reads no clock, except that key generation and RSA signing use the
 //! operating system's entropy.
 

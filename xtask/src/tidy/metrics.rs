@@ -102,7 +102,7 @@ fn of_library(file: &str, text: &str) -> Vec<Mention> {
         (created.is_some() || has_prefix && !NOT_METRICS.contains(&name)).then(|| Mention {
             at: format!("{file}:{}", line_of(&code, at)),
             name: name.replace('.', "_"),
-            kind: created.or_else(|| described_kind(before)),
+            kind: created,
         })
     });
     mentions.collect()
@@ -111,27 +111,16 @@ fn of_library(file: &str, text: &str) -> Vec<Mention> {
 /// Returns the type of the metric that is created with the string that follows `before`.
 fn created_kind(before: &str) -> Option<&'static str> {
     let callee = before.trim_end().strip_suffix('(')?.trim_end_matches('!');
+    let callee = callee.trim_end_matches("::new").to_lowercase();
     let kinds = [
         ("counter", "counter"),
-        ("ByReason::new", "counter"),
+        ("byreason", "counter"),
         ("gauge", "gauge"),
         // The exporter renders histograms as summaries.
         ("histogram", "summary"),
     ];
     let found = kinds.iter().find(|(name, _)| callee.ends_with(name));
     found.map(|(_, kind)| *kind)
-}
-
-/// Returns the type of the metrics in the table of descriptions in which `before` ends.
-fn described_kind(before: &str) -> Option<&'static str> {
-    let (_, item) = before.rsplit_once("const ")?;
-    match item.split_once(':')? {
-        (_, value) if value.contains("];") => None,
-        ("COUNTERS", _) => Some("counter"),
-        ("GAUGES", _) => Some("gauge"),
-        ("HISTOGRAMS", _) => Some("summary"),
-        _ => None,
-    }
 }
 
 /// Reads the one list from which the relay generates its metrics.
@@ -161,7 +150,7 @@ mod tests {
         let reference = "| `mosaik_a` | counter | |\n| `mosaik_b` | summary | |\n\
             | `mosaik_gone` | gauge | |\n| `mosaik_relay_c_total` | counter | |\n";
         let library = "gauge!(\"mosaik.a\"); // \"mosaik.comment\"\n\
-            const HISTOGRAMS: T = &[(\"mosaik.b\", \"text\")];\n\
+            b: Histogram(\"mosaik.b\", \"text\"),\n\
             const NEW: &str = \"mosaik.new\"; hash(b\"mosaik.bytes\"); f(\"mosaik.derived\");\n\
             counter(\"other\");\n#[cfg(test)]\nmod tests { counter!(\"hits\"); }";
         let sources = [

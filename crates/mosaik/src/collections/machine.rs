@@ -264,7 +264,7 @@ impl<S: State> Carrier for Store<S> {
         }
         let metrics = self.metrics.get();
         if let Some(metrics) = metrics {
-            metrics.displaced.increment(displaced);
+            metrics.counters.displaced.increment(displaced);
         }
         tracing::warn!(
             target: "mosaik::collections::displaced",
@@ -444,7 +444,7 @@ impl<S: State> StateMachine for Machine<S> {
         let store = Arc::clone(&self.store);
         self.sync.for_machine().on_session(move || {
             if let Some(metrics) = store.metrics.get() {
-                metrics.syncs.increment(1);
+                metrics.counters.syncs.increment(1);
             }
         })
     }

@@ -1,75 +1,42 @@
 //! The collections' metrics.
 
 use {
-    crate::util,
-    metrics::{Counter, Gauge},
-    mosaik_primitives::{Digest, ShortFmtExt},
+    crate::util::{self, label, meter},
+    mosaik_primitives::Digest,
 };
 
-const GAUGES: &[(&str, &str)] = &[
-    ("mosaik.collections.map.size", "Entries of a map"),
-    ("mosaik.collections.vec.size", "Values in a vector"),
-    ("mosaik.collections.set.size", "Values in a set"),
-    ("mosaik.collections.cell.size", "Whether a cell has a value"),
-    (
-        "mosaik.collections.once.size",
-        "Whether a value was written",
-    ),
-    ("mosaik.collections.lock.size", "Locks that are held"),
-    (
-        "mosaik.collections.depq.size",
-        "Entries of a priority queue",
-    ),
-];
-
-const COUNTERS: &[(&str, &str)] = &[
-    (
-        "mosaik.collections.syncs.started",
-        "State syncs started by this node",
-    ),
-    (
-        "mosaik.collections.writes.displaced",
-        "Writes that a merge could not carry over",
-    ),
-];
-
-fn describe() {
-    for (name, text) in COUNTERS {
-        metrics::describe_counter!(*name, metrics::Unit::Count, *text);
-    }
-    for (name, text) in GAUGES {
-        metrics::describe_gauge!(*name, *text);
+meter! {
+    pub(super) struct Counters {
+        displaced: Counter("mosaik.collections.writes.displaced", "Writes that a merge could not carry over"),
+        syncs: Counter("mosaik.collections.syncs.started", "State syncs started by this node"),
     }
 }
 
+#[derive(Debug)]
 pub(super) struct Metrics {
-    pub(super) size: Gauge,
-    pub(super) syncs: Counter,
-    pub(super) displaced: Counter,
+    pub(super) size: metrics::Gauge,
+    pub(super) counters: Counters,
     /// The value of the `group` label.
     pub(super) group: String,
 }
 
-impl core::fmt::Debug for Metrics {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str("Metrics")
-    }
-}
-
 impl Metrics {
     pub(super) fn new(size: &'static str, network: &Digest, group: &Digest) -> Self {
-        let (network, group) = (network.short().to_string(), group.short().to_string());
-        util::late::describe_with("collections", describe);
-        util::metrics(|| Self {
-            size: metrics::gauge!(size, "network" => network.clone(), "group" => group.clone()),
-            displaced: metrics::counter!(
-                "mosaik.collections.writes.displaced",
-                "network" => network.clone(), "group" => group.clone()
-            ),
-            group: group.clone(),
-            syncs: metrics::counter!(
-                "mosaik.collections.syncs.started", "network" => network, "group" => group
-            ),
-        })
+        meter! {
+            describe Sizes:
+            Gauge("mosaik.collections.map.size", "Entries of a map"),
+            Gauge("mosaik.collections.vec.size", "Values in a vector"),
+            Gauge("mosaik.collections.set.size", "Values in a set"),
+            Gauge("mosaik.collections.cell.size", "Whether a cell has a value"),
+            Gauge("mosaik.collections.once.size", "Whether a value was written"),
+            Gauge("mosaik.collections.lock.size", "Locks that are held"),
+            Gauge("mosaik.collections.depq.size", "Entries of a priority queue"),
+        }
+        let labels = [label("network", network), label("group", group)];
+        Self {
+            size: util::metrics(|| metrics::gauge!(size, &labels)),
+            counters: Counters::new(&labels),
+            group: labels[1].1.clone(),
+        }
     }
 }

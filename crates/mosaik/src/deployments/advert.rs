@@ -117,6 +117,8 @@ fn missing<'f>(of: &'f [FieldDigest], from: &[FieldDigest]) -> impl Iterator<Ite
     absent.map(|field| field.name.as_str())
 }
 
+crate::util::pinned::shapes!("adverts": Advert);
+
 #[cfg(test)]
 mod tests {
     use super::*;

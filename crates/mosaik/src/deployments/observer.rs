@@ -9,10 +9,10 @@ use {
     crate::{
         discovery::{Discovery, Held},
         peer::{PeerEntry, PeerEntryVersion},
-        util::{self, ByReason, PeerId, late},
+        util::{self, ByReason, PeerId, meter},
     },
     core::time::Duration,
-    metrics::{Counter, Unit, describe_counter},
+    metrics::Counter,
     mosaik_primitives::ShortFmtExt,
     parking_lot::Mutex,
     std::{
@@ -59,7 +59,12 @@ impl Observer {
         fingerprint: Fingerprint,
         history: watch::Sender<History>,
     ) -> Self {
-        late::describe_with("deployments", describe);
+        meter! {
+            describe Deployments:
+            Counter(MISMATCH, "Servers seen with another configuration under the same name"),
+            Counter(CONFLICTS, "Deployments seen with two different signed successors"),
+            Counter(REFUSED, "Peer entries with an invalid successor record, by reason"),
+        }
         Self {
             refused: ByReason::new(REFUSED, network_label(discovery)),
             _tag: Held::tag(discovery, fingerprint.instance_id()),
@@ -207,23 +212,4 @@ impl Reports {
 
 fn network_label(discovery: &Discovery) -> String {
     discovery.catalog().network_id().short().to_string()
-}
-
-fn describe() {
-    for (name, text) in [
-        (
-            MISMATCH,
-            "Servers seen with another configuration under the same name",
-        ),
-        (
-            CONFLICTS,
-            "Deployments seen with two different signed successors",
-        ),
-        (
-            REFUSED,
-            "Peer entries with an invalid successor record, by reason",
-        ),
-    ] {
-        describe_counter!(name, Unit::Count, text);
-    }
 }

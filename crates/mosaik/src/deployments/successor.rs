@@ -224,6 +224,8 @@ impl fmt::Debug for Successor {
     }
 }
 
+crate::util::pinned::shapes!("successor records": Successor, Record);
+
 #[cfg(test)]
 mod tests {
     use {

@@ -10,14 +10,14 @@ use {
     super::{io::gossip::Gossip, state::State},
     crate::{
         peer::{PeerInfo, SignedPeerEntry},
-        tickets::{Denial, Policy, RECHECK_INTERVAL, TicketValidator},
+        tickets::{Denial, Policy, TicketValidator},
         transport::links::Links,
         util::{PeerId, inspection::report::Subject},
     },
     core::time::Duration,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc, time::Instant},
-    tokio::{sync::mpsc, time::MissedTickBehavior},
+    tokio::sync::mpsc,
 };
 
 /// Capacity of the queue of entries that await ticket validation. If it is full, further
@@ -131,9 +131,7 @@ impl Gate {
     /// Validates queued entries and periodically revalidates the catalog, until shutdown.
     pub(super) async fn keep(self, mut waiting: Waiting, state: Arc<State>, gossip: Gossip) {
         let Some(inner) = &self.0 else { return };
-        let mut updates = inner.policy.updates();
-        let mut recheck = tokio::time::interval(RECHECK_INTERVAL);
-        recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut rechecks = inner.policy.rechecks();
         let expel = |peer: &PeerId| {
             tracing::debug!(peer = %peer.fmt_short(), "peer no longer admitted to discovery");
             state.remove(peer);
@@ -153,8 +151,7 @@ impl Gate {
                     }
                     continue;
                 }
-                Ok(()) = updates.changed() => {}
-                _ = recheck.tick() => {}
+                () = rechecks.due() => {}
             }
             for peer in state.infos() {
                 if peer.as_signed().is_some() && matches!(inner.policy.known(&peer), Some(Err(_))) {

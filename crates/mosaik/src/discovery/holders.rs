@@ -23,9 +23,8 @@ use {
     tokio::time::MissedTickBehavior,
 };
 
-/// How often the admitted peers are checked. Access must end within 5 s, of which a cached verdict
-/// and a stalled validator may take 2 s each.
-const CHECK_INTERVAL: Duration = Duration::from_millis(400);
+/// How often admitted peers that are not in the catalog are asked for their entries.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(400);
 
 pub(super) struct Holders {
     policy: Policy,
@@ -112,13 +111,14 @@ impl Holders {
     }
 
     async fn watch(self: Arc<Self>) {
-        let mut updates = self.policy.updates();
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+        let mut rechecks = self.policy.rechecks();
+        let mut ticks = tokio::time::interval(REQUEST_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                Ok(()) = updates.changed() => self.check(),
+                () = rechecks.due() => self.check(),
                 _ = ticks.tick() => {
+                    // A request would reconnect to a peer that is still listed here.
                     self.check();
                     self.ask_unlisted();
                 }

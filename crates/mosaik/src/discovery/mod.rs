@@ -20,6 +20,7 @@ pub(crate) mod conditions;
 mod config;
 mod driver;
 mod duplicate;
+pub(crate) mod eligibility;
 mod event;
 mod event_queue;
 #[cfg(fuzzing)]
@@ -31,7 +32,7 @@ mod holders;
 mod io;
 mod joins;
 mod local;
-pub(crate) mod metrics;
+mod metrics;
 pub(crate) mod nearness;
 mod own_ticket;
 mod state;

@@ -101,6 +101,7 @@ mod tests {
             network::Preset,
             streams::Producer,
         },
+        testkit::future::within,
     };
 
     /// Starts a producer's node and a second node that is not connected to it.
@@ -111,12 +112,6 @@ mod tests {
         let second = network().with_discovery(config).build().await.unwrap();
         assert!(second.discovery().feed(first.discovery().me()));
         (first, second, producer)
-    }
-
-    /// Panics unless `future` completes within a minute, scaled by `TIME_FACTOR`.
-    async fn in_time(what: &str, future: impl Future<Output = ()>) {
-        let ended = tokio::time::timeout(testkit::seconds(60), future).await;
-        ended.unwrap_or_else(|_| panic!("timed out: {what}"));
     }
 
     #[tokio::test]
@@ -141,11 +136,11 @@ mod tests {
             .with_rtt_probe_interval(INTERVAL_MIN);
         let (first, second, producer) = two(config).await;
         let _consumer = second.streams().consume::<u32>();
-        in_time("accepted without RTT", producer.when().online()).await;
+        within("accepted without RTT", producer.when().online()).await;
         // Raise the round-trip time without changing the peer's catalog entry.
         let far = Duration::from_hours(1);
         second.discovery().pretend_rtt(&first.local().id(), far);
-        in_time("too far", producer.when().offline()).await;
-        in_time("the RTT recovers", producer.when().online()).await;
+        within("too far", producer.when().offline()).await;
+        within("the RTT recovers", producer.when().online()).await;
     }
 }

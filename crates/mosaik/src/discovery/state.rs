@@ -24,7 +24,7 @@ use {
     },
     crate::{
         peer::{PeerEntry, PeerInfo, SignedPeerEntry, consumed::Consumers},
-        util::PeerId,
+        util::{PeerId, label},
     },
     bytes::Bytes,
     clock::Clock,
@@ -211,7 +211,7 @@ impl State {
                 StartOrder::First
             }),
             wake: Notify::new(),
-            metrics: Metrics::new(&network),
+            metrics: Metrics::new(&[label("network", &network)]),
             gate,
             attempts: Attempts::default(),
         };

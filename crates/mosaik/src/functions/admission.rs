@@ -1,5 +1,4 @@
-//! Builds a function's admission [`Policy`], mixes its ticket requirements into its id, and watches
-//! the other side of a running call.
+//! Mixes a function's ticket requirements into its id, and watches the other side of a running call.
 
 use {
     super::Functions,
@@ -13,33 +12,13 @@ use {
     tokio::time::{sleep, timeout},
 };
 
-/// How often the other side of a running call is checked. A call must end within 5 s after a ticket
-/// does, of which a cached verdict may take 2 s.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum pause between checks, however often verdicts change.
 const CHECK_PAUSE: Duration = Duration::from_millis(50);
 /// How long a peer that is not in the catalog has to show a renewed ticket.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A predicate that a caller or handler must meet.
-pub(super) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 /// Ticket validators, each of which must accept at least one of a peer's tickets.
 pub(super) type Validators = Vec<Arc<dyn TicketValidator>>;
-
-/// Returns the admission policy, and all `require` predicates combined into one.
-pub(super) fn policy(
-    functions: &Functions,
-    owner: &'static str,
-    requirements: Vec<Require>,
-    validators: &Validators,
-) -> (Policy, Require) {
-    let requirements = Arc::new(requirements);
-    let for_config = Arc::clone(&requirements);
-    let all = move |peer: &PeerInfo| requirements.iter().all(|one| one(peer));
-    let policy = Policy::new(functions.0.links.network_id(), owner, all, validators);
-    let for_config = move |peer: &PeerInfo| for_config.iter().all(|one| one(peer));
-    (policy, Box::new(for_config))
-}
 
 /// Resolves when `admits` rejects the peer whose last known entry is `entry`. `admits` consults
 /// `policy`, and returns `None` while the verdict is pending.
@@ -52,11 +31,10 @@ pub(super) async fn lost(
     admits: impl Fn(&PeerInfo) -> Option<bool>,
 ) {
     let peer = *entry.id();
-    let mut updates = policy.updates();
+    let mut rechecks = policy.rechecks();
     let mut may_ask = true;
     loop {
-        // A check is due after an update as well as after the timeout.
-        drop(timeout(CHECK_INTERVAL, updates.changed()).await);
+        rechecks.due().await;
         let listed = functions.entry(&peer);
         let is_listed = listed.is_some();
         entry = listed.unwrap_or(entry);

@@ -21,6 +21,7 @@ use {
                 Cause,
                 report::{Report, Subject},
             },
+            label,
         },
     },
     core::{fmt, time::Duration},
@@ -65,7 +66,7 @@ impl Functions {
             discovery: discovery.clone(),
             config,
             quota: CallQuota::new(links.limits()),
-            meter: Meter::new(links.network_id()),
+            meter: Meter::new(&[label("network", links.network_id())]),
             shutdown: Shutdown::default(),
             handlers: RwLock::default(),
         }));

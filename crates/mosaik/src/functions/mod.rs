@@ -56,7 +56,6 @@ mod trace;
 mod types;
 mod wire;
 
-pub(crate) use metrics::{COUNTERS, GAUGES};
 pub use {
     crate::{
         ext::functions::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf},

@@ -104,6 +104,8 @@ impl Variants {
     }
 }
 
+crate::util::pinned::shapes!("call requirements": Variants);
+
 #[cfg(test)]
 mod tests {
     use super::*;

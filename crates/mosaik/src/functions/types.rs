@@ -200,6 +200,8 @@ fn reading(reader: Option<&Arc<Shape>>, writer: &[u8]) -> Result<Reading, Mismat
     }
 }
 
+crate::util::pinned::shapes!("call types": Described);
+
 #[cfg(test)]
 mod tests {
     use super::*;

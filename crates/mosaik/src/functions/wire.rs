@@ -230,9 +230,30 @@ pub(super) async fn next(
     Ok(head.frame(value))
 }
 
+crate::util::pinned::shapes!("call handshakes": Ask);
+
 #[cfg(test)]
 mod tests {
     use {super::*, proptest::prelude::*};
+
+    #[test]
+    fn bytes_are_pinned() {
+        let value = || Bytes::from_static(b"value");
+        let frames = [
+            Frame::Answer(value()),
+            Frame::Error(value()),
+            Frame::Failure(11_500),
+            Frame::End,
+        ];
+        let reply = Reply {
+            load: 3,
+            described: value(),
+        };
+        let samples = frames
+            .into_iter()
+            .flat_map(|frame| frame.encode(reply.encode().into()));
+        crate::util::pinned::bytes("call frames", samples);
+    }
 
     fn ask(request_bytes: u32) -> Ask {
         Ask {

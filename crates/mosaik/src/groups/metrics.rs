@@ -1,91 +1,39 @@
 //! The groups' metrics.
 
-use {
-    crate::util,
-    metrics::{Counter, Gauge, Histogram},
-    mosaik_primitives::{Digest, ShortFmtExt},
-};
+use crate::util::meter;
 
-/// The metric handles of one group on one node, cached to avoid repeated registry lookups.
-#[derive(Clone)]
-pub(crate) struct Metrics {
-    pub(crate) active: Gauge,
-    pub(crate) bonds: Gauge,
-    pub(crate) bytes_sent: Counter,
-    pub(crate) bytes_received: Counter,
-    pub(crate) messages_sent: Counter,
-    pub(crate) messages_received: Counter,
-    pub(crate) messages_dropped: Counter,
-    pub(crate) committed: Gauge,
-    pub(crate) elections: Counter,
-    pub(crate) leader_changes: Counter,
-    pub(crate) voters: Gauge,
-    pub(crate) non_voters: Gauge,
-    pub(crate) committee: Gauge,
-    pub(crate) merges: Counter,
-    pub(crate) quarantines: Counter,
-    pub(crate) violations: Counter,
-    pub(crate) divergences: Counter,
-    pub(crate) refusals: Counter,
-    pub(crate) not_allowed: Counter,
-    pub(crate) snapshots_taken: Counter,
-    pub(crate) snapshots_installed: Counter,
-    pub(crate) snapshots_failed: Counter,
-    pub(crate) snapshot_bytes: Gauge,
-    pub(crate) errors: Gauge,
-    pub(crate) log_entries: Gauge,
-    pub(crate) commit_latency: Histogram,
-    pub(crate) batch_commands: Histogram,
-    pub(crate) apply_lag: Histogram,
-    pub(crate) store_time: Histogram,
-}
-
-impl core::fmt::Debug for Metrics {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str("Metrics")
-    }
-}
-
-impl Metrics {
-    pub(crate) fn new(network_id: &Digest, group_id: &Digest) -> Self {
-        util::metrics(|| Self::look_up(network_id, group_id))
-    }
-
-    fn look_up(network_id: &Digest, group_id: &Digest) -> Self {
-        let (network, group) = (network_id.short().to_string(), group_id.short().to_string());
-        let counter = |name: &'static str| metrics::counter!(name, "network" => network.clone(), "group" => group.clone());
-        let gauge = |name: &'static str| metrics::gauge!(name, "network" => network.clone(), "group" => group.clone());
-        let histogram = |name: &'static str| metrics::histogram!(name, "network" => network.clone(), "group" => group.clone());
-        Self {
-            active: metrics::gauge!("mosaik.groups.active", "network" => network.clone()),
-            bonds: gauge("mosaik.groups.bonds.active"),
-            bytes_sent: counter("mosaik.groups.bonds.bytes.sent"),
-            bytes_received: counter("mosaik.groups.bonds.bytes.received"),
-            messages_sent: counter("mosaik.groups.bonds.messages.sent"),
-            messages_received: counter("mosaik.groups.bonds.messages.received"),
-            messages_dropped: counter("mosaik.groups.bonds.messages.dropped"),
-            committed: gauge("mosaik.groups.raft.committed"),
-            elections: counter("mosaik.groups.raft.elections"),
-            leader_changes: counter("mosaik.groups.raft.leader.changes"),
-            voters: gauge("mosaik.groups.raft.committee.voters"),
-            non_voters: gauge("mosaik.groups.raft.committee.non_voters"),
-            committee: gauge("mosaik.groups.raft.committee.size"),
-            merges: counter("mosaik.groups.merges"),
-            quarantines: counter("mosaik.groups.quarantines"),
-            violations: counter("mosaik.groups.violations"),
-            divergences: counter("mosaik.groups.divergences"),
-            refusals: counter("mosaik.groups.bonds.refused"),
-            not_allowed: counter("mosaik.groups.writes.refused"),
-            snapshots_taken: counter("mosaik.groups.snapshots.taken"),
-            snapshots_installed: counter("mosaik.groups.snapshots.installed"),
-            snapshots_failed: counter("mosaik.groups.snapshots.failed"),
-            snapshot_bytes: gauge("mosaik.groups.snapshots.bytes"),
-            errors: gauge("mosaik.groups.errors"),
-            log_entries: gauge("mosaik.groups.log.entries"),
-            commit_latency: histogram("mosaik.groups.commit.seconds"),
-            batch_commands: histogram("mosaik.groups.proposal.commands"),
-            apply_lag: histogram("mosaik.groups.apply.lag.commands"),
-            store_time: histogram("mosaik.groups.store.seconds"),
-        }
+meter! {
+    /// The metrics of one group on one node.
+    #[derive(Clone)]
+    pub(crate) struct Metrics {
+        active: Gauge("mosaik.groups.active", "Groups that this node is in")[..1],
+        bonds: Gauge("mosaik.groups.bonds.active", "Bonds with members"),
+        bytes_sent: Counter("mosaik.groups.bonds.bytes.sent", "Bytes of messages queued to members"),
+        bytes_received: Counter("mosaik.groups.bonds.bytes.received", "Bytes of messages from members"),
+        messages_sent: Counter("mosaik.groups.bonds.messages.sent", "Messages queued to members"),
+        messages_received: Counter("mosaik.groups.bonds.messages.received", "Messages from members"),
+        messages_dropped: Counter("mosaik.groups.bonds.messages.dropped", "Messages dropped because a member reads too slowly"),
+        committed: Gauge("mosaik.groups.raft.committed", "Committed commands passed to the state machine"),
+        elections: Counter("mosaik.groups.raft.elections", "Elections that this node has won"),
+        leader_changes: Counter("mosaik.groups.raft.leader.changes", "Leader changes observed by this node"),
+        voters: Gauge("mosaik.groups.raft.committee.voters", "Voters of the group"),
+        non_voters: Gauge("mosaik.groups.raft.committee.non_voters", "Members that do not vote"),
+        committee: Gauge("mosaik.groups.raft.committee.size", "Members of the group"),
+        merges: Counter("mosaik.groups.merges", "Merges in which this node was on the losing side"),
+        quarantines: Counter("mosaik.groups.quarantines", "Commands skipped because their application panicked"),
+        violations: Counter("mosaik.groups.violations", "Peers disconnected for protocol violations"),
+        divergences: Counter("mosaik.groups.divergences", "State digest mismatches between members"),
+        refusals: Counter("mosaik.groups.bonds.refused", "Bond handshakes refused by either side"),
+        not_allowed: Counter("mosaik.groups.writes.refused", "Attempts to write, vote or lead without a writer ticket"),
+        snapshots_taken: Counter("mosaik.groups.snapshots.taken", "Snapshots taken for log compaction"),
+        snapshots_installed: Counter("mosaik.groups.snapshots.installed", "Snapshots installed from other members"),
+        snapshots_failed: Counter("mosaik.groups.snapshots.failed", "Snapshots that could not be saved or installed"),
+        snapshot_bytes: Gauge("mosaik.groups.snapshots.bytes", "Size of the last stored snapshot"),
+        errors: Gauge("mosaik.groups.errors", "Errors among the group's problems"),
+        log_entries: Gauge("mosaik.groups.log.entries", "Retained log entries"),
+        commit_latency: Histogram("mosaik.groups.commit.seconds", "Commit latency of this node's proposals", Seconds),
+        batch_commands: Histogram("mosaik.groups.proposal.commands", "Commands per batch proposed by this node"),
+        apply_lag: Histogram("mosaik.groups.apply.lag.commands", "Commands committed and not applied yet"),
+        store_time: Histogram("mosaik.groups.store.seconds", "Time from submitting a write until it is durable", Seconds),
     }
 }

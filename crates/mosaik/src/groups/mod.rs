@@ -19,7 +19,6 @@ mod config;
 mod consensus;
 mod context;
 mod cursor;
-pub(crate) mod descriptions;
 mod driver;
 mod error;
 mod event;

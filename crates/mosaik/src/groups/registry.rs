@@ -32,7 +32,7 @@ use {
     crate::{
         discovery::{Discovery, StartOrder, waiting},
         transport::links::Links,
-        util::{GroupId, PeerId},
+        util::{GroupId, PeerId, label},
     },
     core::{any::Any, fmt, time::Duration},
     managed::Managed,
@@ -397,7 +397,10 @@ impl Groups {
         let (id, network) = (*config.group_id(), *links.network_id());
         let local = links.local_id();
         let slot = slots.fetch_add(1, Ordering::AcqRel);
-        let shared = Arc::new(Shared::new(Metrics::new(&network, &id)));
+        let shared = Arc::new(Shared::new(Metrics::new(&[
+            label("network", &network),
+            label("group", &id),
+        ])));
         let applier = Arc::new(
             Applier::new(
                 slot,

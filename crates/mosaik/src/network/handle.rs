@@ -7,7 +7,6 @@ use {
         error::Error,
         inspect::{self, Inspector, Report, Subject},
         local::LocalNode,
-        metrics,
         relay::{self, RelayTokenError},
         status::NetworkStatus,
         store,
@@ -28,7 +27,7 @@ use {
             tasks::Tasks,
             waking,
         },
-        util::{NetworkId, late},
+        util::NetworkId,
     },
     core::time::Duration,
     iroh::RelayMode,
@@ -124,7 +123,7 @@ impl Network {
             }
             None => None,
         };
-        late::describe_with("network", metrics::describe);
+        super::inspect::gauges::describe();
 
         let opened = match config.data_dir.clone() {
             Some(directory) => {

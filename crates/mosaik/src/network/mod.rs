@@ -17,7 +17,6 @@ pub mod http;
 pub(crate) mod identity;
 pub mod inspect;
 mod local;
-mod metrics;
 #[cfg(feature = "prometheus")]
 mod prometheus;
 mod relay;

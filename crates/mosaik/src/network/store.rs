@@ -2,8 +2,7 @@
 
 use {
     super::error::Error,
-    crate::util::{self, NetworkId},
-    mosaik_primitives::ShortFmtExt,
+    crate::util::{NetworkId, label, meter},
     mosaik_storage::{DiskStore, LogStore, OpenError, StoreError, SyncObserver},
     std::{
         io,
@@ -56,10 +55,12 @@ pub(super) async fn open(
     damaged: DamagedData,
     network: NetworkId,
 ) -> Result<Opened, Error> {
-    let network = network.short().to_string();
-    let syncs = util::metrics(
-        || metrics::histogram!("mosaik.groups.store.sync.seconds", "network" => network),
-    );
+    meter! {
+        struct Meter {
+            syncs: Histogram("mosaik.groups.store.sync.seconds", "Duration of each disk sync", Seconds),
+        }
+    }
+    let Meter { syncs } = Meter::new(&[label("network", &network)]);
     let observer: SyncObserver = Arc::new(move |took| syncs.record(took));
     #[cfg(test)]
     let observer = tests::freezable(directory.clone(), observer);
@@ -142,7 +143,7 @@ mod tests {
             network::Preset,
         },
         core::time::Duration,
-        testkit::{TempDir, seconds},
+        testkit::{TempDir, future::until},
     };
 
     const POLL: Duration = Duration::from_millis(20);
@@ -155,15 +156,6 @@ mod tests {
             }
             observer(took);
         })
-    }
-
-    async fn until(what: &str, condition: impl Fn() -> bool) {
-        let wait = async {
-            while !condition() {
-                tokio::time::sleep(POLL).await;
-            }
-        };
-        tokio::time::timeout(seconds(60), wait).await.expect(what);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

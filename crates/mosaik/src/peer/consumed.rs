@@ -140,6 +140,8 @@ fn prefix(stream: &StreamId) -> Prefix {
     *prefix.expect("a digest has 32 bytes")
 }
 
+crate::util::pinned::shapes!("consumed streams": Consumed);
+
 #[cfg(test)]
 mod tests {
     use super::*;

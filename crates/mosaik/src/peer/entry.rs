@@ -485,6 +485,8 @@ impl From<&Self> for PeerEntry {
     }
 }
 
+crate::util::pinned::shapes!("peer entries": PeerEntry);
+
 #[cfg(test)]
 mod tests {
     use {

@@ -130,6 +130,8 @@ fn part(digest: &Digest) -> Part {
     *part.expect("a digest has 32 bytes")
 }
 
+crate::util::pinned::shapes!("memberships": Memberships, Observed);
+
 #[cfg(test)]
 mod tests {
     use {

@@ -52,6 +52,8 @@ fn is_printable(name: &str) -> bool {
     !name.is_empty() && name.len() <= MAX_NAME_BYTES && !name.chars().any(char::is_control)
 }
 
+crate::util::pinned::shapes!("published names": Names);
+
 #[cfg(test)]
 mod tests {
     use super::*;

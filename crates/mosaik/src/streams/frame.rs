@@ -182,6 +182,17 @@ fn parse_control(bytes: &[u8], at: usize) -> Result<Parsed<'_>, FrameError> {
 mod tests {
     use {super::*, proptest::prelude::*};
 
+    #[test]
+    fn bytes_are_pinned() {
+        let samples = [
+            item(&[7; 200]),
+            Control::Missed(300).encode().to_vec(),
+            Control::End(10_413).encode().to_vec(),
+            Reset::new(10_413, Some(9)).to_code().to_string().into(),
+        ];
+        crate::util::pinned::bytes("stream frames", samples);
+    }
+
     fn item(payload: &[u8]) -> Vec<u8> {
         let mut buffer = BytesMut::new();
         begin_item(&mut buffer);

@@ -85,3 +85,5 @@ impl Versioned for Subscribe {
 impl Versioned for Reply {
     const VERSION: u16 = 3;
 }
+
+crate::util::pinned::shapes!("stream handshakes": Subscribe, Reply);

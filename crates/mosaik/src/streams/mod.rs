@@ -22,7 +22,6 @@
 mod config;
 pub mod consumer;
 mod definition;
-pub(crate) mod descriptions;
 mod frame;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;

@@ -18,6 +18,7 @@ mod jwt;
 mod pending;
 mod policy;
 mod pool;
+mod rechecks;
 mod revoked;
 mod validator;
 
@@ -58,5 +59,6 @@ pub use {
 };
 pub(crate) use {
     guard::{ask, is_met},
-    policy::{COUNTERS, Policy, RECHECK_INTERVAL, Verdict},
+    policy::{Policy, Require, Verdict, also_require},
+    rechecks::{RECHECK_INTERVAL, Rechecks},
 };

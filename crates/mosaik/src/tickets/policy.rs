@@ -15,11 +15,10 @@ use {
         util::{
             ByReason, NetworkId, PeerId, SLOW_WARNING_INTERVAL,
             inspection::{Probes, report::Subject},
+            label, meter,
         },
     },
-    metrics::Unit,
     mosaik_jwt::Listener,
-    mosaik_primitives::ShortFmtExt,
     parking_lot::{Condvar, Mutex},
     std::{
         collections::{HashMap, VecDeque},
@@ -41,9 +40,6 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
 const VERDICT_TTL: Duration = Duration::from_secs(2);
 /// How soon a validator is asked again after [`Denial::UNDECIDED`].
 const UNDECIDED_TTL: Duration = Duration::from_millis(50);
-/// Interval at which callers must recheck admitted peers even without a notification, to catch
-/// clock jumps, suspends and unreported validator changes.
-pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A policy logs at most one denial as a warning in this time, and the others as information.
 const DENIAL_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// Capacity of the verdict cache, and of the validation queue.
@@ -59,7 +55,14 @@ const QUEUE_FULL: Denial = Denial::fixed("crowded", "too many peers wait for the
 /// The expiry of a peer's admission, or the reason for its rejection.
 pub(crate) type Verdict = Result<Expiration, Denial>;
 
-type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
+/// A predicate that a peer must meet.
+pub(crate) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
+
+/// Adds `predicate` to those that `require` combines.
+pub(crate) fn also_require(require: &mut Require, predicate: Require) {
+    let earlier = std::mem::replace(require, Box::new(|_| false));
+    *require = Box::new(move |peer| earlier(peer) && predicate(peer));
+}
 
 /// Admits peers that meet a predicate and hold a valid ticket for each validator. Clones share
 /// state.
@@ -125,6 +128,19 @@ impl Policy {
         Self::build(network, (owner, false), require, validators)
     }
 
+    /// Like [`Policy::new`], with a predicate that the builder's public configuration keeps too.
+    pub(crate) fn sharing(
+        network: &NetworkId,
+        owner: &'static str,
+        require: &mut Require,
+        validators: &[Arc<dyn TicketValidator>],
+    ) -> Self {
+        let shared = Arc::new(std::mem::replace(require, Box::new(|_| false)));
+        let shared = move |peer: &PeerInfo| shared(peer);
+        *require = Box::new(shared.clone());
+        Self::new(network, owner, shared, validators)
+    }
+
     /// Creates the policy that decides which of a group's admitted members may also write.
     pub(crate) fn of_writers(
         network: &NetworkId,
@@ -166,7 +182,7 @@ impl Policy {
             verdict_ready: Condvar::new(),
             updates,
             _listener: listener,
-            refused: ByReason::new("mosaik.tickets.refused", network.short().to_string()),
+            refused: Meter::new(&[label("network", network)]).refused,
             record: OnceLock::new(),
             runtime: Handle::try_current().ok(),
         }))
@@ -185,6 +201,10 @@ impl Policy {
     /// Returns whether tickets are required. If not, watchers are never notified.
     pub(crate) fn needs_tickets(&self) -> bool {
         !self.0.validators.is_empty()
+    }
+
+    pub(super) fn needs_polling(&self) -> bool {
+        self.0.needs_polling
     }
 
     /// Returns whether a peer meets the predicate, ignoring its tickets.
@@ -236,8 +256,8 @@ impl Policy {
     }
 
     /// Non-blocking version of [`Policy::admit`]. If no verdict is cached, starts validation and
-    /// returns `None`. The caller should ask again after the next [update](Policy::updates) or
-    /// [`RECHECK_INTERVAL`], and meanwhile not disconnect a peer that it admitted earlier.
+    /// returns `None`. The caller should ask again when a [recheck](Policy::rechecks) is due,
+    /// and meanwhile not disconnect a peer that it admitted earlier.
     pub(crate) fn known(&self, peer: &PeerInfo) -> Option<Verdict> {
         self.look_up(peer, None).filter(is_decided)
     }
@@ -461,11 +481,11 @@ impl Inner {
     }
 }
 
-pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[(
-    "mosaik.tickets.refused",
-    Unit::Count,
-    "Peers rejected by ticket validation, by reason",
-)];
+meter! {
+    struct Meter {
+        refused: ByReason("mosaik.tickets.refused", "Peers rejected by ticket validation, by reason"),
+    }
+}
 
 #[cfg(test)]
 mod tests;

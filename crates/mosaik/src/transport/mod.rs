@@ -27,9 +27,9 @@ pub use {
 
 /// The ALPN protocol identifier of links.
 pub(crate) const ALPN: &[u8] = b"/mosaik/3";
-/// The identifier of links with older versions, whose TCP records have no secret IV.
+/// The identifier of links with `e3556a92`, whose TCP records have no secret IV.
 const ZERO_IV_ALPN: &[u8] = b"/mosaik/2";
-/// The identifier of links with the oldest versions, whose sub-streams are plain QUIC streams.
+/// The identifier of links with `bc0eff1` or earlier, whose sub-streams are plain QUIC streams.
 pub(crate) const PLAIN_ALPN: &[u8] = b"/mosaik/1";
 /// All identifiers, the preferred one first.
 const LINK_ALPNS: [&[u8]; 3] = [ALPN, ZERO_IV_ALPN, PLAIN_ALPN];

@@ -8,6 +8,8 @@ mod ids;
 pub(crate) mod inspection;
 pub(crate) mod late;
 mod log_once;
+mod meter;
+pub(crate) mod pinned;
 mod quota;
 mod short;
 mod timeouts;
@@ -21,6 +23,7 @@ pub(crate) use {
     file::replace_file,
     late::{ByReason, metrics},
     log_once::LogOnce,
+    meter::{label, meter},
     mosaik_primitives::backoff::Backoff,
     quota::{Permit, Quota},
     short::show_short,

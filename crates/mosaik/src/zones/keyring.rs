@@ -222,6 +222,8 @@ impl Cipher for StoreCipher {
     }
 }
 
+crate::util::pinned::shapes!("keyrings": Keyring, Backup);
+
 #[cfg(test)]
 mod tests {
     use {super::*, crate::zones::OwnerSecret};

@@ -344,6 +344,8 @@ async fn report(guest: &Guest, nonce: Digest) -> Result<Report, OrderError> {
     })
 }
 
+crate::util::pinned::shapes!("zone orders": OrderError, Order, Request, Report);
+
 #[cfg(test)]
 mod tests {
     use {

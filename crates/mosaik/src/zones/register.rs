@@ -217,3 +217,5 @@ impl Warden for RegisterWarden {
         self.cipher.secrets() > 0
     }
 }
+
+crate::util::pinned::shapes!("zone registers": Key, Record, Keys);

@@ -360,3 +360,35 @@ async fn a_stall_names_a_missing_ticket_before_any_other_remedy() {
         "{stall}"
     );
 }
+
+// Guarantees: T1
+#[tokio::test]
+async fn a_revocation_ends_the_subscriptions_of_a_peer_that_has_left_the_catalog() {
+    let office = Office::new();
+    let guard = start_node(isolated(network_id())).await;
+    let visitor = node_knowing(*guard.network_id(), &guard).await;
+    office.issue(&visitor, "first", Duration::from_hours(1));
+    let streams = guard.streams();
+    let consumer = streams
+        .consumer::<u8>()
+        .require_ticket(office.jwt())
+        .build();
+    let producer = streams
+        .producer::<u16>()
+        .require_ticket(office.jwt())
+        .build()
+        .unwrap();
+    let _others = (
+        visitor.streams().produce::<u8>(),
+        visitor.streams().consume::<u16>(),
+    );
+    within("the consumer subscribes", consumer.when().subscribed()).await;
+    within("the visitor subscribes", producer.when().subscribed()).await;
+    guard.discovery().remove(visitor.local().id());
+    office.revoke("first");
+    until("both subscriptions end", || {
+        guard.discovery().remove(visitor.local().id());
+        consumer.producers().count() + producer.consumers().count() == 0
+    })
+    .await;
+}

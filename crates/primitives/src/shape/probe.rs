@@ -8,6 +8,9 @@
 //!
 //! Nodes are identified by their visitor's type, so recursive and repeated types are probed only
 //! once.
+//!
+//! A derive macro would exclude the types of other crates. Tracers such as `serde-reflection` need a
+//! call for each nested enum, and samples of types that validate their input.
 
 use {
     super::{

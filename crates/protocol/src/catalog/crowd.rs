@@ -57,7 +57,7 @@ const DELIVERED_AFTER: Duration = Duration::from_secs(10);
 /// Using more than one ring ensures a reply even if one such peer is dead.
 const ANSWERING_RINGS: usize = 2;
 const MAX_CALL_TOPICS: usize = 512;
-/// Maximum number of entries offered at once to a peer that runs an older version.
+/// Maximum number of entries offered at once to a peer that runs `07a21ce`.
 const MAX_LEGACY_OFFERS: usize = 256;
 const MAX_LEGACY_PEERS: usize = 1_024;
 
@@ -87,7 +87,7 @@ pub(super) struct PartialView {
     next_call: Instant,
     backoff: Backoff,
     next_round: Instant,
-    /// Peers that did not answer `CompareShared` and are assumed to run an older version.
+    /// Peers that did not answer `CompareShared` and are assumed to run `07a21ce`.
     legacy: BTreeSet<NodeKey>,
 }
 
@@ -596,7 +596,7 @@ impl<A: Authority> Catalog<A> {
     }
 
     /// Answers a request to compare whole catalogs while this node has only a partial view. The
-    /// sender has just joined or runs an older version.
+    /// sender has just joined or runs `07a21ce`.
     pub(super) fn answer_newcomer(
         &mut self,
         now: Instant,
@@ -647,7 +647,7 @@ impl<A: Authority> Catalog<A> {
 
     /// Syncs with a `peer` whose software is too old for `CompareShared`: offers it the entries
     /// of the peers that share a topic with it, and requests its announcement. Returns `false`,
-    /// and does nothing, if `peer` is not known to run such an old version.
+    /// and does nothing, if `peer` is not known to run `07a21ce`.
     pub(super) fn sync_legacy(&mut self, peer: NodeKey, out: &mut Outputs) -> bool {
         if !self.view.legacy.contains(&peer) {
             return false;

@@ -20,7 +20,7 @@ pub enum Gossip {
     /// Reports that a peer is suspected to have failed because it does not answer.
     Suspicion(Suspicion),
     /// Announces an entry that is too large to broadcast, with its topics, so that only interested
-    /// nodes of a large network pull it. Older versions refuse this message.
+    /// nodes of a large network pull it. `07a21ce` refuses this message.
     Call {
         /// Identifies the new entry.
         announcement: Announcement,

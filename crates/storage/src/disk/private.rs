@@ -11,7 +11,7 @@ pub(super) fn options() -> OpenOptions {
     options
 }
 
-/// Closes an existing file to other users. Earlier versions created files with the default mode.
+/// Closes an existing file to other users. Releases up to `e3556a92` used the default mode.
 #[cfg(unix)]
 pub(super) fn restrict(file: &File) -> std::io::Result<()> {
     use std::{fs::Permissions, io::ErrorKind, os::unix::fs::PermissionsExt};

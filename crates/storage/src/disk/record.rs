@@ -40,7 +40,7 @@ pub(super) struct NodeRecord {
 }
 
 /// Marks a store as a backup or a restored copy. Original stores have no such record, and
-/// older versions of this crate ignore it.
+/// `07a21ce` ignores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
     /// The id of the original store, shared by all its direct and indirect copies.

@@ -186,7 +186,7 @@ impl<T> Changes<T> {
     }
 
     /// Like [`Changes::new`], for all items.
-    pub(crate) fn of_all<S: State>(
+    pub(in crate::collections) fn of_all<S: State>(
         shared: Replicated<S>,
         since: Option<Version>,
         read: impl Fn(&Replicated<S>, u64, &Item) -> Result<T, Unreadable> + Send + 'static,
@@ -198,7 +198,7 @@ impl<T> Changes<T> {
 
     /// Watches from `since`, or starts with the full content if it is `None`. `read` decodes the
     /// items that are watched, and returns `None` for the others.
-    pub(crate) fn new<S: State>(
+    pub(in crate::collections) fn new<S: State>(
         shared: Replicated<S>,
         since: Option<Version>,
         read: impl Fn(&Replicated<S>, u64, &Item) -> Option<Result<T, Unreadable>> + Send + 'static,

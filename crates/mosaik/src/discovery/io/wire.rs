@@ -117,6 +117,7 @@ mod tests {
 
     #[test]
     fn handshakes_and_datagrams_round_trip() {
+        let mut samples = Vec::new();
         for greeting in [
             Greeting::Message(Bytes::from_static(b"message")),
             Greeting::Message(Bytes::new()),
@@ -128,11 +129,14 @@ mod tests {
             },
             Greeting::Duplicate(Bytes::from_static(b"call")),
         ] {
+            samples.push(greeting.encode().to_vec());
             assert_eq!(Greeting::decode(&greeting.encode()), Some(greeting));
         }
         for datagram in [Datagram::Probe(7), Datagram::Answer(u64::MAX)] {
+            samples.push(datagram.encode().to_vec());
             assert_eq!(Datagram::decode(&datagram.encode()), Some(datagram));
         }
+        crate::util::pinned::bytes("discovery handshakes", samples);
         assert_eq!(Greeting::decode(&Bytes::from_static(&[2, 0])), None);
         assert_eq!(Greeting::decode(&Bytes::new()), None);
     }

@@ -11,13 +11,10 @@ use {
     std::{
         io::Write,
         process::Stdio,
-        sync::{
-            atomic::Ordering,
-            mpsc::{Receiver, channel},
-        },
+        sync::{atomic::Ordering, mpsc::Receiver},
         time::Instant,
     },
-    testkit::{ChildGuard, for_each_line, test_command},
+    testkit::{ChildGuard, test_command},
 };
 
 const NETWORK: &str = "MOSAIK_TEST_NODE";
@@ -54,15 +51,9 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut child = ChildGuard::spawn(&mut command);
-        let (sender, reports) = channel();
-        for_each_line(child.stdout.take().unwrap(), move |line| {
-            let report = match line.find("node: ") {
-                Some(at) => line[at + 6..].to_owned(),
-                None if line.contains("WARN") => format!("warned {line}"),
-                None => return,
-            };
-            // The receiver is gone once the test has dropped the process.
-            let _ = sender.send(report);
+        let reports = child.reports(|line| match line.split_once("node: ") {
+            Some((_, report)) => Some(report.to_owned()),
+            None => line.contains("WARN").then(|| format!("warned {line}")),
         });
         let mut process = Self {
             child,

@@ -11,7 +11,7 @@ use {
         discovery::waiting,
         functions::{
             Functions,
-            admission::{self, Require, Validators},
+            admission::{self, Validators},
             handler::by_types,
             requirements::Requirements,
             status::{HandlerConditions, When},
@@ -19,7 +19,7 @@ use {
         },
         peer::PeerInfo,
         primitives::Datum,
-        tickets::TicketValidator,
+        tickets::{Policy, Require, TicketValidator, also_require},
         util::{FunctionId, inspection::report::Subject},
     },
     core::{fmt, marker::PhantomData, time::Duration},
@@ -73,7 +73,6 @@ impl fmt::Debug for Config {
 pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     functions: &'f Functions,
     config: Config,
-    requirements: Vec<Require>,
     pub(super) shapes: Shapes,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
@@ -103,7 +102,6 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
                 hedge_at: None,
                 include_local: false,
             },
-            requirements: Vec::new(),
             shapes: Shapes::default(),
             types: PhantomData,
         }
@@ -121,7 +119,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
-        self.requirements.push(Box::new(pred));
+        also_require(&mut self.config.require, Box::new(pred));
         self
     }
 
@@ -209,10 +207,9 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// Creates the caller. It finds every handler, including those that appear later.
     pub fn build(mut self) -> Caller<Req, Res, E> {
         let functions = self.functions;
-        let requirements = std::mem::take(&mut self.requirements);
         let auth = &self.config.handler_auth;
-        let (policy, require) = admission::policy(functions, "a caller", requirements, auth);
-        self.config.require = require;
+        let network = functions.0.links.network_id();
+        let policy = Policy::sharing(network, "a caller", &mut self.config.require, auth);
         let config = &self.config;
         let id = admission::effective_id(
             config.function_id,

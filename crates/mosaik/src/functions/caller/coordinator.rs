@@ -7,17 +7,15 @@ use {
         record::{IDLE_TIMEOUT, Record},
     },
     crate::{
-        discovery::nearness::{self, Measuring},
+        discovery::{
+            eligibility::Eligibility,
+            nearness::{self, Measuring},
+        },
         functions::status::{CandidateInfo, CandidatesMap},
-        tickets::RECHECK_INTERVAL,
     },
-    core::{convert::Infallible, future::pending, time::Duration},
+    core::convert::Infallible,
     std::sync::Arc,
-    tokio::{sync::watch, time::Instant},
 };
-
-/// Minimum interval between refreshes caused by RTT changes.
-const RTT_DEBOUNCE: Duration = Duration::from_millis(250);
 
 /// Maintains the candidates and idle sub-streams until the caller or network stops.
 pub(super) async fn run(pool: Arc<Pool>) {
@@ -45,36 +43,10 @@ async fn release_idle(pool: &Pool) -> Infallible {
 async fn watch(pool: &Pool) {
     let discovery = pool.settings.functions.0.discovery.clone();
     let _sought = discovery.seek(pool.settings.id);
-    let mut catalog = discovery.catalog_watch();
-    let mut rtts = discovery.rtts_watch();
-    let mut measuring = Measuring::new(discovery);
-    let policy = &pool.settings.policy;
-    let mut updates = policy.updates();
-    loop {
-        catalog.mark_unchanged();
-        rtts.mark_unchanged();
-        updates.mark_unchanged();
-        refresh(pool, &mut measuring);
-        tokio::select! {
-            changed = catalog.changed() => {
-                if changed.is_err() {
-                    return;
-                }
-            }
-            () = throttled_change(&mut rtts) => {}
-            Ok(()) = updates.changed() => {}
-            () = tokio::time::sleep(RECHECK_INTERVAL), if policy.needs_tickets() => {}
-            never = measuring.run() => match never {},
-        }
-    }
-}
-
-async fn throttled_change(rtts: &mut watch::Receiver<()>) {
-    tokio::time::sleep_until(Instant::now() + RTT_DEBOUNCE).await;
-    if rtts.changed().await.is_err() {
-        // Discovery has stopped. Stay pending, because the task ends anyway when it sees the
-        // catalog's channel close.
-        pending::<()>().await;
+    let mut eligibility = Eligibility::new(&discovery, &pool.settings.policy);
+    refresh(pool, &mut eligibility.measuring);
+    while eligibility.changed().await {
+        refresh(pool, &mut eligibility.measuring);
     }
 }
 

@@ -12,13 +12,13 @@ use {
         dynamic::Value,
         functions::{
             CallContext, Function, Functions,
-            admission::{self, Require, Validators},
+            admission::{self, Validators},
             requirements::Requirements,
             types::{Shapes, Types},
         },
         peer::PeerInfo,
         primitives::Datum,
-        tickets::TicketValidator,
+        tickets::{Policy, Require, TicketValidator, also_require},
         util::{FunctionId, LogOnce, inspection::report::Subject},
     },
     core::{any::type_name, fmt, future::Future, marker::PhantomData},
@@ -68,7 +68,6 @@ pub enum BuilderError {
 pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     functions: &'f Functions,
     config: HandlerConfig,
-    requirements: Vec<Require>,
     pub(crate) keys: Option<Box<dyn SharedKeys>>,
     shapes: Shapes,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
@@ -95,7 +94,6 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
                 max_concurrent: usize::MAX,
                 run_to_completion: false,
             },
-            requirements: Vec::new(),
             keys: None,
             shapes: Shapes::default(),
             types: PhantomData,
@@ -114,7 +112,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
-        self.requirements.push(Box::new(pred));
+        also_require(&mut self.config.require, Box::new(pred));
         self
     }
 
@@ -215,14 +213,13 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         serve: Box<dyn Serve>,
         many: bool,
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
-        let requirements = std::mem::take(&mut self.requirements);
-        let (policy, require) = admission::policy(
-            self.functions,
+        let network = self.functions.0.links.network_id();
+        let policy = Policy::sharing(
+            network,
             "a handler",
-            requirements,
+            &mut self.config.require,
             &self.config.caller_auth,
         );
-        self.config.require = require;
         let base = self.config.function_id.unwrap_or_else(by_types::<Req, Res>);
         let config = &self.config;
         let id = admission::effective_id(base, &config.caller_auth, &config.handler_auth);

@@ -77,3 +77,5 @@ fn encode(serving: &Serving) -> Bytes {
     };
     description.to_versioned().expect("bytes always encode")
 }
+
+crate::util::pinned::shapes!("handler descriptions": Description);

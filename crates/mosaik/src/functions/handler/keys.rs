@@ -82,3 +82,5 @@ pub(crate) trait SharedClaim: Send + Sync {
     where
         Self: 'a;
 }
+
+crate::util::pinned::shapes!("idempotency keys": ClaimedCall, Kept);

@@ -18,6 +18,7 @@ use {
             replica::Outlet,
         },
         primitives::{Datum, encoding::try_serialize},
+        util::label,
     },
     core::{
         task::{Context, Poll},
@@ -27,6 +28,7 @@ use {
     mosaik_primitives::{UniqueId, time::UnixMillis},
     mosaik_protocol::consensus::{Entry, Member, OpRun, Origin, PeerKey, Position, entry},
     serde::{Deserialize, Serialize},
+    testkit::future::within,
 };
 
 /// A state machine that stores each applied number. State sync replaces the whole list.
@@ -197,7 +199,10 @@ fn node() -> Node {
     let consensus = ConsensusConfig::default();
     let config = GroupConfig::new(GroupKey::from("k"), consensus, &machine, Vec::new());
     let inbox = Arc::<Inbox>::default();
-    let shared = Arc::new(Shared::new(Metrics::new(&network, config.group_id())));
+    let shared = Arc::new(Shared::new(Metrics::new(&[
+        label("network", &network),
+        label("group", config.group_id()),
+    ])));
     let secret = SecretKey::from_bytes(&[2; 32]);
     let peer = secret.public();
     let entry = PeerEntry::starting_now(network, EndpointAddr::new(peer));
@@ -245,11 +250,6 @@ fn entries(indices: core::ops::RangeInclusive<u32>) -> Vec<CommittedEntry> {
             }
         })
         .collect()
-}
-
-async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let deadline = tokio::time::timeout(Duration::from_mins(1), future);
-    deadline.await.unwrap_or_else(|_| panic!("{what}"))
 }
 
 impl Node {

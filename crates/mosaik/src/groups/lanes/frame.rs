@@ -248,6 +248,12 @@ fn digest(body: &mut Bytes) -> Digest {
 mod tests {
     use {super::*, proptest::prelude::*};
 
+    #[test]
+    fn bytes_are_pinned() {
+        let samples = all().into_iter().map(bytes);
+        crate::util::pinned::bytes("lane frames", samples);
+    }
+
     fn all() -> Vec<Frame> {
         let message = Bytes::from_static(b"message");
         let group = Digest::hash(b"group");

@@ -96,3 +96,5 @@ pub(crate) async fn serve(incoming: Incoming) -> Option<(Reader, Link)> {
     let _ = send.finish();
     Some((Reader::new(recv), Link::new(link)))
 }
+
+crate::util::pinned::shapes!("lane handshakes": Greeting);

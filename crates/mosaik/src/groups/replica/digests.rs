@@ -224,3 +224,5 @@ impl<M: StateMachine> Replica<M> {
         self.digests.divergence.clear(&self.parts.outlet);
     }
 }
+
+crate::util::pinned::shapes!("digest statements": Statement);

@@ -17,6 +17,7 @@ use {
         discovery::{PeerEntry, SignedPeerEntry},
         groups::{GroupKey, driver::setup::Shared},
         primitives::encoding,
+        util::label,
     },
     bytes::Bytes,
     core::{future::poll_fn, num::NonZero, ops::RangeInclusive, task::Poll, time::Duration},
@@ -120,7 +121,10 @@ fn node_of<M: StateMachine>(
     let config = GroupConfig::new(GroupKey::from("k"), consensus, &machine, Vec::new());
     let network = NetworkId::from("net");
     let node = (Arc::<Inbox>::default(), *entry_of(id).id());
-    let shared = Arc::new(Shared::new(Metrics::new(&network, config.group_id())));
+    let shared = Arc::new(Shared::new(Metrics::new(&[
+        label("network", &network),
+        label("group", config.group_id()),
+    ])));
     let outlet = Outlet {
         slot: 7,
         local: node.1,

@@ -3,7 +3,7 @@
 //! Runs the consensus core on the stored data but discards its outputs, so the store is unchanged.
 
 use {
-    super::{self, Opened},
+    super::{Opened, open},
     crate::{
         groups::status::{self, GroupStatus},
         util::{GroupId, PeerId},
@@ -21,7 +21,7 @@ pub(crate) struct Stored {
 
 /// Reads a group, which must exist in the store. May block.
 pub(crate) fn stored(store: &mut DiskStore, group: GroupId) -> Result<Stored, StoreError> {
-    let Opened { restored, .. } = store::open(store, group, 0)?;
+    let Opened { restored, .. } = open(store, group, 0)?;
     let Some(hard) = &restored.hard_state else {
         // The node stopped before it stored anything for the group.
         return Ok(Stored {

@@ -109,6 +109,8 @@ impl Arrived {
     }
 }
 
+crate::util::pinned::shapes!("control requests": Request);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@
 
 use {
     super::{Inspector, Report},
-    crate::util::late,
+    crate::util::{late, meter},
     chrono::Utc,
     core::time::Duration,
     metrics::Label,
@@ -15,30 +15,22 @@ use {
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-pub(crate) const GAUGES: &[(&str, &str)] = &[
-    (PROBLEMS, "Problems of this node, by kind and severity"),
-    (
-        STREAM_LAG,
-        "Items that the slowest consumer has not confirmed, or that a local consumer has not read",
-    ),
-    (
-        GROUP_LAG,
-        "Committed commands that this node has not applied",
-    ),
-    (
-        CAN_LOSE,
-        "Voters that may still fail, or -1 without a leader",
-    ),
-    (
-        EXPIRY,
-        "When a ticket of this node expires, in Unix seconds",
-    ),
-];
 const PROBLEMS: &str = "mosaik.problems";
 const STREAM_LAG: &str = "mosaik.streams.lag";
 const GROUP_LAG: &str = "mosaik.groups.lag";
 const CAN_LOSE: &str = "mosaik.groups.can_lose";
 const EXPIRY: &str = "mosaik.tickets.expiry";
+
+pub(crate) fn describe() {
+    meter! {
+        describe Health:
+        Gauge(PROBLEMS, "Problems of this node, by kind and severity"),
+        Gauge(STREAM_LAG, "Items that the slowest consumer has not confirmed, or that a local consumer has not read"),
+        Gauge(GROUP_LAG, "Committed commands that this node has not applied"),
+        Gauge(CAN_LOSE, "Voters that may still fail, or -1 without a leader"),
+        Gauge(EXPIRY, "When a ticket of this node expires, in Unix seconds"),
+    }
+}
 
 type Values = BTreeMap<(&'static str, Vec<Label>), f64>;
 

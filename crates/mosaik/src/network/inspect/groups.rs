@@ -99,8 +99,8 @@ fn is_missing(member: &MemberOverview) -> bool {
     member.is_lost || member.silent_ms.is_some_and(|ms| ms >= MISSING_AFTER_MS)
 }
 
-/// Returns a group's worst problem. `status` tells causes apart, and is empty for a node of an
-/// earlier version.
+/// Returns a group's worst problem. `status` tells causes apart, and is empty for a node of
+/// `bc0eff1`.
 pub(super) fn diagnose(
     group: &GroupOverview,
     subject: &Subject,

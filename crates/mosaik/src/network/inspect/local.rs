@@ -16,7 +16,7 @@ use {
 pub struct LocalNode(Listed);
 
 /// Lists the current user's nodes on this machine, in all networks. The list may include nodes that
-/// were killed, and is empty on systems without Unix sockets. Nodes of earlier versions are listed
+/// were killed, and is empty on systems without Unix sockets. Nodes of `bc0eff1` are listed
 /// only if they have joined a group.
 ///
 /// Nodes are found through the runtime directory, so `MOSAIK_RUNTIME_DIR` must have the same value
@@ -36,18 +36,18 @@ impl LocalNode {
         self.0.process
     }
 
-    /// Returns whether the node is in `network`, or `None` for a node of an earlier version.
+    /// Returns whether the node is in `network`, or `None` for a node of `bc0eff1`.
     pub fn is_in(&self, network: &NetworkId) -> Option<bool> {
         let is_known = self.0.is_for_inspection();
         is_known.then(|| self.0.network == network.short().to_string())
     }
 
-    /// Returns the first ten digits of the node's id. Empty for a node of an earlier version.
+    /// Returns the first ten digits of the node's id. Empty for a node of `bc0eff1`.
     pub fn short_id(&self) -> &str {
         &self.0.node
     }
 
-    /// Returns the start of the node's name. Empty for a node of an earlier version.
+    /// Returns the start of the node's name. Empty for a node of `bc0eff1`.
     pub fn short_name(&self) -> &str {
         &self.0.name
     }

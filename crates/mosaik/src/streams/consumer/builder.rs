@@ -12,14 +12,15 @@ use {
         streams::{
             Criteria, Streams, backoff, config,
             inspection::default_id,
-            producer::{OnlineWhen, Require},
+            producer::OnlineWhen,
             status::{ChannelConditions, ChannelInfo, ChannelsSender, Online, Stats, When},
             types::Wanted,
         },
-        tickets::{Policy, TicketValidator},
+        tickets::{Policy, Require, TicketValidator, also_require},
         util::{
-            self, StreamId,
+            StreamId,
             inspection::{Lasting, report::Subject},
+            meter,
         },
     },
     core::fmt,
@@ -68,7 +69,6 @@ impl fmt::Debug for ConsumerConfig {
 pub struct Builder<'s, D: Datum> {
     streams: &'s Streams,
     config: ConsumerConfig,
-    requirements: Vec<Require>,
     preferred: Option<Preferred>,
     pub(super) wanted: Wanted,
     datum: core::marker::PhantomData<fn() -> D>,
@@ -93,7 +93,6 @@ impl<'s, D: Datum> Builder<'s, D> {
         Self {
             streams,
             config,
-            requirements: Vec::new(),
             preferred: None,
             wanted: Wanted::default(),
             datum: core::marker::PhantomData,
@@ -126,7 +125,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
-        self.requirements.push(Box::new(pred));
+        also_require(&mut self.config.require, Box::new(pred));
         self
     }
 
@@ -194,17 +193,11 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// Creates the consumer. It subscribes to every eligible producer, including those that appear
     /// later.
     pub fn build(mut self) -> Consumer<D> {
-        let requirements = Arc::new(std::mem::take(&mut self.requirements));
-        let require = move |peer: &PeerInfo| requirements.iter().all(|one| one(peer));
-        self.config.require = Box::new(require.clone());
         let streams = self.streams;
         let (network, validators) = (streams.0.links.network_id(), &self.config.ticket_validators);
         let (probes, subject) = (streams.0.links.probes(), Subject::of(self.config.stream_id));
-        let policy = Policy::new(network, "a consumer", require, validators).recording(
-            probes,
-            "stream",
-            subject.clone(),
-        );
+        let policy = Policy::sharing(network, "a consumer", &mut self.config.require, validators)
+            .recording(probes, "stream", subject.clone());
         let limits = streams.0.links.limits();
         let labels = streams.labels(&self.config.stream_id);
         let channels = ChannelsSender::new();
@@ -338,33 +331,15 @@ impl<D> Shared<D> {
     }
 }
 
-pub(super) struct Meter {
-    pub(super) active: metrics::Gauge,
-    pub(super) producers: metrics::Gauge,
-    pub(super) accepted: metrics::Counter,
-    pub(super) rejected: metrics::Counter,
-    pub(super) items: metrics::Counter,
-    pub(super) bytes: metrics::Counter,
-    pub(super) all_items: metrics::Counter,
-    pub(super) all_bytes: metrics::Counter,
-}
-
-impl Meter {
-    fn new(labels: &[(&'static str, String); 2]) -> Self {
-        util::metrics(|| Self::look_up(labels))
-    }
-
-    fn look_up(labels: &[(&'static str, String); 2]) -> Self {
-        let network = &labels[..1];
-        Self {
-            active: metrics::gauge!("mosaik.streams.consumers.active", network),
-            producers: metrics::gauge!("mosaik.streams.consumer.producers", labels),
-            accepted: metrics::counter!("mosaik.streams.connections.accepted", labels),
-            rejected: metrics::counter!("mosaik.streams.connections.rejected", labels),
-            items: metrics::counter!("mosaik.streams.consumer.items.received", labels),
-            bytes: metrics::counter!("mosaik.streams.consumer.bytes.received", labels),
-            all_items: metrics::counter!("mosaik.streams.datums.total", labels),
-            all_bytes: metrics::counter!("mosaik.streams.bytes.total", labels),
-        }
+meter! {
+    pub(super) struct Meter {
+        active: Gauge("mosaik.streams.consumers.active", "Consumers on this node")[..1],
+        producers: Gauge("mosaik.streams.consumer.producers", "Producers a consumer is connected to"),
+        accepted: Counter("mosaik.streams.connections.accepted", "Subscriptions of this node's consumers that a producer accepted"),
+        rejected: Counter("mosaik.streams.connections.rejected", "Subscriptions of this node's consumers that a producer refused"),
+        items: Counter("mosaik.streams.consumer.items.received", "Items received"),
+        bytes: Counter("mosaik.streams.consumer.bytes.received", "Bytes of items received", Bytes),
+        all_items: Counter("mosaik.streams.datums.total", "Items sent and received"),
+        all_bytes: Counter("mosaik.streams.bytes.total", "Bytes of items sent and received", Bytes),
     }
 }

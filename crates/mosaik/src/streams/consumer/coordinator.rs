@@ -8,27 +8,20 @@ use {
         worker::{self, Target, Unwanted},
     },
     crate::{
-        discovery::Catalog,
+        discovery::{Catalog, eligibility::Eligibility},
         peer::{PeerEntryVersion, PeerInfo},
         primitives::Datum,
-        tickets::{Expiration, RECHECK_INTERVAL},
+        tickets::Expiration,
         util::PeerId,
     },
-    core::time::Duration,
     mosaik_primitives::{Tag, UniqueId},
     std::{
         collections::{BTreeSet, HashMap, HashSet},
         sync::Arc,
     },
-    tokio::{
-        sync::watch,
-        time::{Instant, MissedTickBehavior},
-    },
+    tokio::sync::watch,
     tokio_util::task::AbortOnDropHandle,
 };
-
-/// Minimum interval between reactions to round-trip time changes.
-const RTT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 struct Worker {
     target: watch::Sender<Target>,
@@ -43,7 +36,8 @@ impl Worker {
         self.target.borrow().expiration.is_expired()
     }
 
-    fn end(self, why: Unwanted) {
+    /// Records the reason. Dropping the worker then ends its subscription.
+    fn end(&self, why: Unwanted) {
         self.target.send_if_modified(|target| {
             target.unwanted = Some(why);
             false
@@ -75,24 +69,23 @@ impl<D: Datum> Drop for CloseQueue<D> {
 pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement) {
     let _close = CloseQueue::open(Arc::clone(&shared));
     let discovery = shared.streams.0.discovery.clone();
-    let mut catalog = discovery.catalog_watch();
-    let mut rtts = discovery.rtts_watch();
-    let mut rtts_checked_at = Instant::now();
+    let has_preferred = shared.preferred.is_some();
+    let mut eligibility = Eligibility::new(&discovery, &shared.policy);
+    eligibility.is_periodic |= has_preferred;
+    let catalog = discovery.catalog_watch();
     let mut credentials = Credentials::of(&catalog.borrow());
     let mut workers: HashMap<PeerId, Worker> = HashMap::new();
-    let mut measuring = Measuring::new(discovery);
     let mut refused = Refused::new();
-    let mut admissions = shared.policy.updates();
-    let has_preferred = shared.preferred.is_some();
     let mut sources = shared.sources.updates();
-    let mut recheck = tokio::time::interval(RECHECK_INTERVAL);
-    recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let now = Credentials::of(&catalog.borrow_and_update());
-        rtts.mark_unchanged();
-        admissions.mark_unchanged();
+        let now = Credentials::of(&catalog.borrow());
         sources.mark_unchanged();
-        let rtt_decides = reconcile(&shared, &mut workers, &mut refused, &mut measuring);
+        eligibility.follows_rtts = reconcile(
+            &shared,
+            &mut workers,
+            &mut refused,
+            &mut eligibility.measuring,
+        );
         if credentials != now {
             credentials = now;
             // Our credentials changed, so wake the workers to retry any refused subscriptions.
@@ -102,31 +95,16 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement
         }
         tokio::select! {
             () = shared.streams.0.closing.cancelled() => return,
-            changed = catalog.changed() => {
-                if changed.is_err() {
+            is_running = eligibility.changed() => {
+                if !is_running {
                     return;
                 }
             }
             // A worker has ended. Check whether its producer has returned and needs a new one.
             () = shared.recheck.notified() => {}
-            Ok(()) = admissions.changed() => {}
-            _ = recheck.tick(), if shared.policy.needs_tickets() || has_preferred => {}
             // Switch away from a preferred producer when it fails, and back when it returns.
             Ok(()) = sources.changed(), if has_preferred => {}
-            () = throttled_change(&mut rtts, rtts_checked_at), if rtt_decides => {
-                rtts_checked_at = Instant::now();
-            }
-            never = measuring.run() => match never {},
         }
-    }
-}
-
-/// Waits for an RTT change, but at least until `RTT_CHECK_INTERVAL` after `checked_at`.
-async fn throttled_change(rtts: &mut watch::Receiver<()>, checked_at: Instant) {
-    tokio::time::sleep_until(checked_at + RTT_CHECK_INTERVAL).await;
-    if rtts.changed().await.is_err() {
-        // Discovery has stopped. Stay pending until the calling loop notices that and exits.
-        std::future::pending::<()>().await;
     }
 }
 
@@ -223,6 +201,14 @@ fn reconcile<D: Datum>(
     }
     workers.retain(|peer, worker| {
         if gone.contains(peer) {
+            // A producer must not outlast its ticket by leaving the catalog.
+            let entry = discovery
+                .entry(peer)
+                .unwrap_or_else(|| worker.target.borrow().info.clone());
+            if let Some(Err(why)) = shared.policy.known_by_tickets(&entry) {
+                worker.end(Unwanted::Denied(why));
+                return false;
+            }
             worker
                 .target
                 .send_if_modified(|target| std::mem::take(&mut target.advertised));

@@ -3,7 +3,7 @@
 use {
     super::fanout::SubscriptionId,
     crate::{
-        discovery::Discovery,
+        discovery::{Discovery, eligibility::RTT_CHECK_INTERVAL},
         peer::{PeerEntryVersion, PeerInfo},
         tickets::{Expiration, RECHECK_INTERVAL},
     },
@@ -12,9 +12,6 @@ use {
     std::{collections::HashMap, sync::Arc},
     tokio::sync::watch,
 };
-
-/// Minimum interval between checks of a consumer's round-trip time.
-const RTT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Resolves when a consumer's round-trip time exceeds this node's limit. Measures it if unknown.
 pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
@@ -137,6 +134,7 @@ mod tests {
             transport::close,
         },
         futures::{FutureExt, StreamExt},
+        testkit::future::within,
     };
 
     #[tokio::test(start_paused = true)]
@@ -185,7 +183,7 @@ mod tests {
         assert!(far.discovery().feed(near.discovery().me()));
         let consumer = far.streams().consume::<u32>();
         let mut events = consumer.events();
-        in_time("served without an RTT", producer.when().online()).await;
+        within("served without an RTT", producer.when().online()).await;
         // Keep injecting a high RTT, because real measurements lower it again.
         let pretend = async {
             loop {
@@ -206,18 +204,13 @@ mod tests {
                 }
             }
         };
-        in_time("disconnected and refused", async {
+        within("disconnected and refused", async {
             tokio::select! {
                 never = pretend => never,
                 reason = refused => assert!(close::NotAllowed == reason, "{reason}"),
             }
         })
         .await;
-        in_time("the RTT recovers", producer.when().online()).await;
-    }
-
-    async fn in_time(what: &str, future: impl Future<Output = ()>) {
-        let ended = tokio::time::timeout(testkit::seconds(60), future).await;
-        ended.unwrap_or_else(|_| panic!("timed out: {what}"));
+        within("the RTT recovers", producer.when().online()).await;
     }
 }

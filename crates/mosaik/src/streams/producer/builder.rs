@@ -19,7 +19,7 @@ use {
             status::{ChannelConditions, ChannelsSender},
             types::{Offered, Typing},
         },
-        tickets::{Policy, TicketValidator},
+        tickets::{Policy, Require, TicketValidator, also_require},
         util::{NetworkId, StreamId},
     },
     core::{any::TypeId, fmt, time::Duration},
@@ -28,7 +28,6 @@ use {
     tokio::sync::mpsc::UnboundedSender,
 };
 
-pub(in crate::streams) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 /// A callback that builds the condition under which a producer or consumer is online.
 pub(in crate::streams) type OnlineWhen =
     Box<dyn Fn(ChannelConditions) -> ChannelConditions + Send + Sync>;
@@ -79,7 +78,6 @@ impl fmt::Debug for ProducerConfig {
 pub struct Builder<'s, D: Datum> {
     streams: &'s Streams,
     config: ProducerConfig,
-    requirements: Vec<Require>,
     undelivered: Option<UnboundedSender<D>>,
     pub(super) typing: Typing,
 }
@@ -107,7 +105,6 @@ impl<'s, D: Datum> Builder<'s, D> {
         Self {
             streams,
             config,
-            requirements: Vec::new(),
             undelivered: None,
             typing: Typing::default(),
         }
@@ -128,7 +125,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
-        self.requirements.push(Box::new(pred));
+        also_require(&mut self.config.require, Box::new(pred));
         self
     }
 
@@ -237,11 +234,8 @@ impl<'s, D: Datum> Builder<'s, D> {
             self.config.buffer_size > 0,
             "with_buffer_size(0): a producer's buffer holds at least one item"
         );
-        let requirements = Arc::new(std::mem::take(&mut self.requirements));
-        let require = move |peer: &PeerInfo| requirements.iter().all(|one| one(peer));
-        self.config.require = Box::new(require.clone());
         let (network, validators) = (&self.config.network_id, &self.config.ticket_validators);
-        let policy = Policy::new(network, "a producer", require, validators);
+        let policy = Policy::sharing(network, "a producer", &mut self.config.require, validators);
         let stream_id = self.config.stream_id;
         let streams = self.streams;
 

@@ -18,12 +18,11 @@ use {
         discovery::Event,
         peer::PeerInfo,
         streams::Streams,
-        tickets::RECHECK_INTERVAL,
         transport::close::{NotAllowed, TooSlow},
     },
     core::time::Duration,
     std::{collections::HashMap, sync::Arc},
-    tokio::{sync::broadcast::error::RecvError, time::MissedTickBehavior},
+    tokio::sync::broadcast::error::RecvError,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -136,9 +135,7 @@ async fn disconnect_slow(shared: &Shared) {
 /// Revalidates subscribers when discovery entries, tickets or validators change.
 async fn revalidate(streams: &Streams, shared: &Shared) {
     let mut events = streams.0.discovery.events();
-    let mut updates = shared.policy.updates();
-    let mut recheck = tokio::time::interval(RECHECK_INTERVAL);
-    recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rechecks = shared.policy.rechecks();
     loop {
         let changed = tokio::select! {
             event = events.recv() => match event {
@@ -150,8 +147,7 @@ async fn revalidate(streams: &Streams, shared: &Shared) {
                 Err(RecvError::Lagged(_)) => None,
                 Err(RecvError::Closed) => return,
             },
-            Ok(()) = updates.changed() => None,
-            _ = recheck.tick(), if shared.policy.needs_tickets() => None,
+            () = rechecks.due(), if shared.policy.needs_tickets() => None,
             () = shared.drained() => return,
         };
         for (key, channel) in shared.channels.snapshot().iter() {
@@ -159,7 +155,7 @@ async fn revalidate(streams: &Streams, shared: &Shared) {
                 continue;
             }
             let id = super::server::subscription_of(key);
-            self::recheck(streams, shared, id, &channel.peer);
+            recheck(streams, shared, id, &channel.peer);
         }
     }
 }

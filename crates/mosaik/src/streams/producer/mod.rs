@@ -21,7 +21,7 @@ mod model_tests;
 
 pub(super) use {
     admission::expired,
-    builder::{OnlineWhen, Require},
+    builder::OnlineWhen,
     shared::{Registered, Shared},
 };
 pub use {

@@ -35,7 +35,7 @@ pub(crate) struct Conn {
     /// The peer's quotas, shared with its other connections.
     share: Arc<Share>,
     window: Arc<ReceiveWindow>,
-    /// `None` if the peer runs an older version.
+    /// `None` if the peer runs `bc0eff1` or earlier.
     pub(super) routes: Option<Arc<Routes>>,
     /// Number of [`LinkUse`] guards, combined with the [`RETIRED`] flag.
     users: AtomicUsize,

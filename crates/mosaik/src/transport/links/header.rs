@@ -222,6 +222,16 @@ pub(super) async fn read_exact(recv: &mut RecvStream, len: usize) -> Result<Byte
 mod tests {
     use {super::*, crate::transport::close::TooSlow, proptest::prelude::*};
 
+    #[test]
+    fn bytes_are_pinned() {
+        let samples = [
+            sample().encode(),
+            Answer::Accepted("reply".into()).encode(),
+            Answer::Refused(TooSlow::REASON).encode(),
+        ];
+        crate::util::pinned::bytes("sub-stream headers", samples);
+    }
+
     fn sample() -> Header {
         Header {
             protocol: Protocol::Stream,

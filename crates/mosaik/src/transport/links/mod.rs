@@ -57,7 +57,6 @@ pub(crate) use {
     conn::LinkUse,
     guests::{AlpnServer, Others},
     header::Protocol,
-    meter::COUNTERS,
     reader::Reader,
     substream::{RecvStream, SendStream},
     table::{DatagramKind, LinkEvent, Links, Opened},

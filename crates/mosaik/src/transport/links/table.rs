@@ -18,7 +18,7 @@ use {
     },
     crate::{
         transport::{LINK_ALPNS, PLAIN_ALPN, PeerPath, close, tasks::Tasks},
-        util::{NetworkId, PeerId, Quota, inspection::Probes},
+        util::{NetworkId, PeerId, Quota, inspection::Probes, label},
     },
     bytes::{BufMut, Bytes, BytesMut},
     core::{
@@ -163,7 +163,7 @@ impl Links {
             relays,
             others,
             watchers: Watchers::default(),
-            meter: Meter::new(&network_id),
+            meter: Meter::new(&[label("network", &network_id)]),
             probes: Probes::default(),
         }));
         tasks.spawn(links.clone().accept_loop());

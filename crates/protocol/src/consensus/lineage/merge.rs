@@ -491,7 +491,8 @@ impl Core {
         self.fetches.leave();
         self.lineages.foreign.clear();
         self.later.clear();
-        self.following.reset(None, Instant::ZERO);
+        self.following
+            .reset(None, mosaik_primitives::time::Instant::ZERO);
         self.reads.change_lineage();
         self.proposals.change_lineage(out);
     }

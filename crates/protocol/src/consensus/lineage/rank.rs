@@ -42,7 +42,7 @@ impl Age {
     }
 
     fn at(self, now: Instant) -> Duration {
-        self.lineages.age.saturating_add(now.since(self.at))
+        self.age.saturating_add(now.since(self.at))
     }
 
     /// Returns the value for [`Hello::age_ms`].

@@ -221,6 +221,8 @@ fn is_public_v6(address: Ipv6Addr) -> bool {
         && first != 0x2002
 }
 
+crate::util::pinned::shapes!("DHT records": Record, Signed);
+
 #[cfg(test)]
 mod tests {
     use {super::*, crate::discovery::bootstrap::dht::keys::Epoch};

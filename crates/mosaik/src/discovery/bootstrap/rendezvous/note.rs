@@ -148,6 +148,8 @@ fn pid_namespace() -> u64 {
     std::fs::metadata("/proc/self/ns/pid").map_or(0, |metadata| metadata.ino())
 }
 
+crate::util::pinned::shapes!("rendezvous notes": Note, Signed);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@ use {
     crate::groups::{
         driver::{
             inbox::Command,
-            io::{Io, peer_key, wall_clock},
+            io::{Io, wall_clock},
             member::Member,
         },
         error::Halted,

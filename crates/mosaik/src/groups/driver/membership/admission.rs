@@ -4,7 +4,7 @@ use {
     crate::{
         groups::config::GroupConfig,
         peer::PeerInfo,
-        tickets::{Denial, Expiration, Policy, RECHECK_INTERVAL},
+        tickets::{Denial, Expiration, Policy},
         transport::close::groups::NotAllowed,
         util::{NetworkId, inspection::Probes},
     },
@@ -70,16 +70,15 @@ impl Admission {
         drop(tokio::join!(members, self.writers.admit(peer)));
     }
 
-    /// Returns how long until the tickets must be checked again: when they expire, but no later
-    /// than `RECHECK_INTERVAL`. Periodic checks are needed because a ticket can be revoked, and
-    /// because a timer can miss the expiry if the clock jumps or the machine sleeps.
+    /// Returns how long until the tickets must be checked again.
     pub(crate) fn revalidate_after(&self, rights: &Rights) -> Option<Duration> {
         if !self.needs_tickets() {
             return None;
         }
-        let ends = [Some(rights.until), rights.writes].into_iter().flatten();
-        let left = ends.filter_map(|end| Some(end.remaining()?.to_std().unwrap_or_default()));
-        Some(left.fold(RECHECK_INTERVAL, Duration::min) + Duration::from_millis(1))
+        let writes = self
+            .writers
+            .recheck_after(rights.writes.unwrap_or(Expiration::Never));
+        Some(self.members.recheck_after(rights.until).min(writes) + Duration::from_millis(1))
     }
 }
 

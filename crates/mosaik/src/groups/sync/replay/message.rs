@@ -58,6 +58,8 @@ pub enum LogReplaySyncMessage<C: Command> {
     PartResponse(UniqueId, Option<Bytes>),
 }
 
+crate::util::pinned::shapes!("log replay": LogReplaySyncMessage<u8>);
+
 #[cfg(test)]
 mod tests {
     use {

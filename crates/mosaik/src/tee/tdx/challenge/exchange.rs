@@ -7,7 +7,7 @@
 //! | `Tdx::CLASS` | a quote for this connection alone | nothing |
 //! | [`shared`] | [`WORKING`], at once | evidence that other connections may share, with a `u32` length |
 //!
-//! Older nodes know only the first exchange. As guests they ignore the resource, so a challenger
+//! Nodes of `bc0eff1` know only the first exchange. As guests they ignore the resource, so a challenger
 //! takes any reply other than [`WORKING`] for a quote.
 
 use {

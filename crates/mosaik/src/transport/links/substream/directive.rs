@@ -92,6 +92,14 @@ pub(crate) fn decode_all(bytes: &[u8]) -> bool {
 mod tests {
     use {super::*, proptest::prelude::*};
 
+    #[test]
+    fn bytes_are_pinned() {
+        use Directive::*;
+        let samples = [Inline(300), Segment(2), Cut(3), Offer(4), Socket, Resume(5)];
+        let samples = samples.map(Directive::encode);
+        crate::util::pinned::bytes("directives", samples);
+    }
+
     proptest! {
         #[test]
         fn directives_round_trip(value in 1u64..1 << 60, shift in 0u32..60, port: u16) {

@@ -22,7 +22,7 @@ use {
     },
     mosaik_primitives::{Digest, Limits, prng::Prng},
     std::sync::{Arc, LazyLock},
-    testkit::seconds,
+    testkit::future::{until, within},
     tokio::{io::AsyncWriteExt, net::TcpStream, sync::mpsc, time::timeout},
 };
 
@@ -46,20 +46,6 @@ static PATTERN: LazyLock<Bytes> = LazyLock::new(|| {
 fn pattern(offset: usize, len: usize) -> Bytes {
     let start = offset % PATTERN.len();
     PATTERN.slice(start..PATTERN.len().min(start + len))
-}
-
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let done = timeout(seconds(60), future).await;
-    done.unwrap_or_else(|_| panic!("timed out: {what}"))
-}
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let check = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    soon(what, check).await;
 }
 
 struct Node {
@@ -136,7 +122,7 @@ impl Pair {
     async fn flow(&mut self, protocol: Protocol) -> Flow {
         let to = self.receiver.endpoint.addr();
         let open = (self.sender.links).open(to, protocol, Digest::hash(b""), Bytes::new());
-        let opened = soon("opening", open).await.unwrap();
+        let opened = within("opening", open).await.unwrap();
         let (_, recv, link) = self.receiver.accepted.recv().await.unwrap();
         Flow {
             send: opened.send,
@@ -157,7 +143,7 @@ impl Pair {
                 flow.pass(100_000).await;
             }
         };
-        soon("a new route", busy).await;
+        within("a new route", busy).await;
         flow
     }
 }
@@ -191,7 +177,7 @@ impl Flow {
                 assert!(is_open.unwrap());
             }
         };
-        soon("passing bytes", futures::future::join(write, read)).await;
+        within("passing bytes", futures::future::join(write, read)).await;
     }
 
     /// Writes without reading, until the writer has been blocked for a while.
@@ -212,7 +198,7 @@ impl Flow {
             while read_some(&mut self.recv, &mut self.read, usize::MAX).await? {}
             Ok(())
         };
-        soon("the end of the stream", all).await
+        within("the end of the stream", all).await
     }
 }
 
@@ -312,7 +298,7 @@ async fn bytes_arrive_once_and_in_order_while_routes_change_and_fail() {
                 }
             }
         };
-        soon("all bytes", futures::future::join(write, reading)).await;
+        within("all bytes", futures::future::join(write, reading)).await;
         assert_eq!(flow.read, flow.written, "seed {seed}");
         nothing_is_held(&routes).await;
     };
@@ -337,14 +323,17 @@ async fn every_end_reaches_the_other_side_on_every_route_and_frees_it() {
         let mut flow = pair.busy_flow(distance).await;
         flow.fill(&[100_000]).await;
         flow.recv.stop(code).unwrap();
-        assert_eq!(soon("the stop", flow.send.stopped()).await, Ok(Some(code)));
+        assert_eq!(
+            within("the stop", flow.send.stopped()).await,
+            Ok(Some(code))
+        );
         let write = async {
             loop {
                 flow.send.write_chunk(pattern(0, 1_000)).await?;
                 tokio::task::yield_now().await;
             }
         };
-        let failed: Result<(), _> = soon("a failed write", write).await;
+        let failed: Result<(), _> = within("a failed write", write).await;
         assert!(matches!(failed, Err(WriteError::Stopped(_))), "{failed:?}");
         nothing_is_held(&routes).await;
 
@@ -358,7 +347,7 @@ async fn every_end_reaches_the_other_side_on_every_route_and_frees_it() {
                 .unwrap()
             {}
         };
-        soon("the end", all).await;
+        within("the end", all).await;
         assert_eq!(flow.read, flow.written);
         nothing_is_held(&routes).await;
 
@@ -387,7 +376,7 @@ async fn no_route_outlives_its_link() {
                 flow.send.write_chunk(chunk).await?;
             }
         };
-        let failed: Result<(), _> = soon("a failed write", write).await;
+        let failed: Result<(), _> = within("a failed write", write).await;
         assert!(
             matches!(failed, Err(WriteError::ConnectionLost(_))),
             "{failed:?}"
@@ -480,7 +469,7 @@ async fn loopback_gets_a_socket_only_if_both_ends_allow_it_and_the_peer_is_admit
             flow.pass(100_000).await;
         }
     };
-    soon("bytes on a socket", busy).await;
+    within("bytes on a socket", busy).await;
 
     let mut off = Limits::DEFAULT;
     off.sockets_per_peer = 0;
@@ -518,7 +507,7 @@ async fn a_stranger_at_the_offered_port_gets_no_bytes() {
         stranger.write_all(&forged).await.unwrap();
         let mut received = Vec::new();
         let read = tokio::io::AsyncReadExt::read_to_end(&mut stranger, &mut received);
-        drop(soon("the end of the socket", read).await);
+        drop(within("the end of the socket", read).await);
         assert_eq!(received.len(), 0);
     }
     let busy = async {
@@ -526,7 +515,7 @@ async fn a_stranger_at_the_offered_port_gets_no_bytes() {
             flow.pass(100_000).await;
         }
     };
-    soon("a socket with the real peer", busy).await;
+    within("a socket with the real peer", busy).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -597,7 +586,7 @@ async fn any_directives_end_the_substream_or_the_link_without_a_panic() {
         send.write_all_chunks(&mut [start, header.clone()])
             .await
             .unwrap();
-        let (_, mut recv, link) = soon("the header", pair.receiver.accepted.recv())
+        let (_, mut recv, link) = within("the header", pair.receiver.accepted.recv())
             .await
             .unwrap();
         let mut bytes = Vec::new();
@@ -630,7 +619,7 @@ async fn any_directives_end_the_substream_or_the_link_without_a_panic() {
             while recv.read_chunk(usize::MAX).await?.is_some() {}
             Ok::<_, ReadError>(())
         };
-        drop(soon("the end of the sub-stream", end).await);
+        drop(within("the end of the sub-stream", end).await);
         let closed = link.connection().close_reason();
         violations += usize::from(closed == Some(ConnectionError::LocallyClosed));
         connection.close(VarInt::default(), b"");
