@@ -15,6 +15,7 @@ mod fuzz;
 mod image;
 mod lifecycles;
 mod manual;
+mod mixed;
 mod outside;
 mod release;
 mod soak;
@@ -27,7 +28,7 @@ use std::{
 };
 
 const USAGE: &str = "usage: cargo xtask \
-     <test [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
+     <test [--lib | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
      | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;

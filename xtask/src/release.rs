@@ -24,7 +24,7 @@ const TARGETS: [&str; 3] = [
 ];
 
 /// The last release. Without it, cargo-semver-checks would download an unrelated crate.
-const BASELINE: &str = "e3556a92";
+pub(crate) const BASELINE: &str = "e3556a92";
 /// Named, because `--workspace` leaves out the services, which are not published.
 const LIBRARIES: [&str; 11] = [
     "mosaik",
@@ -42,8 +42,9 @@ const LIBRARIES: [&str; 11] = [
 
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 5] = [
+const CHECKS: [(&str, Check); 6] = [
     ("semver", semver),
+    ("mixed", crate::mixed::run),
     ("deny", deny),
     ("targets", targets),
     ("image", |root| image::run(root, 1)),

@@ -5,8 +5,9 @@ use std::{
     io::{BufRead, BufReader, Read},
     ops::{Deref, DerefMut},
     process::{Child, Command, ExitStatus, Stdio},
+    sync::mpsc::{Receiver, channel},
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// Returns a command that runs one test of the current test binary, without capturing its output.
@@ -66,6 +67,20 @@ impl ChildGuard {
         }
     }
 
+    /// Returns the reports that `parse` finds in the lines of standard output.
+    pub fn reports<T: Send + 'static>(
+        &mut self,
+        mut parse: impl FnMut(String) -> Option<T> + Send + 'static,
+    ) -> Receiver<T> {
+        let (sender, reports) = channel();
+        let output = self.stdout.take().expect("standard output is piped");
+        // The receiver is gone once the test has dropped the process.
+        for_each_line(output, move |line| {
+            drop(parse(line).map(|it| sender.send(it)));
+        });
+        reports
+    }
+
     /// Kills the process and waits for it to exit.
     pub fn kill_and_wait(&mut self) {
         self.kill().expect("the child can be killed");
@@ -81,14 +96,9 @@ impl ChildGuard {
 
     /// Waits for the process to exit. Returns `None` on timeout.
     pub fn wait_timeout(&mut self, timeout: Duration) -> Option<ExitStatus> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            let status = self.try_wait().expect("the child can be awaited");
-            if status.is_some() || Instant::now() >= deadline {
-                return status;
-            }
-            thread::sleep(Duration::from_millis(5));
-        }
+        crate::poll(timeout, 5, || {
+            self.try_wait().expect("the child can be awaited")
+        })
     }
 }
 

@@ -42,6 +42,13 @@ pub fn load() -> Option<f64> {
     Some((runnable - 1.0) / thread::available_parallelism().ok()?.get() as f64)
 }
 
+/// Returns the last release's build of `program` if `MOSAIK_RELEASED` names a directory with such
+/// builds, and otherwise `program` itself, so that an upgrade becomes a restart.
+pub fn released(program: &str) -> String {
+    let name = program.rsplit(['/', '\\']).next().unwrap_or(program);
+    env::var("MOSAIK_RELEASED").map_or_else(|_| program.to_owned(), |old| format!("{old}/{name}"))
+}
+
 /// Returns the value of `setup`. On error, reports the test as skipped for lack of `requirement`.
 ///
 /// Panics instead of skipping if `MOSAIK_TEST_NO_SKIP` is set, as it is in CI.

@@ -6,6 +6,8 @@
 mod child;
 mod directory;
 mod environment;
+#[cfg(feature = "tokio")]
+pub mod future;
 pub mod guest;
 #[cfg(target_os = "linux")]
 mod long_link;
@@ -14,6 +16,7 @@ mod process;
 pub mod router;
 pub mod small_disk;
 pub mod vectors;
+mod wait;
 pub mod web;
 
 #[cfg(target_os = "linux")]
@@ -21,7 +24,8 @@ pub use long_link::{Bandwidth, LinkSettings, LongLink};
 pub use {
     child::{ChildGuard, for_each_line, piped, test_command, without_proxies},
     directory::TempDir,
-    environment::{load, log_filter, or_skip, seconds},
+    environment::{load, log_filter, or_skip, released, seconds},
     namespace::Namespace,
     process::Process,
+    wait::{poll, until, until_some},
 };

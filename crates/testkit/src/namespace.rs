@@ -86,6 +86,43 @@ impl Namespace {
         command
     }
 
+    /// Runs these `ip` commands, one per line.
+    pub fn ip(&self, commands: &str) -> Result<(), String> {
+        self.run(&["ip", "-batch", "-"], commands)
+    }
+
+    /// Returns a new host with a cable from its `eth0` to this namespace's `port`.
+    /// `network` is the first three bytes of the addresses, which end in 1 here and in 2 there.
+    pub fn neighbour(&self, port: &str, network: &str) -> Result<Self, String> {
+        let host = self.inner()?;
+        self.ip(&format!(
+            "link add {port} type veth peer name eth0 netns {}\n",
+            host.id()
+        ))?;
+        for (end, device, last) in [(self, port, 1), (&host, "eth0", 2)] {
+            end.ip(&format!(
+                "link set lo up\naddr add {network}.{last}/24 dev {device}\nlink set {device} up\n"
+            ))?;
+        }
+        Ok(host)
+    }
+
+    /// Like [`Self::neighbour`], with this namespace as the host's router.
+    pub fn routed(&self, port: &str, network: &str) -> Result<Self, String> {
+        self.run(&["sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"], "")?;
+        let host = self.neighbour(port, network)?;
+        host.ip(&format!("route add default via {network}.1\n"))?;
+        Ok(host)
+    }
+
+    /// Returns this host and a [neighbour](Self::neighbour), on a network that carries multicast.
+    pub fn lan(self, network: &str) -> Result<[Self; 2], String> {
+        let other = self.neighbour("eth0", network)?;
+        self.ip("route add default dev eth0\n")?;
+        other.ip("route add default dev eth0\n")?;
+        Ok([self, other])
+    }
+
     /// Runs a command inside the namespace, with `input` on its standard input.
     pub fn run(&self, words: &[&str], input: &str) -> Result<(), String> {
         let mut command = self.enter();

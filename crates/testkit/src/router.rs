@@ -37,27 +37,8 @@ impl Router {
     /// Creates a router for `members` hosts. Fails if network namespaces are unavailable.
     pub fn new(members: usize) -> Result<Self, String> {
         let hub = Namespace::hub()?;
-        let forward = ["sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"];
-        hub.run(&forward, "")?;
-        let mut hosts = Vec::new();
-        for member in 0..members {
-            let host = hub.inner()?;
-            let pid = host.id();
-            let link = format!(
-                "link add n{member} type veth peer name eth0 netns {pid}\n\
-                 addr add 10.77.{member}.1/24 dev n{member}\n\
-                 link set n{member} up\n"
-            );
-            hub.run(&["ip", "-batch", "-"], &link)?;
-            let inside = format!(
-                "link set lo up\n\
-                 addr add 10.77.{member}.2/24 dev eth0\n\
-                 link set eth0 up\n\
-                 route add default via 10.77.{member}.1\n"
-            );
-            host.run(&["ip", "-batch", "-"], &inside)?;
-            hosts.push(host);
-        }
+        let host = |member| hub.routed(&format!("n{member}"), &format!("10.77.{member}"));
+        let hosts = (0..members).map(host).collect::<Result<_, _>>()?;
         let cut = BTreeSet::new();
         Ok(Self { hosts, hub, cut })
     }
@@ -81,7 +62,7 @@ impl Router {
             )
             .expect("writing to a String cannot fail");
         }
-        let done = self.hub.run(&["ip", "-batch", "-"], &commands);
+        let done = self.hub.ip(&commands);
         done.expect("the router can be reconfigured");
         self.cut.clone_from(ways);
     }
@@ -91,7 +72,7 @@ impl Router {
     pub fn plug(&self, member: usize, plugged: bool) {
         let state = if plugged { "up" } else { "down" };
         let command = format!("link set n{member} {state}\n");
-        let done = self.hub.run(&["ip", "-batch", "-"], &command);
+        let done = self.hub.ip(&command);
         done.expect("the router can be reconfigured");
     }
 }

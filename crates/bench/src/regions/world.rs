@@ -7,11 +7,11 @@ use {
         io::Write,
         net::SocketAddr,
         process::{ChildStdin, Stdio},
-        sync::mpsc::{Receiver, channel},
+        sync::mpsc::Receiver,
         time::Duration,
     },
     tempfile::TempDir,
-    testkit::{ChildGuard, LinkSettings, LongLink, for_each_line},
+    testkit::{ChildGuard, LinkSettings, LongLink},
 };
 
 const FIRST_PORT: u16 = 7_000;
@@ -53,11 +53,7 @@ impl World {
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped());
             let mut child = ChildGuard::spawn(&mut command);
-            let (sender, answers) = channel();
-            for_each_line(child.stdout.take().expect("it is piped"), move |line| {
-                // The receiver is gone once the measurement is over.
-                let _ = sender.send(line);
-            });
+            let answers = child.reports(Some);
             nodes.push(Process {
                 orders: child.stdin.take().expect("it is piped"),
                 _child: child,

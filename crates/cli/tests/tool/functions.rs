@@ -12,9 +12,9 @@ use {
         fs,
         os::unix::{fs::PermissionsExt, process::CommandExt},
         process::{Command, ExitStatus},
-        time::{Duration, Instant},
+        time::Duration,
     },
-    testkit::{Process, seconds},
+    testkit::{Process, seconds, until},
 };
 
 fn ended(mut tool: Process) -> (ExitStatus, Vec<String>, Process) {
@@ -47,14 +47,6 @@ fn a_command_answers_calls_from_other_shells() {
     assert_eq!(status.code(), Some(124));
     upper.terminate();
     upper.succeed(seconds(30));
-}
-
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + seconds(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 /// Serves `script` as the function `job`, in the test's directory and, as a shell would, in a

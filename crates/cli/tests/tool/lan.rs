@@ -7,23 +7,7 @@ use {
 
 /// Creates two connected network namespaces.
 fn machines() -> Result<[Namespace; 2], String> {
-    let first = Namespace::hub()?;
-    let second = first.inner()?;
-    let cable = format!(
-        "link add eth0 type veth peer name eth0 netns {}\n",
-        second.id()
-    );
-    first.run(&["ip", "-batch", "-"], &cable)?;
-    for (machine, number) in [(&first, 1), (&second, 2)] {
-        let order = format!(
-            "link set lo up\n\
-             addr add 10.78.0.{number}/24 dev eth0\n\
-             link set eth0 up\n\
-             route add default dev eth0\n"
-        );
-        machine.run(&["ip", "-batch", "-"], &order)?;
-    }
-    Ok([first, second])
+    Namespace::hub()?.lan("10.78.0")
 }
 
 #[test]

@@ -5,12 +5,7 @@ use {
         map::{Shell, says},
         tool::{Place, launch},
     },
-    std::{
-        fs,
-        process::Command,
-        thread,
-        time::{Duration, Instant},
-    },
+    std::{fs, process::Command},
     testkit::{Process, seconds},
 };
 
@@ -18,14 +13,7 @@ use {
 const SCRIPT: &str = "echo $$ > script; timeout 300 sh -c 'echo $$ > step; exec sleep 300'; :";
 
 fn wait_for<T>(what: &str, find: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + seconds(30);
-    loop {
-        if let Some(found) = find() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waiting for {what}");
-        thread::sleep(Duration::from_millis(10));
-    }
+    testkit::poll(seconds(30), 10, find).expect(what)
 }
 
 fn start(shell: &Shell, line: &str) -> Process {

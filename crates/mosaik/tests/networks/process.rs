@@ -7,13 +7,10 @@ use {
     },
     std::{
         process::Stdio,
-        sync::{
-            Arc, Mutex,
-            mpsc::{Receiver, channel},
-        },
+        sync::{Arc, Mutex, mpsc::Receiver},
         time::{Duration, Instant},
     },
-    testkit::{ChildGuard, TempDir, for_each_line, seconds, test_command},
+    testkit::{ChildGuard, TempDir, seconds, test_command},
 };
 
 pub(crate) struct Process {
@@ -38,20 +35,15 @@ impl Process {
             .stdout(Stdio::piped())
             .stderr(log);
         let mut child = ChildGuard::spawn(&mut command);
-        let output = child.stdout.take().expect("it is piped");
-        let (sender, reports) = channel();
         let path = Arc::new(Mutex::new(String::new()));
         let last_path = Arc::clone(&path);
-        for_each_line(output, move |line| {
-            let Some((_, report)) = line.split_once(REPORT_PREFIX) else {
-                return;
-            };
+        let reports = child.reports(move |line| {
+            let (_, report) = line.split_once(REPORT_PREFIX)?;
             let report = serde_json::from_str(report).expect("a JSON message");
             if let Report::Path { text, .. } = &report {
                 last_path.lock().expect("a path").clone_from(text);
             }
-            // The receiver is gone once the test has dropped the process.
-            let _ = sender.send(report);
+            Some(report)
         });
         let process = Self {
             child,

@@ -33,7 +33,6 @@ impl World {
     pub(crate) fn new() -> Result<Self, String> {
         let hub = Namespace::hub()?;
         hub.run(&["nft", "add", "table", "ip", "filter"], "")?;
-        forward(&hub)?;
         let chain = "add chain ip filter forward { type filter hook forward priority 0 ; }\n";
         hub.run(&["nft", "-f", "-"], chain)
             .expect("what can be made can be filled");
@@ -47,13 +46,9 @@ impl World {
     }
 
     fn try_machine(&self, number: u8, site: Site) -> Result<Machine, String> {
-        let edge = self.hub.inner()?;
-        link(
-            &self.hub,
-            &edge,
-            &format!("n{number}"),
-            &format!("10.90.{number}"),
-        )?;
+        let edge = self
+            .hub
+            .routed(&format!("n{number}"), &format!("10.90.{number}"))?;
         if site == Site::Public {
             return Ok(Machine {
                 host: edge,
@@ -61,9 +56,7 @@ impl World {
                 number,
             });
         }
-        let host = self.hub.inner()?;
-        forward(&edge)?;
-        link(&edge, &host, "inside", &format!("192.168.{number}"))?;
+        let host = edge.routed("inside", &format!("192.168.{number}"))?;
         let how = match site {
             Site::SymmetricNat => "masquerade fully-random",
             _ => "masquerade",
@@ -138,17 +131,13 @@ impl Machine {
     /// Takes the interface down and removes its address.
     pub(crate) fn disconnect(&self) {
         let order = "addr flush dev eth0\nlink set eth0 down\n";
-        self.host
-            .run(&["ip", "-batch", "-"], order)
-            .expect("an interface");
+        self.host.ip(order).expect("an interface");
     }
 
     /// Brings the interface up with its initial address.
     pub(crate) fn connect(&self) {
         let up = "link set eth0 up\n";
-        self.host
-            .run(&["ip", "-batch", "-"], up)
-            .expect("an interface");
+        self.host.ip(up).expect("an interface");
         self.move_to(2);
     }
 
@@ -159,27 +148,6 @@ impl Machine {
             "addr flush dev eth0\naddr add {network}.{last}/24 dev eth0\n\
              route add default via {network}.1\n"
         );
-        self.host
-            .run(&["ip", "-batch", "-"], &order)
-            .expect("an address");
+        self.host.ip(&order).expect("an address");
     }
-}
-
-fn forward(router: &Namespace) -> Result<(), String> {
-    router.run(&["sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"], "")
-}
-
-/// Creates a veth pair, whose ends are `name` in `router` and `eth0` in `to`.
-fn link(router: &Namespace, to: &Namespace, name: &str, network: &str) -> Result<(), String> {
-    let pid = to.id();
-    let outside = format!(
-        "link add {name} type veth peer name eth0 netns {pid}\n\
-         addr add {network}.1/24 dev {name}\nlink set {name} up\n"
-    );
-    router.run(&["ip", "-batch", "-"], &outside)?;
-    let inside = format!(
-        "link set lo up\naddr add {network}.2/24 dev eth0\nlink set eth0 up\n\
-         route add default via {network}.1\n"
-    );
-    to.run(&["ip", "-batch", "-"], &inside)
 }

@@ -70,21 +70,10 @@ fn wait_knows(node: &Process, others: usize, deadline: Instant) {
 /// Creates three namespaces without internet access: one isolated, and two joined by a veth pair.
 fn machines() -> Result<[Namespace; 3], String> {
     let alone = Namespace::hub()?;
-    let pair = [alone.inner()?, alone.inner()?];
     let card = "link set lo up\nlink add card type veth peer name end\nlink set end up\n\
                 addr add 10.80.0.1/24 dev card\nlink set card up\n";
-    alone.run(&["ip", "-batch", "-"], card)?;
-    let other = pair[1].id();
-    let cable = format!("link add eth0 type veth peer name eth0 netns {other}\n");
-    pair[0].run(&["ip", "-batch", "-"], &cable)?;
-    for (machine, number) in pair.iter().zip(1..) {
-        let order = format!(
-            "link set lo up\naddr add 10.79.0.{number}/24 dev eth0\nlink set eth0 up\n\
-             route add default dev eth0\n"
-        );
-        machine.run(&["ip", "-batch", "-"], &order)?;
-    }
-    let [one, other] = pair;
+    alone.ip(card)?;
+    let [one, other] = alone.inner()?.lan("10.79.0")?;
     Ok([alone, one, other])
 }
 

@@ -334,18 +334,10 @@ impl Cluster {
             copy_on: Some(self.len()),
         };
         let mut child = self.run(self.len(), &identity);
-        let stdout = child.stdout.take().expect("it is piped");
         let mut stderr = child.stderr.take().expect("it is piped");
         std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
-        let (sender, said) = std::sync::mpsc::channel();
-        for_each_line(stdout, move |line| {
-            if let Some((_, json)) = line.split_once(REPORT_PREFIX)
-                && let Ok(said) = serde_json::from_str(json)
-            {
-                // The receiver is gone once the test has dropped the process.
-                let _ = sender.send(said);
-            }
-        });
+        let said =
+            child.reports(|line| serde_json::from_str(line.split_once(REPORT_PREFIX)?.1).ok());
         Copy {
             _child: child,
             said,

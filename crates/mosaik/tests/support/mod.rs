@@ -11,6 +11,8 @@ pub mod machines;
 pub mod raw;
 pub mod tickets;
 
+#[allow(unused_imports, reason = "each test binary uses its own part")]
+pub use testkit::future::{until, within};
 use {
     mosaik::{
         Datum, Digest, Network, discovery,
@@ -19,17 +21,9 @@ use {
         primitives::Limits,
         streams::{Consumer, Producer, consumer, producer},
     },
-    std::{fmt::Debug, future::Future, panic::Location, path::Path, time::Duration},
-    testkit::{TempDir, seconds},
+    std::{fmt::Debug, future::Future, panic::Location, path::Path},
+    testkit::TempDir,
 };
-
-/// Awaits `future`, and panics with the description `what` on timeout.
-pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let deadline = tokio::time::timeout(seconds(60), future);
-    deadline
-        .await
-        .unwrap_or_else(|_| panic!("not in time: {what}"))
-}
 
 /// Like [`within`], but also unwraps the result.
 #[track_caller]
@@ -43,16 +37,6 @@ pub fn succeeds<T, E: Debug>(
         let result = within(what, future).await;
         result.unwrap_or_else(|error| panic!("failed at {caller}: {what}: {error:?}"))
     }
-}
-
-/// Waits until `condition` holds.
-pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    within(what, async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
 }
 
 /// Returns a unique network id. Also enables logging if `TEST_TRACE` asks for it.

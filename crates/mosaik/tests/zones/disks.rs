@@ -2,7 +2,7 @@
 
 use {
     super::{Guest, Notes, World, images},
-    crate::support::{data_dirs, on_disk, succeeds, until, within},
+    crate::support::{data_dirs, on_disk, succeeds, unpacked, until, within},
     mosaik::zones::{JoinError, OwnerError},
     mosaik_storage::{DiskStore, LogStore, WriteBatch},
     std::fs,
@@ -188,5 +188,30 @@ async fn a_keyring_of_another_zone_starts_nothing() {
     assert!(
         matches!(outcome, Err(OwnerError::NoKeyring { rejected: 1 })),
         "{outcome:?}"
+    );
+}
+
+/// `e3556a92` wrote the fixture with the steps of this file's first test: one note under each of two
+/// secrets. The file `owner` was added.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_zone_is_recovered_whole() {
+    let (mut world, directory) = (World::new().await, unpacked("zone-e3556a92.tgz"));
+    world.secret = fs::read_to_string(directory.file("owner"))
+        .unwrap()
+        .parse()
+        .unwrap();
+    let zone = world.zone("vault");
+    let owner = world.owner(&zone, &world.sign(&zone, 3, images(&[7])));
+    let restarted = async {
+        let guest = world.join(&zone, 7, Some(&directory)).await;
+        (guest.notes().await, guest)
+    };
+    let ((notes, _guest), ()) = tokio::join!(
+        restarted,
+        succeeds("the zone is recovered", owner.recover())
+    );
+    assert_eq!(
+        (notes.get(&0), notes.get(&1)),
+        (Some("first".into()), Some("second".into()))
     );
 }

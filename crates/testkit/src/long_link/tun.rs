@@ -31,7 +31,7 @@ pub(super) fn create(namespace: &Namespace, address: Ipv4Addr) -> Result<File, S
          link set {NAME} mtu {MTU} txqueuelen {QUEUE_PACKETS} up\n\
          route add default dev {NAME}\n"
     );
-    namespace.run(&["ip", "-batch", "-"], &commands)?;
+    namespace.ip(&commands)?;
     Ok(device)
 }
 

@@ -35,3 +35,20 @@ fn misconfigured_nodes_exit_with_the_cause() {
         market.nodes.wait_for_line(role, cause);
     }
 }
+
+#[test]
+fn invalid_network_options_exit_with_code_2() {
+    for (option, cause) in [
+        ("--peer=host:1", "ID@HOST:PORT"),
+        ("--relay=host", "a relay URL"),
+        ("--bind=127.0.0.1:0", "MOSAIK_PRESET"),
+    ] {
+        let mut command = std::process::Command::new(crate::nodes::PROGRAM);
+        command
+            .args(["auctioneer", "mistakes", option])
+            .env("MOSAIK_PRESET", "moon");
+        let mut node = testkit::Process::start(testkit::piped(&mut command));
+        assert_eq!(node.wait(testkit::seconds(60)).code(), Some(2));
+        assert!(node.said().concat().contains(cause), "{:?}", node.said());
+    }
+}

@@ -67,3 +67,16 @@ fn a_node_warns_if_its_settings_leave_a_stored_market_unserved() {
     market.start_auctioneers(unused_rpc);
     market.nodes.wait_for_line(leader, warning);
 }
+
+#[test]
+fn isolated_auctioneers_find_each_other_through_one_peer() {
+    let mut market = Market::configured("peers", "main", "simulated");
+    let mut options = ["--preset=isolated", "--bind=127.0.0.1:0"].map(str::to_owned);
+    for name in crate::market::AUCTIONEERS {
+        market.start(name, "auctioneer", "127.0.0.1:0", &options);
+        let line = market.nodes.wait_for_line("0", "join with ");
+        options[1] = line.replace("join with --peer ", "--peer=");
+    }
+    // The group forms only with all three.
+    market.leader();
+}

@@ -1,28 +1,17 @@
 //! [`Nodes`]: named processes of the service, and what they have printed.
 
+pub(crate) use testkit::until_some as until;
 use {
     std::{
         collections::BTreeMap,
         process::{Command, Stdio},
         sync::{Arc, Mutex},
-        thread,
-        time::{Duration, Instant},
+        time::Instant,
     },
-    testkit::{ChildGuard, for_each_line, piped, seconds, without_proxies},
+    testkit::{ChildGuard, for_each_line, piped, without_proxies},
 };
 
-/// Polls `ask` until it returns `Some`. Panics on timeout.
-#[track_caller]
-pub(crate) fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(begun.elapsed() < seconds(60), "waited for {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_near-intents");
 
 struct Node {
     child: ChildGuard,
@@ -33,21 +22,29 @@ struct Node {
 
 /// Kills its processes on drop.
 pub(crate) struct Nodes {
-    nodes: BTreeMap<String, Node>,
+    by_name: BTreeMap<String, Node>,
     begun: Instant,
+    /// The program that a node runs until it is restarted.
+    pub(crate) first_program: String,
 }
 
 impl Nodes {
     pub(crate) fn new() -> Self {
         Self {
-            nodes: BTreeMap::new(),
+            by_name: BTreeMap::new(),
             begun: Instant::now(),
+            first_program: PROGRAM.to_owned(),
         }
     }
 
     pub(crate) fn start(&mut self, name: &str, arguments: &[impl ToString]) {
         let arguments: Vec<_> = arguments.iter().map(ToString::to_string).collect();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_near-intents"));
+        let is_first = !self.by_name.contains_key(name);
+        let mut command = Command::new(if is_first {
+            &self.first_program
+        } else {
+            PROGRAM
+        });
         piped(without_proxies(&mut command)).stdin(Stdio::piped());
         let mut child = ChildGuard::spawn(command.arg("--attended").args(&arguments));
         let lines = Arc::<Mutex<Vec<_>>>::default();
@@ -65,13 +62,13 @@ impl Nodes {
             arguments,
             lines,
         };
-        self.nodes.insert(name.to_owned(), node);
+        self.by_name.insert(name.to_owned(), node);
     }
 
     /// Sends `SIGKILL` to a node, which must still be running.
     pub(crate) fn kill(&mut self, name: &str) {
         eprintln!("{:.1?} {name} is killed", self.begun.elapsed());
-        let child = &mut self.nodes.get_mut(name).unwrap().child;
+        let child = &mut self.by_name.get_mut(name).unwrap().child;
         assert_eq!(child.try_wait().unwrap(), None, "{name} ended by itself");
         child.kill().unwrap();
         child.wait().unwrap();
@@ -79,19 +76,19 @@ impl Nodes {
 
     /// Starts a node that was killed, with the same arguments.
     pub(crate) fn restart(&mut self, name: &str) {
-        self.start(name, &self.nodes[name].arguments.clone());
+        self.start(name, &self.by_name[name].arguments.clone());
     }
 
     /// Waits for a node to end, and asserts that it reports a failure.
     pub(crate) fn wait_for_failure(&mut self, name: &str) {
-        let child = &mut self.nodes.get_mut(name).unwrap().child;
+        let child = &mut self.by_name.get_mut(name).unwrap().child;
         let status = until("the node to end", || child.try_wait().unwrap());
         assert_eq!(status.code(), Some(1));
     }
 
     /// Returns the latest line that contains `text`, and when the node printed it.
     pub(crate) fn said(&self, name: &str, text: &str) -> Option<(Instant, String)> {
-        let lines = self.nodes[name].lines.lock().unwrap();
+        let lines = self.by_name[name].lines.lock().unwrap();
         lines.iter().rfind(|(_, line)| line.contains(text)).cloned()
     }
 

@@ -203,17 +203,7 @@ fn an_operator_runs_a_gated_deployment_and_replaces_it() {
 /// Returns two machines at 10.7.0.1 and 10.7.0.2, joined by a cable.
 fn two_machines() -> Result<[Namespace; 2], String> {
     let first = Namespace::hub()?;
-    let second = first.inner()?;
-    let cable = format!(
-        "link add wire type veth peer name wire netns {}\n",
-        second.id()
-    );
-    first.run(&["ip", "-batch", "-"], &cable)?;
-    for (number, machine) in (1..).zip([&first, &second]) {
-        let setup =
-            format!("addr add 10.7.0.{number}/24 dev wire\nlink set wire up\nlink set lo up\n");
-        machine.run(&["ip", "-batch", "-"], &setup)?;
-    }
+    let second = first.neighbour("eth0", "10.7.0")?;
     Ok([first, second])
 }
 

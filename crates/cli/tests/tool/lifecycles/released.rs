@@ -10,7 +10,10 @@ use {
         runner::run_all,
         world::{DESK, Layout, NETWORK, STORE, TOOL, World, is_ready, until},
     },
-    std::{collections::BTreeSet, process::Command},
+    std::{
+        collections::BTreeSet,
+        process::{Command, Stdio},
+    },
     testkit::{Process, seconds},
 };
 
@@ -52,11 +55,47 @@ fn opens_whole(world: &World, directories: &[&str]) {
     }
 }
 
-/// Upgrades from the binary in `MOSAIK_OLD_TOOL`. If that variable is unset, the current
-/// binary plays both roles, so this only tests a rolling restart.
+/// Returns the binary in `MOSAIK_OLD_TOOL`, which may be of any release, or else the last release's.
+fn old_tool() -> String {
+    std::env::var("MOSAIK_OLD_TOOL").unwrap_or_else(|_| testkit::released(TOOL))
+}
+
+#[test]
+fn publishers_and_handlers_are_upgraded_beside_clients_of_both_versions() {
+    const LINES: usize = 2_000;
+    let world = World::new(Layout::OneMachine).expect("no namespace is needed");
+    let tools = [&*old_tool(), TOOL];
+    let run = |tool: &str, line: &str| {
+        let mut command = world.command(DESK, tool);
+        command.args(line.split(' ')).stdin(Stdio::piped());
+        world.spawn(format!("{tool} {line}"), &mut command)
+    };
+    let call = |client| run(client, "call -n mixed upper abc");
+    let subscribers = tools.map(|tool| run(tool, "sub -n mixed lines"));
+    let mut sent = Vec::new();
+    for (version, tool) in tools.into_iter().enumerate() {
+        // These calls begin while there is no handler.
+        let calls = tools.map(call);
+        let handler = run(tool, "serve -n mixed upper -- tr a-z A-Z");
+        let mut publisher = run(tool, "pub -n mixed lines --wait 2");
+        for line in (0..LINES).map(|number| format!("{version} {number:01000}")) {
+            assert!(publisher.write(&format!("{line}\n")));
+            sent.push(line);
+        }
+        publisher.close_input();
+        publisher.succeed(seconds(60));
+        for (mut call, subscriber) in calls.into_iter().zip(&subscribers) {
+            call.succeed(seconds(60));
+            assert_eq!(call.lines(), ["ABC"]);
+            assert!(subscriber.wait_lines(sent.len()) == sent, "lines differ");
+        }
+        world.end(handler, "TERM");
+    }
+}
+
 #[test]
 fn three_keepers_are_upgraded_one_at_a_time_under_writes() {
-    let old = &std::env::var("MOSAIK_OLD_TOOL").unwrap_or_else(|_| TOOL.to_owned());
+    let old = &old_tool();
     // Keeper 0 is the initial leader, so these orders upgrade the leader either first or last.
     let variants = [
         (true, [0, 1, 2]),

@@ -49,7 +49,7 @@ impl World {
         if let Some(switch) = &switch {
             let bridges = "link add side0 up type bridge mcast_snooping 0\n\
                            link add side1 up type bridge mcast_snooping 0\n";
-            switch.run(&["ip", "-batch", "-"], bridges)?;
+            switch.ip(bridges)?;
         }
         Ok(Self {
             place: Place::new(),
@@ -86,9 +86,8 @@ impl World {
                  link set eth0 up\n\
                  route add default dev eth0\n"
             );
-            switch.run(&["ip", "-batch", "-"], &cable).expect("a cable");
-            host.run(&["ip", "-batch", "-"], &address)
-                .expect("an address");
+            switch.ip(&cable).expect("a cable");
+            host.ip(&address).expect("an address");
             (host, Place::new())
         })
     }
@@ -98,7 +97,7 @@ impl World {
         let switch = self.switch.as_ref().expect("only a LAN can be partitioned");
         self.machine(switch, machine);
         let order = format!("link set port{machine} master side{side}\n");
-        switch.run(&["ip", "-batch", "-"], &order).expect("a port");
+        switch.ip(&order).expect("a port");
     }
 
     pub(super) fn command(&self, machine: usize, program: impl AsRef<OsStr>) -> Command {
@@ -258,15 +257,7 @@ pub(super) fn promised(limit_secs: f64) -> Duration {
 
 /// Polls `condition`, and returns whether it came true in time.
 pub(super) fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + limit;
-    loop {
-        let is_last = Instant::now() >= deadline;
-        let holds = condition();
-        if holds || is_last {
-            return holds;
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
+    testkit::poll(limit, 200, || condition().then_some(())).is_some()
 }
 
 /// Waits until `condition` holds, and panics after a generous timeout.

@@ -1,0 +1,52 @@
+//! `cargo xtask release mixed`: upgrades running networks from the last release.
+
+use {
+    crate::{cargo, image::call, release::BASELINE, test},
+    std::{fs, io::Result, path::Path, process::Command},
+};
+
+/// The tests that start with the programs of `testkit::released`.
+const TESTS: [&str; 3] = [
+    "_are_upgraded_",
+    "killing_any_role",
+    "statuses_agree_with_an_unreliable_chain",
+];
+
+pub(crate) fn run(root: &Path) -> Result<()> {
+    let target = root.canonicalize()?.join("target");
+    let (source, archive) = (target.join(BASELINE), target.join("released.tar"));
+    fs::create_dir_all(&source)?;
+    call(
+        Command::new("git")
+            .current_dir(root)
+            .args(["archive", BASELINE, "-o"])
+            .arg(&archive),
+    )?;
+    call(
+        Command::new("tar")
+            .current_dir(&source)
+            .arg("xf")
+            .arg(archive),
+    )?;
+    call(
+        cargo::fresh()
+            .current_dir(&source)
+            // Share the compiled dependencies, but keep the programs apart from today's. Selecting a
+            // test gives the dependencies the features that they have in the tests.
+            .env("CARGO_BUILD_BUILD_DIR", &target)
+            .args([
+                "build",
+                "--target-dir=target",
+                "--workspace",
+                "--locked",
+                "--test=kill",
+            ])
+            .args(["--bin=mosaik", "--bin=zipnet", "--bin=near-intents"]),
+    )?;
+    call(
+        test::cargo_test(root)
+            .env("MOSAIK_RELEASED", source.join("target/debug"))
+            .args(["--test=tool", "--test=service", "--test=processes", "--"])
+            .args(TESTS),
+    )
+}
