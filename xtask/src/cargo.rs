@@ -1,6 +1,6 @@
-//! Runs Cargo.
+//! Runs Cargo and other programs.
 
-use std::{path::Path, process::Command};
+use std::{io, path::Path, process::Command};
 
 /// Runs Cargo in `root` and returns its standard output.
 pub(crate) fn run(root: &Path, args: &[&str]) -> Result<String, String> {
@@ -35,4 +35,13 @@ pub(crate) fn without_package(mut command: Command) -> Command {
         }
     }
     command
+}
+
+pub(crate) fn call(command: &mut Command) -> io::Result<()> {
+    let status = command.status()?;
+    if status.success() {
+        return Ok(());
+    }
+    let program = command.get_program().display();
+    Err(io::Error::other(format!("{program} has failed ({status})")))
 }

@@ -1,7 +1,7 @@
 //! `cargo xtask compare`: builds `mosaik-bench` and the runner in `compare/`, and starts the runner.
 
 use {
-    crate::cargo,
+    crate::cargo::{self, call},
     serde_json::Value,
     std::{
         io::{Error, Result},
@@ -25,12 +25,7 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
         let bench = build(root, "bench", "mosaik-bench")?;
         command.arg("--mosaik-bench").arg(bench);
     }
-    let status = command.args(options).status()?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(Error::other(format!("the runner ended with {status}")))
-    }
+    call(command.args(options))
 }
 
 /// Builds a package of the workspace in `directory`, and returns the path of its program.

@@ -6,7 +6,7 @@
 //! the next release from the same mirror.
 
 use {
-    crate::cargo,
+    crate::cargo::{self, call},
     std::{
         collections::BTreeSet,
         fs,
@@ -150,15 +150,6 @@ fn next_release(directory: &Path) -> Result<Option<PathBuf>> {
 fn is_installed(tool: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join(tool).is_file())
-}
-
-pub(crate) fn call(command: &mut Command) -> Result<()> {
-    let status = command.status()?;
-    if status.success() {
-        return Ok(());
-    }
-    let program = command.get_program().display();
-    Err(Error::other(format!("{program} has failed ({status})")))
 }
 
 /// Checks that both images are identical, and returns the number of files.

@@ -5,15 +5,13 @@
 //! `BENCHMARKS.md`). mdBook calls `book-links`. The other commands are long test runs (see
 //! `docs/testing.md`).
 
-mod adversary;
 mod cargo;
 mod compare;
 mod examples;
-mod faults;
 mod files;
 mod fuzz;
 mod image;
-mod lifecycles;
+mod long_runs;
 mod manual;
 mod mixed;
 mod outside;
@@ -23,8 +21,10 @@ mod test;
 mod tidy;
 
 use std::{
+    io::{Error, Result},
     path::{Path, PathBuf},
     process::ExitCode,
+    str::FromStr,
 };
 
 const USAGE: &str = "usage: cargo xtask \
@@ -45,106 +45,58 @@ fn main() -> ExitCode {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let words: Vec<String> = args.collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    match words[..] {
-        ["test", ref filters @ ..] => ended("test", test::run(&root, filters)),
-        ["compare", ref options @ ..] => ended("compare", compare::run(&root, options)),
-        ["tidy"] => run_tidy(&root),
-        ["outside"] => ended(
-            "outside",
-            outside::check(&root).map_err(std::io::Error::other),
-        ),
-        ["book-links"] => ended("book-links", manual::book::preprocess(&root)),
+    if let Err(error) = run(&root, &words) {
+        eprintln!("{}: {error}", words.first().unwrap_or(&"xtask"));
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+fn run(root: &Path, words: &[&str]) -> Result<()> {
+    let [first, second] = [1, 2].map(|at| words.get(at).copied());
+    match *words {
+        ["test", ref filters @ ..] => test::run(root, filters),
+        ["compare", ref options @ ..] => compare::run(root, options),
+        ["tidy"] => run_tidy(root),
+        ["outside"] => outside::check(root).map_err(Error::other),
+        ["book-links"] => manual::book::preprocess(root),
         // mdBook first asks whether the preprocessor supports its renderer.
-        ["book-links", "supports", _] => ExitCode::SUCCESS,
-        ["examples"] => list_examples(&root),
-        ["release"] => ended("release", release::run(&root, None)),
-        ["release", check] => ended("release", release::run(&root, Some(check))),
-        ["soak"] => ended("soak", soak::run(&root, SOAK_RUNS)),
-        ["soak", runs] => match runs.parse() {
-            Ok(runs) => ended("soak", soak::run(&root, runs)),
-            Err(_) => misused(),
-        },
-        ["adversary"] => ended("adversary", adversary::run(&root, ADVERSARY_SEEDS)),
-        ["adversary", seeds] => match seeds.parse() {
-            Ok(seeds) => ended("adversary", adversary::run(&root, seeds)),
-            Err(_) => misused(),
-        },
-        ["faults"] => ended("faults", faults::run(&root, FAULTS_MINUTES)),
-        ["faults", minutes] => match minutes.parse() {
-            Ok(minutes) => ended("faults", faults::run(&root, minutes)),
-            Err(_) => misused(),
-        },
-        ["lifecycles"] => ended(
-            "lifecycles",
-            lifecycles::run(&root, LIFECYCLE_RUNS, LIFECYCLE_HISTORIES),
-        ),
-        ["lifecycles", runs, histories] => match (runs.parse(), histories.parse()) {
-            (Ok(runs), Ok(histories)) => {
-                ended("lifecycles", lifecycles::run(&root, runs, histories))
-            }
-            _ => misused(),
-        },
-        ["upgrade", old] => ended("upgrade", lifecycles::upgrade(&root, Path::new(old))),
-        ["image"] => ended("image", image::run(&root, STARTS)),
-        ["image", starts] => match starts.parse() {
-            Ok(starts) => ended("image", image::run(&root, starts)),
-            Err(_) => misused(),
-        },
-        ["fuzz"] => ended("fuzz", fuzz::run(&root, FUZZ_SECONDS, "")),
-        ["fuzz", seconds, ref filter @ ..] if filter.len() <= 1 => match seconds.parse() {
-            Ok(seconds) => ended(
-                "fuzz",
-                fuzz::run(&root, seconds, filter.first().unwrap_or(&"")),
-            ),
-            Err(_) => misused(),
-        },
-        _ => misused(),
+        ["book-links", "supports", _] => Ok(()),
+        ["examples"] => {
+            println!("{}", examples::list(root).map_err(Error::other)?.join("\n"));
+            Ok(())
+        }
+        ["release"] | ["release", _] => release::run(root, first),
+        ["soak"] | ["soak", _] => soak::run(root, number(first, SOAK_RUNS)?),
+        ["adversary"] | ["adversary", _] => {
+            long_runs::adversary(root, number(first, ADVERSARY_SEEDS)?)
+        }
+        ["faults"] | ["faults", _] => long_runs::faults(root, number(first, FAULTS_MINUTES)?),
+        ["lifecycles"] | ["lifecycles", _, _] => {
+            let runs = number(first, LIFECYCLE_RUNS)?;
+            long_runs::lifecycles(root, runs, number(second, LIFECYCLE_HISTORIES)?)
+        }
+        ["upgrade", old] => long_runs::upgrade(root, old),
+        ["image"] | ["image", _] => image::run(root, number(first, STARTS)?),
+        ["fuzz", ..] if words.len() <= 3 => {
+            fuzz::run(root, number(first, FUZZ_SECONDS)?, second.unwrap_or(""))
+        }
+        _ => Err(Error::other(USAGE)),
     }
 }
 
-fn misused() -> ExitCode {
-    eprintln!("{USAGE}");
-    ExitCode::FAILURE
+fn number<T: FromStr>(word: Option<&str>, default: T) -> Result<T> {
+    let parsed = word.map_or(Ok(default), str::parse);
+    parsed.map_err(|_| Error::other(USAGE))
 }
 
-fn ended(what: &str, outcome: std::io::Result<()>) -> ExitCode {
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{what}: {error}");
-            ExitCode::FAILURE
-        }
+fn run_tidy(root: &Path) -> Result<()> {
+    let violations = tidy::run(root).map_err(Error::other)?;
+    for violation in &violations {
+        eprintln!("{violation}");
     }
-}
-
-fn run_tidy(root: &Path) -> ExitCode {
-    match tidy::run(root) {
-        Ok(violations) if violations.is_empty() => ExitCode::SUCCESS,
-        Ok(violations) => {
-            for violation in &violations {
-                eprintln!("{violation}");
-            }
-            eprintln!("tidy: {} violations", violations.len());
-            ExitCode::FAILURE
-        }
-        Err(error) => {
-            eprintln!("tidy: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn list_examples(root: &Path) -> ExitCode {
-    match examples::list(root) {
-        Ok(examples) => {
-            for example in examples {
-                println!("{example}");
-            }
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("examples: {error}");
-            ExitCode::FAILURE
-        }
+    match violations.len() {
+        0 => Ok(()),
+        count => Err(Error::other(format!("{count} violations"))),
     }
 }

@@ -1,7 +1,11 @@
 //! `cargo xtask release mixed`: upgrades running networks from the last release.
 
 use {
-    crate::{cargo, image::call, release::BASELINE, test},
+    crate::{
+        cargo::{self, call},
+        release::BASELINE,
+        test,
+    },
     std::{fs, io::Result, path::Path, process::Command},
 };
 

@@ -3,8 +3,8 @@
 
 use {
     crate::{
-        cargo,
-        image::{self, call},
+        cargo::{self, call},
+        image,
     },
     std::{
         env, fs,

@@ -1,7 +1,10 @@
 //! `cargo xtask soak`: repeats `cargo xtask test` with every processor busy, until a run fails.
 
 use {
-    crate::{cargo, test::cargo_test},
+    crate::{
+        cargo::{self, call},
+        test::cargo_test,
+    },
     std::{
         io::{Error, Result},
         path::Path,
@@ -18,9 +21,7 @@ pub(crate) fn extend_timeouts(command: &mut Command) -> &mut Command {
 }
 
 pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
-    if !cargo_test(root).arg("--no-run").status()?.success() {
-        return Err(Error::other("failed to build the tests"));
-    }
+    call(cargo_test(root).arg("--no-run"))?;
     let mut suite = cargo::fresh();
     extend_timeouts(suite.args(["xtask", "test"]).current_dir(root));
     let ended = AtomicBool::new(false);

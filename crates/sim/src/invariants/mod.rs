@@ -152,6 +152,20 @@ pub trait Invariant {
     ) -> Result<(), String>;
 }
 
+/// The name and the check of an invariant that remembers no earlier facts.
+struct Stateless(&'static str, Check);
+type Check = fn(&Subject<'_>, &Fact<'_>, &Scene<'_>) -> Result<(), String>;
+
+impl Invariant for Stateless {
+    fn name(&self) -> &'static str {
+        self.0
+    }
+
+    fn see(&mut self, of: &Subject<'_>, fact: &Fact<'_>, scene: &Scene<'_>) -> Result<(), String> {
+        self.1(of, fact, scene)
+    }
+}
+
 /// All invariants of a run.
 pub struct Invariants {
     all: Vec<Box<dyn Invariant>>,
@@ -161,24 +175,24 @@ impl Default for Invariants {
     fn default() -> Self {
         Self {
             all: vec![
-                Box::<one_leader::OneLeader>::default(),
+                Box::new(one_leader::INVARIANT),
                 Box::<log_matching::LogMatching>::default(),
-                Box::<leader_completeness::LeaderCompleteness>::default(),
+                Box::new(leader_completeness::INVARIANT),
                 Box::<applied_prefix::AppliedPrefix>::default(),
                 Box::<commit_majority::CommitMajority>::default(),
-                Box::<committed_stays::CommittedStays>::default(),
-                Box::<durable_first::DurableFirst>::default(),
-                Box::<election_quorum::ElectionQuorum>::default(),
+                Box::new(committed_stays::INVARIANT),
+                Box::new(durable_first::INVARIANT),
+                Box::new(election_quorum::INVARIANT),
                 Box::<formed_once::FormedOnce>::default(),
-                Box::<one_change::OneChange>::default(),
-                Box::<observers::Observers>::default(),
-                Box::<own_place::NoSelfReplacement>::default(),
-                Box::<stale_reads::StaleReads>::default(),
+                Box::new(one_change::INVARIANT),
+                Box::new(observers::INVARIANT),
+                Box::new(own_place::INVARIANT),
+                Box::new(stale_reads::INVARIANT),
                 Box::<once::Once>::default(),
-                Box::<gapless_indices::GaplessIndices>::default(),
+                Box::new(gapless_indices::INVARIANT),
                 Box::<monotone_terms::MonotoneTerms>::default(),
                 Box::<refused::Refused>::default(),
-                Box::<transfer::Transfer>::default(),
+                Box::new(transfer::INVARIANT),
             ],
         }
     }

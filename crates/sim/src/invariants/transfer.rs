@@ -2,38 +2,29 @@
 //! dissertation, section 3.10).
 
 use {
-    super::{Fact, Invariant, Scene, Subject},
+    super::{Fact, Scene, Stateless, Subject},
     mosaik_protocol::consensus::Body,
 };
 
-#[derive(Default)]
-pub(super) struct Transfer;
+pub(super) const INVARIANT: Stateless = Stateless(
+    "leadership is transferred only to an up-to-date member",
+    see,
+);
 
-impl Invariant for Transfer {
-    fn name(&self) -> &'static str {
-        "leadership is transferred only to an up-to-date member"
+fn see(subject: &Subject<'_>, fact: &Fact<'_>, scene: &Scene<'_>) -> Result<(), String> {
+    let Fact::Sends(message) = fact else {
+        return Ok(());
+    };
+    if !matches!(message.body, Body::TimeoutNow) {
+        return Ok(());
     }
-
-    fn see(
-        &mut self,
-        subject: &Subject<'_>,
-        fact: &Fact<'_>,
-        scene: &Scene<'_>,
-    ) -> Result<(), String> {
-        let Fact::Sends(message) = fact else {
-            return Ok(());
-        };
-        if !matches!(message.body, Body::TimeoutNow) {
-            return Ok(());
-        }
-        let ours = subject.written.last().index;
-        let images = scene.undamaged(message.to).chain(scene.stored(&message.to));
-        match images.map(crate::disk::Image::covers).max() {
-            Some(theirs) if theirs < ours => Err(format!(
-                "tells {} to campaign with its log at {theirs} instead of {ours}",
-                message.to
-            )),
-            _ => Ok(()),
-        }
+    let ours = subject.written.last().index;
+    let images = scene.undamaged(message.to).chain(scene.stored(&message.to));
+    match images.map(crate::disk::Image::covers).max() {
+        Some(theirs) if theirs < ours => Err(format!(
+            "tells {} to campaign with its log at {theirs} instead of {ours}",
+            message.to
+        )),
+        _ => Ok(()),
     }
 }

@@ -1,0 +1,55 @@
+//! The long forms of tests that CI runs briefly. `docs/testing.md` describes them.
+
+use {
+    crate::{
+        cargo::{self, call},
+        soak,
+        test::cargo_test,
+    },
+    std::{
+        io::{Error, Result},
+        path::Path,
+    },
+};
+
+pub(crate) fn adversary(root: &Path, seeds: u32) -> Result<()> {
+    call(
+        cargo::fresh()
+            .args(["test", "--locked", "--package", "zipnet-core", "--lib"])
+            .args(["--", "adversary", "--nocapture"])
+            .env("ZIPNET_ADVERSARY_SEEDS", seeds.to_string())
+            .current_dir(root),
+    )
+}
+
+pub(crate) fn faults(root: &Path, minutes: f64) -> Result<()> {
+    let test = "processes::random::random_faults_lose_no_acknowledged_write_and_the_group_recovers";
+    call(
+        soak::extend_timeouts(&mut cargo_test(root))
+            .args(["--test=integration", "--", "--exact", test, "--nocapture"])
+            .env("MOSAIK_FAULTS_MINUTES", minutes.to_string()),
+    )
+}
+
+/// Runs each case `runs` times, on one machine and on several, plus `histories` random scenarios.
+pub(crate) fn lifecycles(root: &Path, runs: u32, histories: u32) -> Result<()> {
+    // Use the release profile, because unoptimised nodes would be CPU-bound.
+    call(
+        cargo_test(root)
+            .args(["--release", "--test=tool", "--", "--nocapture"])
+            .args(["keep_one_history", "--test-threads=3"])
+            .env("MOSAIK_LIFECYCLE_RUNS", runs.to_string())
+            .env("MOSAIK_LIFECYCLE_HISTORIES", histories.to_string()),
+    )
+}
+
+/// Tests upgrading from the `mosaik` binary at `old` to the current build.
+pub(crate) fn upgrade(root: &Path, old: &str) -> Result<()> {
+    // Make the path absolute, because the test runs in another directory.
+    let old = std::fs::canonicalize(old).map_err(|why| Error::other(format!("{old}: {why}")))?;
+    call(
+        cargo_test(root)
+            .args(["--test=tool", "--", "--nocapture", "lifecycles::released"])
+            .env("MOSAIK_OLD_TOOL", old),
+    )
+}
