@@ -10,7 +10,6 @@ use {
         Deserialize, Deserializer, Serialize, Serializer,
         de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor},
     },
-    std::io::Write,
 };
 
 /// The nesting limit, which prevents a stack overflow.
@@ -47,7 +46,7 @@ impl Shown {
             }
             Kind::Bytes => {
                 let mut json = Vec::new();
-                write_octets(&mut json, &self.text);
+                write_json(&mut json, &self.text);
                 json
             }
             Kind::Text | Kind::Json => self.text,
@@ -107,12 +106,13 @@ impl Writer<'_> {
     }
 }
 
-/// Like `write!`, but ignores the result, because writing to memory cannot fail.
-macro_rules! put {
-    ($out:expr, $($format:tt)*) => {{
-        let _ = write!($out, $($format)*);
-        Ok(Kind::Json)
-    }};
+macro_rules! scalars {
+    ($($visit:ident($scalar:ty)),*) => {$(
+        fn $visit<E>(self, value: $scalar) -> Result<Kind, E> {
+            write_json(self.out, &value);
+            Ok(Kind::Json)
+        }
+    )*};
 }
 
 impl<'de> DeserializeSeed<'de> for Writer<'_> {
@@ -130,34 +130,9 @@ impl<'de> Visitor<'de> for Writer<'_> {
         f.write_str("any value")
     }
 
-    fn visit_bool<E>(self, value: bool) -> Result<Kind, E> {
-        put!(self.out, "{value}")
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Kind, E> {
-        put!(self.out, "{value}")
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Kind, E> {
-        put!(self.out, "{value}")
-    }
-
-    fn visit_i128<E>(self, value: i128) -> Result<Kind, E> {
-        put!(self.out, "{value}")
-    }
-
-    fn visit_u128<E>(self, value: u128) -> Result<Kind, E> {
-        put!(self.out, "{value}")
-    }
-
-    fn visit_f32<E>(self, value: f32) -> Result<Kind, E> {
-        write_json(self.out, &value);
-        Ok(Kind::Json)
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Kind, E> {
-        write_json(self.out, &value);
-        Ok(Kind::Json)
+    scalars! {
+        visit_bool(bool), visit_f32(f32), visit_f64(f64),
+        visit_i64(i64), visit_u64(u64), visit_i128(i128), visit_u128(u128)
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Kind, E> {
@@ -173,7 +148,7 @@ impl<'de> Visitor<'de> for Writer<'_> {
 
     fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Kind, E> {
         if self.depth > 0 {
-            write_octets(self.out, bytes);
+            write_json(self.out, bytes);
             return Ok(Kind::Json);
         }
         self.out.extend_from_slice(bytes);
@@ -181,11 +156,12 @@ impl<'de> Visitor<'de> for Writer<'_> {
     }
 
     fn visit_unit<E>(self) -> Result<Kind, E> {
-        put!(self.out, "null")
+        write_json(self.out, &());
+        Ok(Kind::Json)
     }
 
-    fn visit_none<E>(self) -> Result<Kind, E> {
-        put!(self.out, "null")
+    fn visit_none<E: Error>(self) -> Result<Kind, E> {
+        self.visit_unit()
     }
 
     fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Kind, D::Error> {
@@ -235,10 +211,6 @@ impl<'de> Visitor<'de> for Writer<'_> {
             members.next_value_seed(self.inner()?)?;
         }
     }
-}
-
-fn write_octets(out: &mut Vec<u8>, bytes: &[u8]) {
-    write_json(out, bytes);
 }
 
 /// Writes a JSON string with all control characters escaped, so that it is safe for a terminal.

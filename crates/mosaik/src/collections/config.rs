@@ -6,8 +6,9 @@ use {
         network::{Network, Preset, Secret},
         primitives::Digest,
         tickets::TicketValidator,
+        util::impl_debug,
     },
-    core::{fmt, num::NonZero, time::Duration},
+    core::{num::NonZero, time::Duration},
     parking_lot::Mutex,
     std::{
         collections::BTreeSet,
@@ -153,16 +154,15 @@ pub(super) fn warn_if_split_brain_possible(
     }
 }
 
-impl fmt::Debug for CollectionConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CollectionConfig")
-            .field("sync", &self.sync)
-            .field("consensus", &self.consensus)
-            .field("tickets", &self.tickets.len())
-            .field("writer_tickets", &self.writer_tickets.len())
-            .field("has_secret", &self.has_secret())
-            .field("is_without_vote", &self.is_without_vote)
-            .finish_non_exhaustive()
+impl_debug! {
+    CollectionConfig {
+        sync,
+        consensus,
+        tickets: .tickets.len(),
+        writer_tickets: .writer_tickets.len(),
+        has_secret: .has_secret(),
+        is_without_vote,
+        ..
     }
 }
 

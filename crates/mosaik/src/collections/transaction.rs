@@ -10,7 +10,8 @@ use {
         state::{Edit, Entry, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
         value::Encoded,
     },
-    core::{fmt, future::Future, time::Duration},
+    crate::util::impl_debug,
+    core::{future::Future, time::Duration},
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -55,12 +56,11 @@ pub struct Transaction<K: Key, V: Value> {
     changes: Vec<(K, Option<V>, Option<u64>)>,
 }
 
-impl<K: Key, V: Value> fmt::Debug for Transaction<K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction")
-            .field("expected", &self.expected.len())
-            .field("changes", &self.changes.len())
-            .finish_non_exhaustive()
+impl_debug! {
+    [K: Key, V: Value] Transaction<K, V> {
+        expected: .expected.len(),
+        changes: .changes.len(),
+        ..
     }
 }
 

@@ -4,9 +4,9 @@ use {
     super::Version,
     crate::{
         groups::{self, Index, Stall},
-        util::PeerId,
+        util::{PeerId, impl_debug},
     },
-    core::{fmt, future::Future, pin::Pin, time::Duration},
+    core::{future::Future, pin::Pin, time::Duration},
     std::sync::Arc,
 };
 
@@ -32,11 +32,7 @@ pub struct When {
     read_barrier: Arc<dyn Fn() -> ReadBarrier + Send + Sync>,
 }
 
-impl fmt::Debug for When {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("When").field(&self.group).finish()
-    }
-}
+impl_debug! { When(.group) }
 
 impl When {
     pub(super) fn new(

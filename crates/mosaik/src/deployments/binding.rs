@@ -12,7 +12,8 @@ use {
         successor::Successor,
         surface::{Item, ItemKind, Node, Surface},
     },
-    core::{fmt, marker::PhantomData},
+    crate::util::impl_debug,
+    core::marker::PhantomData,
     std::{collections::BTreeMap, sync::Arc},
     tokio::sync::watch,
     tokio_util::task::AbortOnDropHandle,
@@ -250,8 +251,4 @@ impl<D> Clone for Binding<D> {
     }
 }
 
-impl<D> fmt::Debug for Binding<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Binding").field(self.fingerprint()).finish()
-    }
-}
+impl_debug! { [D] Binding<D>(.fingerprint()) }

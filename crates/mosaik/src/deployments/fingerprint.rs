@@ -6,7 +6,7 @@ use {
         configuration::{Configuration, Encoded, Fields, Instance},
         surface::Item,
     },
-    core::fmt,
+    crate::util::impl_debug,
     mosaik_primitives::{Digest, UniqueId},
     serde::{Deserialize, Serialize},
 };
@@ -148,13 +148,4 @@ fn values(fields: &Encoded) -> Vec<(&Vec<u16>, &Vec<u8>)> {
     fields.map(|(path, (_, value))| (path, value)).collect()
 }
 
-impl fmt::Debug for Fingerprint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Fingerprint")
-            .field("service", &self.service())
-            .field("name", &self.name())
-            .field("epoch", &self.epoch)
-            .field("id", &self.id)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Fingerprint { service: .service(), name: .name(), epoch, id, .. } }

@@ -6,9 +6,11 @@ use {
         error::SuccessorError,
         fingerprint::{DeploymentId, Fingerprint, Intent},
     },
-    crate::peer::{PeerEntry, Ticket, TicketClass},
+    crate::{
+        peer::{PeerEntry, Ticket, TicketClass},
+        util::impl_debug,
+    },
     bytes::Bytes,
-    core::fmt,
     iroh::{PublicKey, SecretKey, Signature},
     mosaik_primitives::{Digest, UniqueId, codec::Versioned},
     serde::{Deserialize, Serialize},
@@ -213,14 +215,13 @@ fn ticket_class(instance: UniqueId) -> TicketClass {
     instance.derive("successor")
 }
 
-impl fmt::Debug for Successor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Successor")
-            .field("from", &self.from())
-            .field("to", &self.to())
-            .field("epoch", &self.epoch())
-            .field("final_digest", &self.final_digest())
-            .finish_non_exhaustive()
+impl_debug! {
+    Successor {
+        from: .from(),
+        to: .to(),
+        epoch: .epoch(),
+        final_digest: .final_digest(),
+        ..
     }
 }
 

@@ -12,7 +12,7 @@ use {
         peer::{PeerInfo, SignedPeerEntry},
         tickets::{Denial, Policy, TicketValidator},
         transport::links::Links,
-        util::{PeerId, inspection::report::Subject},
+        util::{PeerId, impl_debug, inspection::report::Subject},
     },
     core::time::Duration,
     parking_lot::Mutex,
@@ -44,13 +44,7 @@ struct Inner {
     asked: Mutex<HashMap<PeerId, Instant>>,
 }
 
-impl core::fmt::Debug for Gate {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Gate")
-            .field("is_open", &self.is_open())
-            .finish()
-    }
-}
+impl_debug! { Gate { is_open: .is_open() } }
 
 impl Gate {
     pub(super) fn new(links: &Links, validators: &[Arc<dyn TicketValidator>]) -> (Self, Waiting) {

@@ -2,7 +2,11 @@
 
 use {
     crate::{
-        discovery::Discovery, network::Network, peer::Ticket, tickets::Expiration, util::Backoff,
+        discovery::Discovery,
+        network::Network,
+        peer::Ticket,
+        tickets::Expiration,
+        util::{Backoff, impl_debug},
     },
     core::{fmt, panic::AssertUnwindSafe, time::Duration},
     futures::FutureExt,
@@ -41,11 +45,7 @@ pub struct Renewal {
     _task: AbortOnDropHandle<()>,
 }
 
-impl fmt::Debug for Renewal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Renewal").finish_non_exhaustive()
-    }
-}
+impl_debug! { Renewal { .. } }
 
 impl Renewal {
     /// Starts renewal and requests the first ticket. `issue` returns a ticket and its expiry. It

@@ -5,9 +5,9 @@ use {
     crate::{
         peer::{PeerEntry, PeerInfo},
         primitives::UniqueId,
+        util::impl_debug,
     },
     core::{
-        fmt,
         future::Future,
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
@@ -147,13 +147,12 @@ impl CallContext {
     }
 }
 
-impl fmt::Debug for CallContext {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CallContext")
-            .field("caller", &self.caller().id().fmt_short().to_string())
-            .field("remaining", &self.remaining())
-            .field("key", &self.key())
-            .field("cancelled", &self.is_cancelled())
-            .finish_non_exhaustive()
+impl_debug! {
+    CallContext {
+        caller: .caller().id().fmt_short().to_string(),
+        remaining: .remaining(),
+        key: .key(),
+        cancelled: .is_cancelled(),
+        ..
     }
 }

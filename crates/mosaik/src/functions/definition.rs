@@ -2,10 +2,12 @@
 
 use {
     super::{caller, context::CallContext, handle::Functions, handler},
-    crate::{primitives::Datum, util::FunctionId},
+    crate::{
+        primitives::Datum,
+        util::{FunctionId, impl_debug},
+    },
     core::{
         any::type_name,
-        fmt,
         future::Future,
         hash::{Hash, Hasher},
         marker::PhantomData,
@@ -98,13 +100,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Default for FunctionDef<Req, Res, E> {
     }
 }
 
-impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for FunctionDef<Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FunctionDef")
-            .field("function_id", &self.function_id)
-            .finish()
-    }
-}
+impl_debug! { [Req: Datum, Res: Datum, E: Datum] FunctionDef<Req, Res, E> { function_id } }
 
 impl<Req: Datum, Res: Datum, E: Datum> PartialEq for FunctionDef<Req, Res, E> {
     fn eq(&self, other: &Self) -> bool {

@@ -16,7 +16,7 @@ use {
         peer::PeerInfo,
         transport::links::{Links, Protocol},
         util::{
-            FunctionId, PeerId,
+            FunctionId, PeerId, impl_debug,
             inspection::{
                 Cause,
                 report::{Report, Subject},
@@ -24,7 +24,7 @@ use {
             label,
         },
     },
-    core::{fmt, time::Duration},
+    core::time::Duration,
     parking_lot::RwLock,
     std::{collections::HashMap, sync::Arc},
     tokio::time::timeout,
@@ -53,11 +53,7 @@ pub(super) struct Inner {
     handlers: RwLock<HashMap<FunctionId, Arc<Serving>>>,
 }
 
-impl fmt::Debug for Functions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Functions").finish_non_exhaustive()
-    }
-}
+impl_debug! { Functions { .. } }
 
 impl Functions {
     pub(crate) fn start(links: &Links, discovery: &Discovery, config: Config) -> Self {

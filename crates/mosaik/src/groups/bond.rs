@@ -5,7 +5,11 @@
 
 use {
     super::machine::StateMachine,
-    crate::{peer::SignedPeerEntry, transport::CloseReason, util::PeerId},
+    crate::{
+        peer::SignedPeerEntry,
+        transport::CloseReason,
+        util::{PeerId, impl_debug},
+    },
     core::{fmt, future::Future, marker::PhantomData, time::Duration},
     iroh::endpoint::ApplicationClose,
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -177,13 +181,11 @@ impl<M: StateMachine> Clone for Bond<M> {
     }
 }
 
-impl<M: StateMachine> fmt::Debug for Bond<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bond")
-            .field("id", &self.id().short())
-            .field("peer", &self.state.peer.get().id())
-            .field("terminated", &self.is_terminated())
-            .finish()
+impl_debug! {
+    [M: StateMachine] Bond<M> {
+        id: .id().short(),
+        peer: .state.peer.get().id(),
+        terminated: .is_terminated(),
     }
 }
 

@@ -12,8 +12,7 @@ use {
         replica::{MachineFactory, carrier::Carrier},
         secrets::GroupSecret,
     },
-    crate::tickets::TicketValidator,
-    core::fmt,
+    crate::{tickets::TicketValidator, util::impl_debug},
     std::sync::Arc,
 };
 
@@ -39,14 +38,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     types: [String; 2],
 }
 
-impl<S, M> fmt::Debug for GroupBuilder<'_, S, M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupBuilder")
-            .field("key", &self.key)
-            .field("consensus", &self.consensus)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { [S, M] GroupBuilder<'_, S, M> { key, consensus, .. } }
 
 impl<'g> GroupBuilder<'g> {
     pub(super) fn new(groups: &'g Groups, key: GroupKey) -> Self {

@@ -11,10 +11,9 @@ use {
     crate::{
         peer::{Membership, SignedPeerEntry},
         tickets::{Expiration, InvalidTicket, TicketValidator},
-        util::GroupId,
-        util::inspection::report::Subject,
+        util::{GroupId, impl_debug, inspection::report::Subject},
     },
-    core::{fmt, time::Duration},
+    core::time::Duration,
     mosaik_primitives::{Digest, UniqueId},
     std::sync::Arc,
 };
@@ -290,16 +289,15 @@ impl GroupConfig {
     }
 }
 
-impl fmt::Debug for GroupConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupConfig")
-            .field("id", &self.id)
-            .field("key", &self.key)
-            .field("consensus", &self.consensus)
-            .field("auth", &self.auth.len())
-            .field("writers", &self.writers.len())
-            .field("durability", &self.durability)
-            .finish_non_exhaustive()
+impl_debug! {
+    GroupConfig {
+        id,
+        key,
+        consensus,
+        auth: .auth.len(),
+        writers: .writers.len(),
+        durability,
+        ..
     }
 }
 

@@ -23,7 +23,7 @@ use {
     },
     crate::{
         primitives::Datum,
-        util::{GroupId, PeerId, inspection::report::GroupReport},
+        util::{GroupId, PeerId, impl_debug, inspection::report::GroupReport},
     },
     bytes::{Bytes, BytesMut},
     core::{fmt, future::Future, panic::AssertUnwindSafe},
@@ -83,13 +83,12 @@ impl<M: StateMachine> fmt::Display for Group<M> {
     }
 }
 
-impl<M: StateMachine> fmt::Debug for Group<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Group")
-            .field("id", self.id())
-            .field("leader", &self.leader())
-            .field("committed", &self.committed())
-            .finish_non_exhaustive()
+impl_debug! {
+    [M: StateMachine] Group<M> {
+        id: .id(),
+        leader: .leader(),
+        committed: .committed(),
+        ..
     }
 }
 

@@ -32,9 +32,9 @@ use {
     crate::{
         discovery::{Discovery, StartOrder, waiting},
         transport::links::Links,
-        util::{GroupId, PeerId, label},
+        util::{GroupId, PeerId, impl_debug, label},
     },
-    core::{any::Any, fmt, time::Duration},
+    core::{any::Any, time::Duration},
     managed::Managed,
     mosaik_primitives::ShortFmtExt,
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
@@ -206,11 +206,7 @@ impl Joined {
     }
 }
 
-impl fmt::Debug for Groups {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Groups").finish_non_exhaustive()
-    }
-}
+impl_debug! { Groups { .. } }
 
 impl Groups {
     pub(crate) fn start(

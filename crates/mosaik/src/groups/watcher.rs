@@ -1,8 +1,11 @@
 //! [`CursorWatcher`]: waits for a group's log to reach a position.
 
 use {
-    super::index::{Index, IndexRange},
-    super::when::Progress,
+    super::{
+        index::{Index, IndexRange},
+        when::Progress,
+    },
+    crate::util::impl_debug,
     core::{fmt, future::Future, marker::PhantomData},
     tokio::sync::watch,
 };
@@ -52,11 +55,7 @@ pub struct CursorWatcher<T> {
     place: PhantomData<fn() -> T>,
 }
 
-impl<T> fmt::Debug for CursorWatcher<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CursorWatcher").finish_non_exhaustive()
-    }
-}
+impl_debug! { [T] CursorWatcher<T> { .. } }
 
 impl<T: Place> CursorWatcher<T> {
     pub(super) const fn new(progress: watch::Receiver<Progress>) -> Self {

@@ -11,9 +11,8 @@ use {
         streams,
         tickets::{Ticket, TicketValidator},
         transport::Preset,
-        util::NetworkId,
+        util::{NetworkId, impl_debug},
     },
-    core::fmt,
     iroh::{RelayMode, SecretKey},
     mosaik_primitives::Limits,
     rustls_pki_types::CertificateDer,
@@ -78,11 +77,7 @@ pub(crate) struct Guard {
     pub(crate) store: Option<NodeStore>,
 }
 
-impl fmt::Debug for Guard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Guard").finish_non_exhaustive()
-    }
-}
+impl_debug! { Guard { .. } }
 
 /// Builds a [`Network`]. Only the network id is required.
 #[derive(Debug, Default)]

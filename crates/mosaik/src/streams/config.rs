@@ -1,8 +1,8 @@
 //! The streams configuration, which sets the consumers' retry backoff.
 
 use {
-    crate::util::backoff,
-    core::{fmt, time::Duration},
+    crate::util::{backoff, impl_debug},
+    core::time::Duration,
     std::sync::Arc,
 };
 
@@ -22,11 +22,7 @@ impl Config {
     }
 }
 
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Config").finish_non_exhaustive()
-    }
-}
+impl_debug! { Config { .. } }
 
 /// Builds a [`Config`].
 #[derive(Clone, Default)]
@@ -35,11 +31,7 @@ pub struct ConfigBuilder {
     backoff: Option<BackoffFactory>,
 }
 
-impl fmt::Debug for ConfigBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConfigBuilder").finish_non_exhaustive()
-    }
-}
+impl_debug! { ConfigBuilder { .. } }
 
 crate::util::builder_error!(ConfigBuilderError);
 

@@ -9,14 +9,14 @@ use {
         discovery::Discovery,
         transport::links::{Links, Protocol},
         util::{
-            PeerId, Quota, StreamId,
+            PeerId, Quota, StreamId, impl_debug,
             inspection::{
                 Cause,
                 report::{Report, Subject},
             },
         },
     },
-    core::{any::TypeId, fmt},
+    core::any::TypeId,
     mosaik_primitives::ShortFmtExt,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
@@ -41,11 +41,7 @@ pub(super) struct Inner {
     pub(super) closing: CancellationToken,
 }
 
-impl fmt::Debug for Streams {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Streams").finish_non_exhaustive()
-    }
-}
+impl_debug! { Streams { .. } }
 
 impl Streams {
     pub(crate) fn start(links: &Links, discovery: &Discovery, config: Config) -> Self {

@@ -47,49 +47,33 @@ pub trait TicketValidator: Send + Sync + 'static {
     }
 }
 
-impl<T: TicketValidator + ?Sized> TicketValidator for Arc<T> {
-    fn class(&self) -> TicketClass {
-        T::class(self)
-    }
+macro_rules! forward {
+    ($($pointer:ident),*) => {$(
+        impl<T: TicketValidator + ?Sized> TicketValidator for $pointer<T> {
+            fn class(&self) -> TicketClass {
+                T::class(self)
+            }
 
-    fn signature(&self) -> UniqueId {
-        T::signature(self)
-    }
+            fn signature(&self) -> UniqueId {
+                T::signature(self)
+            }
 
-    fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        T::validate(self, ticket, peer)
-    }
+            fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+                T::validate(self, ticket, peer)
+            }
 
-    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
-        T::judge(self, ticket, peer)
-    }
+            fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
+                T::judge(self, ticket, peer)
+            }
 
-    fn changes(&self) -> Option<Changes> {
-        T::changes(self)
-    }
+            fn changes(&self) -> Option<Changes> {
+                T::changes(self)
+            }
+        }
+    )*};
 }
 
-impl<T: TicketValidator + ?Sized> TicketValidator for Box<T> {
-    fn class(&self) -> TicketClass {
-        T::class(self)
-    }
-
-    fn signature(&self) -> UniqueId {
-        T::signature(self)
-    }
-
-    fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        T::validate(self, ticket, peer)
-    }
-
-    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
-        T::judge(self, ticket, peer)
-    }
-
-    fn changes(&self) -> Option<Changes> {
-        T::changes(self)
-    }
-}
+forward!(Arc, Box);
 
 /// Maximum tickets of one class per peer, which bounds the cost of validation.
 pub(super) const MAX_TICKETS: usize = 256;

@@ -22,11 +22,7 @@ macro_rules! meter {
             }
         }
 
-        impl core::fmt::Debug for $meter {
-            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-                f.write_str(stringify!($meter))
-            }
-        }
+        $crate::util::impl_debug! { $meter {} }
     };
     // Only describes metrics, for those whose names or labels vary.
     (describe $table:ident: $($kind:ident($name:expr, $help:literal $(, $unit:ident)?),)+) => {

@@ -2,6 +2,7 @@
 
 pub mod backoff;
 mod builder_error;
+mod debug;
 mod example;
 mod file;
 mod ids;
@@ -19,6 +20,7 @@ pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use timeouts::blocking;
 pub(crate) use {
     builder_error::builder_error,
+    debug::impl_debug,
     example::example,
     file::replace_file,
     late::{ByReason, metrics},

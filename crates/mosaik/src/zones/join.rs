@@ -20,9 +20,9 @@ use {
             tdx::{Measurements, NetworkTdxError, NetworkTdxExt, Tdx},
             tsm::{self, Source},
         },
-        util::blocking,
+        util::{blocking, impl_debug},
     },
-    core::{fmt, pin::pin, time::Duration},
+    core::{pin::pin, time::Duration},
     futures::{FutureExt, future::BoxFuture},
     mosaik_storage::{LogStore, Sealed},
     std::{
@@ -312,10 +312,4 @@ impl<'n> IntoFuture for JoinBuilder<'n> {
     }
 }
 
-impl fmt::Debug for JoinBuilder<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinBuilder")
-            .field("zone", &self.zone.name())
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { JoinBuilder<'_> { zone: .zone.name(), .. } }

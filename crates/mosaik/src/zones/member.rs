@@ -8,10 +8,14 @@ use {
         trust::{Trust, measurements_of},
     },
     crate::{
-        discovery::Discovery, functions::Functions, network::Network, streams::Streams,
-        tee::tdx::NetworkTdxError, util::blocking,
+        discovery::Discovery,
+        functions::Functions,
+        network::Network,
+        streams::Streams,
+        tee::tdx::NetworkTdxError,
+        util::{blocking, impl_debug},
     },
-    core::{fmt, ops::Deref, time::Duration},
+    core::{ops::Deref, time::Duration},
     mosaik_primitives::UniqueId,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
@@ -173,10 +177,4 @@ impl Deref for Member {
     }
 }
 
-impl fmt::Debug for Member {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Member")
-            .field("zone", &self.zone().name())
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Member { zone: .zone().name(), .. } }

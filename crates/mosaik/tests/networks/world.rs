@@ -64,24 +64,10 @@ impl World {
         // Like a home router, drop unsolicited packets without tracking them.
         let rules = format!(
             "table ip router {{
-\
-             chain out {{
-type nat hook postrouting priority 100
-oifname eth0 {how}
-}}
-\
-             chain forward {{
-type filter hook forward priority 0
-iifname eth0 ct state new drop
-}}
-\
-             chain input {{
-type filter hook input priority 0
-iifname eth0 ct state new drop
-}}
-\
-             }}
-"
+               chain out {{ type nat hook postrouting priority 100; oifname eth0 {how}; }}
+               chain forward {{ type filter hook forward priority 0; iifname eth0 ct state new drop; }}
+               chain input {{ type filter hook input priority 0; iifname eth0 ct state new drop; }}
+             }}\n"
         );
         edge.run(&["nft", "-f", "-"], &rules)?;
         Ok(Machine {

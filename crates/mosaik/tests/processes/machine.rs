@@ -72,57 +72,25 @@ pub(crate) trait RegisterMachine:
 }
 
 /// A state machine without snapshots, whose members catch up by replaying the whole log.
-#[derive(Default)]
-pub(crate) struct Replayed(Registers);
-
-impl RegisterMachine for Replayed {
-    const PADDING: usize = 0;
-}
-
-impl StateMachine for Replayed {
-    type Command = Command;
-    type Query = Query;
-    type QueryResult = Answer;
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        UniqueId::from("test.registers.replayed")
-    }
-
-    fn apply(&mut self, command: Command, _: &dyn ApplyContext) {
-        self.0.apply(&command);
-    }
-
-    fn query(&self, query: Query) -> Answer {
-        self.0.query(&query)
-    }
-
-    fn start_over(&mut self) -> bool {
-        *self = Self::default();
-        true
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-}
-
+pub(crate) type Replayed = Machine<false>;
 /// A state machine with snapshots, whose log is compacted. Lagging members receive a snapshot.
-#[derive(Default)]
-pub(crate) struct Snapshotted(Registers);
+pub(crate) type Snapshotted = Machine<true>;
 
-impl RegisterMachine for Snapshotted {
-    const PADDING: usize = 1 << 10;
+#[derive(Default)]
+pub(crate) struct Machine<const SAVES: bool>(Registers);
+
+impl<const SAVES: bool> RegisterMachine for Machine<SAVES> {
+    const PADDING: usize = if SAVES { 1 << 10 } else { 0 };
 }
 
-impl StateMachine for Snapshotted {
+impl<const SAVES: bool> StateMachine for Machine<SAVES> {
     type Command = Command;
     type Query = Query;
     type QueryResult = Answer;
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
-        UniqueId::from("test.registers.handed-over")
+        UniqueId::from("test.registers")
     }
 
     fn apply(&mut self, command: Command, _: &dyn ApplyContext) {
@@ -139,13 +107,17 @@ impl StateMachine for Snapshotted {
     }
 
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
-        serde_json::to_writer(out, &self.0)?;
-        Ok(true)
+        if SAVES {
+            serde_json::to_writer(out, &self.0)?;
+        }
+        Ok(SAVES)
     }
 
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
-        self.0 = serde_json::from_reader(from)?;
-        Ok(true)
+        if SAVES {
+            self.0 = serde_json::from_reader(from)?;
+        }
+        Ok(SAVES)
     }
 
     fn state_sync(&self) -> LogReplaySync<Self> {

@@ -12,8 +12,8 @@ use {
         replicated::{Replicated, release::release_in_background},
         state::{Item, Next, Queue, QueueOperation, State, timers::millis},
     },
-    crate::groups::Role,
-    core::{fmt, future::Future, time::Duration},
+    crate::{groups::Role, util::impl_debug},
+    core::{future::Future, time::Duration},
 };
 
 /// The delay after a failure while the queue is not upgraded, and so counts no attempts.
@@ -230,10 +230,4 @@ impl<P: OrderedKey, K: Key, V: Value> Drop for Claim<P, K, V> {
     }
 }
 
-impl<P: OrderedKey, K: Key, V: Value> fmt::Debug for Claim<P, K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Claim")
-            .field("token", &self.grant.token)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { [P: OrderedKey, K: Key, V: Value] Claim<P, K, V> { token: .grant.token, .. } }

@@ -9,9 +9,9 @@ use {
             state::{Item, ItemChange, State, Step},
         },
         groups::{self, Stall},
+        util::impl_debug,
     },
     core::{
-        fmt,
         pin::Pin,
         task::{Context, Poll, ready},
     },
@@ -256,11 +256,7 @@ impl<T> Stream for Changes<T> {
     }
 }
 
-impl<T> fmt::Debug for Changes<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Changes")
-    }
-}
+impl_debug! { [T] Changes<T> {} }
 
 enum RawUpdate<S> {
     Content(S, u64, bool),

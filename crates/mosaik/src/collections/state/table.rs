@@ -5,10 +5,12 @@
 
 use {
     super::{item::Item, pages::Pages},
-    crate::primitives::{Datum, Digest},
+    crate::{
+        primitives::{Datum, Digest},
+        util::impl_debug,
+    },
     core::{
         borrow::Borrow,
-        fmt,
         hash::{Hash, Hasher},
     },
     std::{
@@ -57,11 +59,7 @@ impl KeyHasher {
     }
 }
 
-impl fmt::Debug for KeyHasher {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("KeyHasher")
-    }
-}
+impl_debug! { KeyHasher {} }
 
 fn hash<Q: Hash + ?Sized>(seed: u64, key: &Q) -> u64 {
     let mut hasher = DefaultHasher::new();

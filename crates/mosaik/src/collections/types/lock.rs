@@ -19,9 +19,9 @@ use {
         },
         groups::GroupStatus,
         network::Network,
-        util::{GroupId, PeerId},
+        util::{GroupId, PeerId, impl_debug},
     },
-    core::{fmt, future::Future, pin::Pin, time::Duration},
+    core::{future::Future, pin::Pin, time::Duration},
     mosaik_primitives::Digest,
     tokio::{sync::watch, time::Instant},
     tokio_util::task::AbortOnDropHandle,
@@ -90,14 +90,7 @@ pub struct Lock {
     lease: Duration,
 }
 
-impl fmt::Debug for Lock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lock")
-            .field("group", self.group_id())
-            .field("holder", &self.holder())
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Lock { group: .group_id(), holder: .holder(), .. } }
 
 impl Lock {
     /// Opens a lock.
@@ -417,11 +410,4 @@ impl Guard {
     }
 }
 
-impl fmt::Debug for Guard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Guard")
-            .field("token", &self.token)
-            .field("is_held", &self.is_held())
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Guard { token, is_held: .is_held(), .. } }

@@ -249,11 +249,7 @@ fn timed_duplicate_processes_are_both_notified_and_the_first_stays_discoverable(
         .join("mosaik")
         .join(&network)
         .join(&first.id);
-    let limit = Instant::now() + long_timeout();
-    while !note.exists() {
-        assert!(Instant::now() < limit, "no note");
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    testkit::poll(long_timeout(), 5, || note.exists().then_some(())).expect("a note");
     let mut second = start();
     assert_eq!(second.id, first.id);
     let limit = Instant::now() + seconds(20);

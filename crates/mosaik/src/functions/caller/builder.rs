@@ -20,9 +20,9 @@ use {
         peer::PeerInfo,
         primitives::Datum,
         tickets::{Policy, Require, TicketValidator, also_require},
-        util::{FunctionId, inspection::report::Subject},
+        util::{FunctionId, impl_debug, inspection::report::Subject},
     },
-    core::{fmt, marker::PhantomData, time::Duration},
+    core::{marker::PhantomData, time::Duration},
     std::sync::Arc,
 };
 
@@ -53,18 +53,17 @@ pub struct Config {
 
 type OnlineWhen = Box<dyn Fn(HandlerConditions) -> HandlerConditions + Send + Sync>;
 
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Config")
-            .field("function_id", &self.function_id)
-            .field("handler_auth", &self.handler_auth.len())
-            .field("caller_auth", &self.caller_auth.len())
-            .field("call_timeout", &self.call_timeout)
-            .field("preference", &self.preference)
-            .field("idempotent", &self.idempotent)
-            .field("hedge_at", &self.hedge_at)
-            .field("include_local", &self.include_local)
-            .finish_non_exhaustive()
+impl_debug! {
+    Config {
+        function_id,
+        handler_auth: .handler_auth.len(),
+        caller_auth: .caller_auth.len(),
+        call_timeout,
+        preference,
+        idempotent,
+        hedge_at,
+        include_local,
+        ..
     }
 }
 
@@ -77,11 +76,7 @@ pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
-impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for Builder<'_, Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Builder").field(&self.config).finish()
-    }
-}
+impl_debug! { [Req: Datum, Res: Datum, E: Datum] Builder<'_, Req, Res, E>(.config) }
 
 impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     pub(in crate::functions) fn new(

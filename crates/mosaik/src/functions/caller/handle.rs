@@ -16,9 +16,9 @@ use {
             types,
         },
         primitives::{Datum, UniqueId},
-        util::{FunctionId, PeerId},
+        util::{FunctionId, PeerId, impl_debug},
     },
-    core::{fmt, future::IntoFuture, marker::PhantomData, time::Duration},
+    core::{future::IntoFuture, marker::PhantomData, time::Duration},
     futures::{FutureExt, future::BoxFuture},
     std::{collections::HashMap, sync::Arc},
     tokio::{sync::watch, time::Instant},
@@ -155,13 +155,12 @@ impl<Req: Datum, Res: Datum, E: Datum> Clone for Caller<Req, Res, E> {
     }
 }
 
-impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for Caller<Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Caller")
-            .field("function_id", self.function_id())
-            .field("online", &self.when.is_online())
-            .field("handlers", &self.pool.candidates.borrow().len())
-            .finish_non_exhaustive()
+impl_debug! {
+    [Req: Datum, Res: Datum, E: Datum] Caller<Req, Res, E> {
+        function_id: .function_id(),
+        online: .when.is_online(),
+        handlers: .pool.candidates.borrow().len(),
+        ..
     }
 }
 
@@ -288,12 +287,11 @@ impl<'c, Req: Datum, Res: Datum, E: Datum> IntoFuture for Call<'c, Req, Res, E> 
     }
 }
 
-impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for Call<'_, Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Call")
-            .field("caller", self.caller)
-            .field("timeout", &self.timeout)
-            .field("key", &self.key)
-            .finish_non_exhaustive()
+impl_debug! {
+    [Req: Datum, Res: Datum, E: Datum] Call<'_, Req, Res, E> {
+        caller,
+        timeout,
+        key,
+        ..
     }
 }

@@ -17,9 +17,9 @@ use {
             links::LinkUse,
             tasks::Tasks,
         },
+        util::impl_debug,
     },
     core::{
-        fmt,
         marker::PhantomData,
         pin::Pin,
         task::{Context, Poll},
@@ -167,8 +167,4 @@ impl<Res: Datum, E: Datum> Stream for Answers<Res, E> {
     }
 }
 
-impl<Res: Datum, E: Datum> fmt::Debug for Answers<Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Answers")
-    }
-}
+impl_debug! { [Res: Datum, E: Datum] Answers<Res, E> {} }

@@ -19,9 +19,9 @@ use {
         peer::PeerInfo,
         primitives::Datum,
         tickets::{Policy, Require, TicketValidator, also_require},
-        util::{FunctionId, LogOnce, inspection::report::Subject},
+        util::{FunctionId, LogOnce, impl_debug, inspection::report::Subject},
     },
-    core::{any::type_name, fmt, future::Future, marker::PhantomData},
+    core::{any::type_name, future::Future, marker::PhantomData},
     futures::Stream,
     std::sync::Arc,
 };
@@ -43,15 +43,14 @@ pub struct HandlerConfig {
     pub run_to_completion: bool,
 }
 
-impl fmt::Debug for HandlerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HandlerConfig")
-            .field("function_id", &self.function_id)
-            .field("caller_auth", &self.caller_auth.len())
-            .field("handler_auth", &self.handler_auth.len())
-            .field("max_concurrent", &self.max_concurrent)
-            .field("run_to_completion", &self.run_to_completion)
-            .finish_non_exhaustive()
+impl_debug! {
+    HandlerConfig {
+        function_id,
+        caller_auth: .caller_auth.len(),
+        handler_auth: .handler_auth.len(),
+        max_concurrent,
+        run_to_completion,
+        ..
     }
 }
 
@@ -73,11 +72,7 @@ pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
-impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for Builder<'_, Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Builder").field(&self.config).finish()
-    }
-}
+impl_debug! { [Req: Datum, Res: Datum, E: Datum] Builder<'_, Req, Res, E>(.config) }
 
 impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     pub(in crate::functions) fn new(

@@ -5,8 +5,12 @@ use {
         builder::HandlerConfig,
         serving::{Serving, Stats},
     },
-    crate::{functions::Functions, primitives::Datum, util::FunctionId},
-    core::{fmt, marker::PhantomData, time::Duration},
+    crate::{
+        functions::Functions,
+        primitives::Datum,
+        util::{FunctionId, impl_debug},
+    },
+    core::{marker::PhantomData, time::Duration},
     std::sync::Arc,
 };
 
@@ -76,12 +80,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
     }
 }
 
-impl<Req: Datum, Res: Datum, E: Datum> fmt::Debug for Handler<Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handler")
-            .field("function_id", self.function_id())
-            .field("stats", self.stats())
-            .finish_non_exhaustive()
+impl_debug! {
+    [Req: Datum, Res: Datum, E: Datum] Handler<Req, Res, E> {
+        function_id: .function_id(),
+        stats: .stats(),
+        ..
     }
 }
 

@@ -4,9 +4,9 @@ use {
     crate::{
         functions::caller::Record,
         peer::{PeerEntry, PeerInfo},
-        util::PeerId,
+        util::{PeerId, impl_debug},
     },
-    core::{fmt, time::Duration},
+    core::time::Duration,
     std::{collections::HashMap, sync::Arc},
 };
 
@@ -43,13 +43,12 @@ impl CandidateInfo {
     }
 }
 
-impl fmt::Debug for CandidateInfo {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CandidateInfo")
-            .field("node", &self.entry().id().fmt_short().to_string())
-            .field("rtt", &self.rtt())
-            .field("open_calls", &self.open_calls())
-            .field("load", &self.load())
-            .finish_non_exhaustive()
+impl_debug! {
+    CandidateInfo {
+        node: .entry().id().fmt_short().to_string(),
+        rtt: .rtt(),
+        open_calls: .open_calls(),
+        load: .load(),
+        ..
     }
 }

@@ -21,12 +21,12 @@ use {
         },
         transport::close::Cancelled,
         util::{
-            PeerId,
+            PeerId, impl_debug,
             inspection::{FailedWrites, report::GroupReport},
         },
     },
     bytes::Bytes,
-    core::{fmt, ops::Deref},
+    core::ops::Deref,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{
         self, CommittedEntry, LogIndex, Member, Outcome, ReadOutcome, SnapshotMeta,
@@ -301,11 +301,4 @@ impl Join {
     }
 }
 
-impl fmt::Debug for Join {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Join")
-            .field("slot", &self.slot)
-            .field("group", self.config.group_id())
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Join { slot, group: .config.group_id(), .. } }

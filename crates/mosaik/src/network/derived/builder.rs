@@ -13,9 +13,8 @@ use {
         },
         tickets::TicketValidator,
         transport::Preset,
-        util::{NetworkId, PeerId, inspection::report::Subject},
+        util::{NetworkId, PeerId, impl_debug, inspection::report::Subject},
     },
-    core::fmt,
     futures::FutureExt,
     iroh::{RelayMode, SecretKey},
     mosaik_primitives::{Limits, UniqueId},
@@ -86,11 +85,7 @@ impl Inherited {
     }
 }
 
-impl fmt::Debug for Inherited {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inherited").finish_non_exhaustive()
-    }
-}
+impl_debug! { Inherited { .. } }
 
 impl Network {
     /// Returns a builder for a private network whose members find each other through this one.

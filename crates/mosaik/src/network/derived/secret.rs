@@ -9,10 +9,9 @@ use {
             Changes, Denial, Expiration, Hs256, InvalidTicket, Jwt, JwtTicketBuilder,
             TicketValidator,
         },
-        util::{NetworkId, PeerId},
+        util::{NetworkId, PeerId, impl_debug},
     },
     chrono::DateTime,
-    core::fmt,
     mosaik_primitives::{Digest, UniqueId, text::strip_bom},
 };
 
@@ -44,11 +43,7 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret")
-    }
-}
+impl_debug! { Secret {} }
 
 macro_rules! secret_from {
     ($($type:ty => $digest:expr;)*) => { $(

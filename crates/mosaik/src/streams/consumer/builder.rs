@@ -18,12 +18,11 @@ use {
         },
         tickets::{Policy, Require, TicketValidator, also_require},
         util::{
-            StreamId,
+            StreamId, impl_debug,
             inspection::{Lasting, report::Subject},
             meter,
         },
     },
-    core::fmt,
     parking_lot::Mutex,
     std::{
         sync::{
@@ -54,13 +53,12 @@ pub struct ConsumerConfig {
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
 }
 
-impl fmt::Debug for ConsumerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumerConfig")
-            .field("stream_id", &self.stream_id)
-            .field("criteria", &self.criteria)
-            .field("ticket_validators", &self.ticket_validators.len())
-            .finish_non_exhaustive()
+impl_debug! {
+    ConsumerConfig {
+        stream_id,
+        criteria,
+        ticket_validators: .ticket_validators.len(),
+        ..
     }
 }
 
@@ -74,11 +72,7 @@ pub struct Builder<'s, D: Datum> {
     datum: core::marker::PhantomData<fn() -> D>,
 }
 
-impl<D: Datum> fmt::Debug for Builder<'_, D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Builder").field(&self.config).finish()
-    }
-}
+impl_debug! { [D: Datum] Builder<'_, D>(.config) }
 
 impl<'s, D: Datum> Builder<'s, D> {
     pub(in crate::streams) fn new(streams: &'s Streams, stream_id: Option<StreamId>) -> Self {

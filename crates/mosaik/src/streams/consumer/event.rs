@@ -1,9 +1,8 @@
 //! The events of a consumer, other than items.
 
 use {
-    crate::util::PeerId,
+    crate::util::{PeerId, impl_debug},
     core::{
-        fmt,
         pin::Pin,
         task::{Context, Poll},
     },
@@ -86,11 +85,7 @@ impl Events {
     }
 }
 
-impl fmt::Debug for Events {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Events").finish_non_exhaustive()
-    }
-}
+impl_debug! { Events { .. } }
 
 impl Stream for Events {
     type Item = ConsumerEvent;

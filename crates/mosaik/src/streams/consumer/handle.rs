@@ -9,10 +9,9 @@ use {
     crate::{
         primitives::Datum,
         streams::status::{ChannelInfo, Stats, When},
-        util::StreamId,
+        util::{StreamId, impl_debug},
     },
     core::{
-        fmt,
         pin::Pin,
         task::{Context, Poll},
     },
@@ -155,14 +154,13 @@ impl<D: Datum> Consumer<D> {
     }
 }
 
-impl<D: Datum> fmt::Debug for Consumer<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Consumer")
-            .field("stream_id", self.stream_id())
-            .field("online", &self.is_online())
-            .field("producers", &self.shared.channels.snapshot().len())
-            .field("stats", self.stats())
-            .finish_non_exhaustive()
+impl_debug! {
+    [D: Datum] Consumer<D> {
+        stream_id: .stream_id(),
+        online: .is_online(),
+        producers: .shared.channels.snapshot().len(),
+        stats: .stats(),
+        ..
     }
 }
 

@@ -20,9 +20,9 @@ use {
             types::{Offered, Typing},
         },
         tickets::{Policy, Require, TicketValidator, also_require},
-        util::{NetworkId, StreamId},
+        util::{NetworkId, StreamId, impl_debug},
     },
-    core::{any::TypeId, fmt, time::Duration},
+    core::{any::TypeId, time::Duration},
     mosaik_primitives::Digest,
     std::sync::{Arc, Weak},
     tokio::sync::mpsc::UnboundedSender,
@@ -59,17 +59,16 @@ pub struct ProducerConfig {
     pub resume_window: Duration,
 }
 
-impl fmt::Debug for ProducerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProducerConfig")
-            .field("stream_id", &self.stream_id)
-            .field("buffer_size", &self.buffer_size)
-            .field("disconnect_lagging", &self.disconnect_lagging)
-            .field("max_consumers", &self.max_consumers)
-            .field("ticket_validators", &self.ticket_validators.len())
-            .field("history", &self.history)
-            .field("resume_window", &self.resume_window)
-            .finish_non_exhaustive()
+impl_debug! {
+    ProducerConfig {
+        stream_id,
+        buffer_size,
+        disconnect_lagging,
+        max_consumers,
+        ticket_validators: .ticket_validators.len(),
+        history,
+        resume_window,
+        ..
     }
 }
 
@@ -82,11 +81,7 @@ pub struct Builder<'s, D: Datum> {
     pub(super) typing: Typing,
 }
 
-impl<D: Datum> fmt::Debug for Builder<'_, D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Builder").field(&self.config).finish()
-    }
-}
+impl_debug! { [D: Datum] Builder<'_, D>(.config) }
 
 impl<'s, D: Datum> Builder<'s, D> {
     pub(in crate::streams) fn new(streams: &'s Streams, stream_id: Option<StreamId>) -> Self {

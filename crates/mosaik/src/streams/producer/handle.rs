@@ -16,11 +16,10 @@ use {
             status::{ChannelInfo, When},
             types::Offered,
         },
-        util::StreamId,
+        util::{StreamId, impl_debug},
     },
     bytes::BytesMut,
     core::{
-        fmt,
         pin::Pin,
         sync::atomic::Ordering,
         task::{Context, Poll, Waker},
@@ -289,13 +288,12 @@ impl<D: Datum> Clone for Producer<D> {
     }
 }
 
-impl<D: Datum> fmt::Debug for Producer<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Producer")
-            .field("stream_id", self.stream_id())
-            .field("online", &self.is_online())
-            .field("consumers", &self.core.shared.channels.snapshot().len())
-            .finish_non_exhaustive()
+impl_debug! {
+    [D: Datum] Producer<D> {
+        stream_id: .stream_id(),
+        online: .is_online(),
+        consumers: .core.shared.channels.snapshot().len(),
+        ..
     }
 }
 

@@ -2,7 +2,7 @@
 
 use {
     super::{Product, Report, SigningKey},
-    crate::{tee::http, transport::Preset},
+    crate::{tee::http, transport::Preset, util::impl_debug},
     core::{fmt, time::Duration},
     parking_lot::Mutex,
     reqwest::{StatusCode, Url},
@@ -69,11 +69,7 @@ pub enum KeyServiceError {
     },
 }
 
-impl fmt::Debug for KeyService {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("KeyService").field(&self.server()).finish()
-    }
-}
+impl_debug! { KeyService(.server()) }
 
 impl KeyService {
     /// The environment variable that names the server. The value `off` means none.

@@ -8,10 +8,10 @@ use {
         peer::Ticket,
         tee::own_ticket::{self, Issued, Issuer, QUOTE_TIMEOUT},
         tickets::Expiration,
-        util::BlockingCalls,
+        util::{BlockingCalls, impl_debug},
     },
     chrono::TimeDelta,
-    core::{fmt, time::Duration},
+    core::time::Duration,
     mosaik_attest::{
         KeyOrigin, Platform, Refusal, Statement,
         tdx::Measurement,
@@ -92,13 +92,7 @@ struct Guest {
     calls: BlockingCalls,
 }
 
-impl fmt::Debug for NetworkSnpOps<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkSnpOps")
-            .field("network", self.network)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { NetworkSnpOps<'_> { network, .. } }
 
 impl NetworkSnpOps<'_> {
     /// Sets where reports come from: for example, a non-default directory of the kernel's interface

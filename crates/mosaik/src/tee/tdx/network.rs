@@ -11,10 +11,9 @@ use {
         peer::Ticket,
         tee::own_ticket::{self, Issuer, QUOTE_TIMEOUT},
         tickets::Expiration,
-        util::BlockingCalls,
+        util::{BlockingCalls, impl_debug},
     },
     chrono::{DateTime, TimeDelta, Utc},
-    core::fmt,
     mosaik_attest::{KeyOrigin, MAX_LIFETIME, Platform, tsm::Source},
     std::{io, path::PathBuf, sync::Arc},
 };
@@ -45,13 +44,7 @@ pub struct NetworkTdxOps<'n> {
     issuer: Issuer,
 }
 
-impl fmt::Debug for NetworkTdxOps<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkTdxOps")
-            .field("network", self.network)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { NetworkTdxOps<'_> { network, .. } }
 
 impl NetworkTdxOps<'_> {
     /// Sets where quotes come from: for example, a non-default directory of the kernel's quote

@@ -18,7 +18,7 @@ use {
     },
     crate::{
         transport::{LINK_ALPNS, PLAIN_ALPN, PeerPath, close, tasks::Tasks},
-        util::{NetworkId, PeerId, Quota, inspection::Probes, label},
+        util::{NetworkId, PeerId, Quota, impl_debug, inspection::Probes, label},
     },
     bytes::{BufMut, Bytes, BytesMut},
     core::{
@@ -122,13 +122,7 @@ pub(super) struct Inner {
 #[derive(Clone)]
 pub(crate) struct Links(pub(super) Arc<Inner>);
 
-impl core::fmt::Debug for Links {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Links")
-            .field("local_id", &self.local_id())
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Links { local_id: .local_id(), .. } }
 
 impl Links {
     /// Takes ownership of the endpoint and starts accepting connections.

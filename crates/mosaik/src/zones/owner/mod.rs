@@ -21,9 +21,9 @@ use {
         functions::{CallError, Caller},
         network::Network,
         peer::SignedPeerEntry,
-        util::{PeerId, blocking},
+        util::{PeerId, blocking, impl_debug},
     },
-    core::{fmt, time::Duration},
+    core::time::Duration,
     futures::future::join_all,
     mosaik_primitives::Digest,
     std::{
@@ -326,10 +326,4 @@ async fn pause(deadline: Instant, what: &'static str) -> Result<(), OwnerError> 
         .ok_or(OwnerError::Timeout(what))
 }
 
-impl fmt::Debug for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Owner")
-            .field("zone", &self.trust.zone().name())
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Owner { zone: .trust.zone().name(), .. } }

@@ -1,8 +1,8 @@
 //! [`Keys`]: derives the DHT keys of a network's records.
 
 use {
-    crate::util::NetworkId,
-    core::{fmt, time::Duration},
+    crate::util::{NetworkId, impl_debug},
+    core::time::Duration,
     mosaik_primitives::{Digest, time::UnixMillis},
 };
 
@@ -43,11 +43,7 @@ pub(super) struct Slot {
     pub(super) cipher: Digest,
 }
 
-impl fmt::Debug for Slot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Slot")
-    }
-}
+impl_debug! { Slot {} }
 
 /// The secret from which a network's DHT keys are derived. The keys do not reveal the network's id
 /// or name.

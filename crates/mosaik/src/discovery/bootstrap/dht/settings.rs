@@ -2,8 +2,10 @@
 
 use {
     super::keys::Keys,
-    crate::{transport::Preset, util::NetworkId},
-    core::fmt,
+    crate::{
+        transport::Preset,
+        util::{NetworkId, impl_debug},
+    },
     mosaik_primitives::Digest,
     std::path::PathBuf,
 };
@@ -33,15 +35,7 @@ impl Settings {
     }
 }
 
-impl fmt::Debug for Settings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings")
-            .field("has_secret", &self.secret.is_some())
-            .field("private_nodes", &self.private_nodes)
-            .field("is_silent", &self.is_silent)
-            .finish()
-    }
-}
+impl_debug! { Settings { has_secret: .secret.is_some(), private_nodes, is_silent } }
 
 /// How a node uses the DHT.
 #[derive(Clone, Debug, Default)]

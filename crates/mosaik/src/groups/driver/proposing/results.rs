@@ -5,8 +5,8 @@
 //! kept, and each goes straight to its caller. Results are neither stored nor replicated.
 
 use {
-    crate::groups::index::Index,
-    core::{any::Any, fmt},
+    crate::{groups::index::Index, util::impl_debug},
+    core::any::Any,
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},
 };
@@ -46,8 +46,4 @@ impl ResultSlot {
     }
 }
 
-impl fmt::Debug for ResultSlot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ResultSlot")
-    }
-}
+impl_debug! { ResultSlot {} }

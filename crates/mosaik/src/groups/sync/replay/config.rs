@@ -5,13 +5,16 @@ use {
         LogReplayProvider, LogReplaySession, LogReplaySyncMessage,
         fetch::{LeftoverParts, Timeouts},
     },
-    crate::groups::{
-        cursor::Cursor,
-        index::{Index, Term},
-        machine::StateMachine,
-        sync::{StateSync, SyncContext, SyncSessionContext},
+    crate::{
+        groups::{
+            cursor::Cursor,
+            index::{Index, Term},
+            machine::StateMachine,
+            sync::{StateSync, SyncContext, SyncSessionContext},
+        },
+        util::impl_debug,
     },
-    core::{any::TypeId, fmt, marker::PhantomData, num::NonZero, time::Duration},
+    core::{any::TypeId, marker::PhantomData, num::NonZero, time::Duration},
     mosaik_primitives::UniqueId,
     std::sync::Arc,
 };
@@ -112,14 +115,7 @@ impl<M: StateMachine> Default for LogReplaySync<M> {
     }
 }
 
-impl<M: StateMachine> fmt::Debug for LogReplaySync<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogReplaySync")
-            .field("batch_size", &self.batch_size)
-            .field("fetch_timeout", &self.fetch_timeout)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { [M: StateMachine] LogReplaySync<M> { batch_size, fetch_timeout, .. } }
 
 impl<M: StateMachine> StateSync for LogReplaySync<M> {
     type Machine = M;

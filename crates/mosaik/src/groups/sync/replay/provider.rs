@@ -14,11 +14,10 @@ use {
             machine::{Command, StateMachine},
             sync::{StateSyncProvider, SyncProviderContext},
         },
-        util::PeerId,
+        util::{PeerId, impl_debug},
     },
     core::{
         cell::OnceCell,
-        fmt,
         marker::PhantomData,
         pin::Pin,
         task::{Context, Poll},
@@ -57,11 +56,7 @@ impl<M: StateMachine> LogReplayProvider<M> {
     }
 }
 
-impl<M: StateMachine> fmt::Debug for LogReplayProvider<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogReplayProvider").finish_non_exhaustive()
-    }
-}
+impl_debug! { [M: StateMachine] LogReplayProvider<M> { .. } }
 
 impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
     type Owner = LogReplaySync<M>;

@@ -16,10 +16,9 @@ use {
             machine::StateMachine,
             sync::{StateSyncSession, SyncSessionContext},
         },
-        util::PeerId,
+        util::{PeerId, impl_debug},
     },
     core::{
-        fmt,
         pin::Pin,
         task::{Context, Poll, Waker},
         time::Duration,
@@ -65,14 +64,7 @@ struct Arrived<M: StateMachine> {
     commands: Vec<Committed<M::Command>>,
 }
 
-impl<M: StateMachine> fmt::Debug for LogReplaySession<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogReplaySession")
-            .field("target", &self.target)
-            .field("commit", &self.commit)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { [M: StateMachine] LogReplaySession<M> { target, commit, .. } }
 
 impl<M: StateMachine> LogReplaySession<M> {
     pub(super) fn new(

@@ -18,11 +18,11 @@ use {
             close::NotAllowed,
             links::{Hold, LinkUse, Links, Watcher},
         },
-        util::PeerId,
+        util::{PeerId, impl_debug},
     },
     bytes::Bytes,
     chrono::Utc,
-    core::{fmt, mem},
+    core::mem,
     mosaik_attest::Refusal,
     mosaik_primitives::UniqueId,
     parking_lot::Mutex,
@@ -96,13 +96,7 @@ struct Evidence {
     signer: Option<String>,
 }
 
-impl fmt::Debug for Challenged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Challenged")
-            .field("policy", &self.0.policy)
-            .finish_non_exhaustive()
-    }
-}
+impl_debug! { Challenged { policy: .0.policy, .. } }
 
 impl Challenged {
     pub(in crate::tee::tdx) fn new(policy: Tdx, links: &Links) -> Self {

@@ -5,8 +5,9 @@ use {
         receiver::{Receiver, Want},
         routes::Routes,
     },
+    crate::util::impl_debug,
     bytes::Bytes,
-    core::{fmt, future::poll_fn},
+    core::future::poll_fn,
     iroh::endpoint::{self as quic, ClosedStream, ReadError, ReadExactError, VarInt},
     std::sync::Arc,
 };
@@ -79,8 +80,4 @@ impl RecvStream {
     }
 }
 
-impl fmt::Debug for RecvStream {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RecvStream").finish_non_exhaustive()
-    }
-}
+impl_debug! { RecvStream { .. } }

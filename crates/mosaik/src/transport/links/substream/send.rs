@@ -2,9 +2,9 @@
 
 use {
     super::{chunks, routes::Routes, sender::Sender},
+    crate::util::impl_debug,
     bytes::Bytes,
     core::{
-        fmt,
         future::poll_fn,
         pin::pin,
         task::{Poll, Waker},
@@ -105,11 +105,7 @@ impl SendStream {
     }
 }
 
-impl fmt::Debug for SendStream {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SendStream").finish_non_exhaustive()
-    }
-}
+impl_debug! { SendStream { .. } }
 
 /// A sender, and the task that it runs while it has background work.
 struct Routed(Arc<Mutex<Shared>>);
