@@ -196,6 +196,7 @@ async fn a_keyring_of_another_zone_starts_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_zone_is_recovered_whole() {
     let (mut world, directory) = (World::new().await, unpacked("zone-e3556a92.tgz"));
+    world.network = crate::support::node("kept".into()).await;
     world.secret = fs::read_to_string(directory.file("owner"))
         .unwrap()
         .parse()
