@@ -16,8 +16,9 @@ pub(super) fn options() -> OpenOptions {
 pub(super) fn restrict(file: &File) -> std::io::Result<()> {
     use std::{fs::Permissions, io::ErrorKind, os::unix::fs::PermissionsExt};
     // Access for the group alone was granted on purpose, for example by Kubernetes' `fsGroup`.
-    let others = file.metadata()?.permissions().mode() % 0o10;
-    if others == 0 {
+    // A link may lead to a device, which is not the store's to change.
+    let metadata = file.metadata()?;
+    if !metadata.is_file() || metadata.permissions().mode().is_multiple_of(0o10) {
         return Ok(());
     }
     match file.set_permissions(Permissions::from_mode(0o600)) {

@@ -24,7 +24,10 @@ fn unsynced_data_is_rewritten_on_open() {
     // `/dev/null` accepts writes, but fails to sync.
     let device = directory.file("device");
     std::os::unix::fs::symlink("/dev/null", &device).expect("linked");
+    let mode = || device.metadata().expect("the device exists").permissions();
+    let shared = mode();
     let medium = FileMedium::open(&device, false).expect("opened");
+    assert_eq!(mode(), shared);
     medium.sync().expect_err("the sync fails");
     assert!(mark.exists(), "a marker records the failed sync");
     drop(medium);
