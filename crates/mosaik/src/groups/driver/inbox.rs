@@ -307,7 +307,7 @@ impl Inbox {
 
     /// Swaps the queue with `commands`, which must be empty.
     pub(crate) fn take(&self, commands: &mut Vec<Command>) {
-        debug_assert!(commands.is_empty(), "previous commands were handled");
+        assert!(commands.is_empty(), "previous commands were handled");
         let mut queue = self.queue.lock();
         (queue.requests, queue.bytes) = (0, 0);
         std::mem::swap(&mut queue.commands, commands);
