@@ -124,7 +124,12 @@ where
             .bind_addr(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))?
             .bind_addr_with_opts(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), optional)?;
     }
-    Ok(builder.bind().await?)
+    let bound = builder.bind().await;
+    if let (Err(BindError::Sockets { source, .. }), 0) = (&bound, port) {
+        // The error's text is part of the API, and names neither the address nor the cause.
+        tracing::error!(addresses = ?settings.addresses, "cannot listen: {source}");
+    }
+    Ok(bound?)
 }
 
 fn portmapper(preset: Preset) -> PortmapperConfig {
