@@ -10,11 +10,7 @@ use {
 };
 
 /// The tests that start with the programs of `testkit::released`.
-const TESTS: [&str; 3] = [
-    "_are_upgraded_",
-    "killing_any_role",
-    "statuses_agree_with_an_unreliable_chain",
-];
+const TESTS: [&str; 2] = ["_are_upgraded_", "killing_any_role"];
 
 pub(crate) fn run(root: &Path) -> Result<()> {
     let target = root.canonicalize()?.join("target");
@@ -35,7 +31,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     call(
         cargo::fresh()
             .current_dir(&source)
-            // Share the compiled dependencies, but keep the programs apart from today's. Selecting a
+            // Share the dependencies that are equal, but keep the programs apart from today's. Selecting a
             // test gives the dependencies the features that they have in the tests.
             .env("CARGO_BUILD_BUILD_DIR", &target)
             .args([

@@ -12,7 +12,7 @@ use {
         io::{Read, Write},
         path::Path,
         process::{ChildStdin, ExitStatus, Stdio},
-        sync::{Arc, Condvar, Mutex},
+        sync::{Arc, Condvar, Mutex, MutexGuard},
         thread::JoinHandle,
         time::Instant,
     },
@@ -36,6 +36,10 @@ fn replace(from: &Path, to: &Path) {
         let entry = entry.expect("an entry");
         std::fs::copy(entry.path(), to.join(entry.file_name())).expect("a file is copied");
     }
+}
+
+fn running<P>(process: Option<P>) -> P {
+    process.expect("the member is running")
 }
 
 /// The reports of all members, accumulated.
@@ -201,8 +205,12 @@ impl Cluster {
         self.processes.len()
     }
 
+    fn observed(&self) -> MutexGuard<'_, Observed> {
+        self.observed.0.lock().expect("not poisoned")
+    }
+
     pub(crate) fn state(&self, member: usize) -> State {
-        self.observed.0.lock().expect("not poisoned").members[member].clone()
+        self.observed().members[member].clone()
     }
 
     /// Returns whether a member has a process, even a paused one.
@@ -261,13 +269,13 @@ impl Cluster {
         }
         std::fs::write(&file, bytes).expect("it can be written");
         self.damaged[member] = true;
-        let mut observed = self.observed.0.lock().expect("not poisoned");
+        let mut observed = self.observed();
         observed.members[member].worked = false;
     }
 
     /// Returns how often a member found its store corrupt and moved the files out of the way.
     pub(crate) fn set_aside(&self) -> u32 {
-        self.observed.0.lock().expect("not poisoned").set_aside
+        self.observed().set_aside
     }
 
     /// Starts a member's process, reusing its data directory if it is durable.
@@ -289,7 +297,7 @@ impl Cluster {
             copy_on: None,
         };
         self.incarnations[member] += 1;
-        self.observed.0.lock().expect("not poisoned").members[member] = State {
+        self.observed().members[member] = State {
             damaged: identity.damaged,
             ..State::default()
         };
@@ -345,7 +353,7 @@ impl Cluster {
     }
 
     pub(crate) fn failures(&self) -> usize {
-        let observed = self.observed.0.lock().expect("not poisoned");
+        let observed = self.observed();
         observed.failures.iter().sum()
     }
 
@@ -359,9 +367,7 @@ impl Cluster {
     }
 
     pub(crate) fn kill(&mut self, member: usize) {
-        let mut process = self.processes[member]
-            .take()
-            .expect("the member is running");
+        let mut process = running(self.processes[member].take());
         process.child.kill().expect("it is killed");
         process.ended();
     }
@@ -369,14 +375,10 @@ impl Cluster {
     /// Shuts a member down gracefully and asserts that it exits successfully.
     pub(crate) fn quit(&mut self, member: usize) {
         self.tell(member, Order::Quit);
-        let process = self.processes[member]
-            .as_mut()
-            .expect("the member is running");
+        let process = running(self.processes[member].as_mut());
         let ends = process.child.wait_timeout(seconds(60)).is_some();
         assert!(ends, "member {member} does not end: {}", self.diagnostics());
-        let process = self.processes[member]
-            .take()
-            .expect("the member is running");
+        let process = running(self.processes[member].take());
         let status = process.ended();
         assert!(
             status.success(),
@@ -387,9 +389,7 @@ impl Cluster {
 
     pub(crate) fn pause(&self, member: usize, paused: bool) {
         use rustix::process::{Pid, Signal, kill_process};
-        let process = self.processes[member]
-            .as_ref()
-            .expect("the member is running");
+        let process = running(self.processes[member].as_ref());
         let signal = if paused { Signal::STOP } else { Signal::CONT };
         let pid = Pid::from_child(&process.child);
         kill_process(pid, signal).expect("it is signalled");
@@ -427,21 +427,14 @@ impl Cluster {
             self.tell(member, Order::Stop);
         }
         for member in 0..self.len() {
-            self.wait_stopped(member);
+            self.wait_state(member, "has stopped its clients", |it| it.stopped);
         }
     }
 
     /// Stops one member's clients, even if the member is not online yet.
     pub(crate) fn stop_member(&mut self, member: usize) {
         self.tell(member, Order::Stop);
-        self.wait_stopped(member);
-    }
-
-    fn wait_stopped(&self, member: usize) {
-        let what = format!("the clients of member {member} end");
-        self.wait(&what, |observed| {
-            observed.members[member].stopped.then_some(())
-        });
+        self.wait_state(member, "has stopped its clients", |it| it.stopped);
     }
 
     /// Returns a member's applied commands, using strong reads.
@@ -456,68 +449,46 @@ impl Cluster {
     }
 
     fn tell(&mut self, member: usize, order: Order) {
-        let process = self.processes[member]
-            .as_mut()
-            .expect("the member is running");
+        let process = running(self.processes[member].as_mut());
         let line = serde_json::to_string(&order).expect("it encodes");
         writeln!(process.orders, "{line}").expect("it listens");
     }
 
     /// Waits until `find` returns a value for the reports so far.
     fn wait<T>(&self, what: &str, mut find: impl FnMut(&mut Observed) -> Option<T>) -> T {
-        let deadline = Instant::now() + seconds(60);
-        let mut observed = self.observed.0.lock().expect("not poisoned");
-        loop {
-            if let Some(found) = find(&mut observed) {
-                return found;
-            }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                drop(observed);
-                panic!("not in time: {what}; {}", self.diagnostics());
-            }
-            observed = self
-                .observed
-                .1
-                .wait_timeout(observed, left)
-                .expect("not poisoned")
-                .0;
-        }
+        let mut found = None;
+        let is_missing = |observed: &mut Observed| {
+            found = find(observed);
+            found.is_none()
+        };
+        let changed = &self.observed.1;
+        drop(changed.wait_timeout_while(self.observed(), seconds(60), is_missing));
+        found.unwrap_or_else(|| panic!("not in time: {what}; {}", self.diagnostics()))
+    }
+
+    fn wait_state(&self, member: usize, what: &str, holds: impl Fn(&State) -> bool) {
+        let what = format!("member {member} {what}");
+        self.wait(&what, |it| holds(&it.members[member]).then_some(()));
     }
 
     pub(crate) fn wait_voter(&self, member: usize) {
-        let what = format!("member {member} is online and votes");
-        self.wait(&what, |observed| {
-            let state = &observed.members[member];
-            (state.online && state.votes).then_some(())
-        });
+        self.wait_state(member, "is an online voter", |it| it.online && it.votes);
     }
 
     pub(crate) fn wait_online(&self, member: usize, online: bool) {
-        let what = format!("member {member} is online: {online}");
-        self.wait(&what, |observed| {
-            (observed.members[member].online == online).then_some(())
-        });
+        let what = format!("is online: {online}");
+        self.wait_state(member, &what, |it| it.online == online);
     }
 
     pub(crate) fn wait_compacted(&self, member: usize) {
-        let what = format!("the log of member {member} is compacted");
-        self.wait(&what, |observed| {
-            observed.members[member].compacted.then_some(())
-        });
+        self.wait_state(member, "has compacted its log", |it| it.compacted);
     }
 
     /// Waits 4 s, then asserts that `member` is offline and that no operation succeeded meanwhile.
     pub(crate) fn stays_offline(&self, member: usize) {
-        let answers = self
-            .observed
-            .0
-            .lock()
-            .expect("not poisoned")
-            .answers
-            .clone();
+        let answers = self.observed().answers.clone();
         std::thread::sleep(Duration::from_secs(4));
-        let observed = self.observed.0.lock().expect("not poisoned");
+        let observed = self.observed();
         assert!(
             !observed.members[member].online,
             "online without a majority"
@@ -527,7 +498,7 @@ impl Cluster {
 
     /// Waits until an operation of a member's clients fails.
     pub(crate) fn wait_failure(&self, member: usize) {
-        let before = self.observed.0.lock().expect("not poisoned").failures[member];
+        let before = self.observed().failures[member];
         self.wait(&format!("a client of member {member} fails"), |observed| {
             (observed.failures[member] > before).then_some(())
         });
@@ -542,7 +513,7 @@ impl Cluster {
     /// Waits until this many more operations succeed on the given members.
     pub(crate) fn wait_progress_of(&self, members: &[usize], operations: usize) {
         let sum = |answers: &[usize]| members.iter().map(|at| answers[*at]).sum::<usize>();
-        let before = sum(&self.observed.0.lock().expect("not poisoned").answers);
+        let before = sum(&self.observed().answers);
         self.wait(&format!("members {members:?} go on"), |observed| {
             (sum(&observed.answers) >= before + operations).then_some(())
         });
@@ -570,7 +541,7 @@ impl Cluster {
         for member in 0..self.len() {
             self.quit(member);
         }
-        let observed = std::mem::take(&mut *self.observed.0.lock().expect("not poisoned"));
+        let observed = std::mem::take(&mut *self.observed());
         let history = History::of(observed.notes);
         let counts = [history.asked(), history.told(), held[0].len()];
         let [asked, told, commands] = counts;
@@ -586,7 +557,7 @@ impl Cluster {
 
     /// Formats each member's state and latest output for a failure message.
     fn diagnostics(&self) -> String {
-        let observed = self.observed.0.lock().expect("not poisoned");
+        let observed = self.observed();
         let members = observed.members.iter().enumerate();
         let words = members.map(|(member, state)| {
             let State {

@@ -1,7 +1,7 @@
 //! Data directories that the host has changed, and recovery from them.
 
 use {
-    super::{Guest, Notes, World, images},
+    super::{Guest, Notes, Vendor, World, images},
     crate::support::{data_dirs, on_disk, succeeds, unpacked, until, within},
     mosaik::zones::{JoinError, OwnerError},
     mosaik_storage::{DiskStore, LogStore, WriteBatch},
@@ -192,15 +192,13 @@ async fn a_keyring_of_another_zone_starts_nothing() {
 }
 
 /// `e3556a92` wrote the fixture with the steps of this file's first test: one note under each of two
-/// secrets. The file `owner` was added.
+/// secrets. The files `owner` and `vendor` were added, because the zone's id depends on both.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_zone_is_recovered_whole() {
-    let (mut world, directory) = (World::new().await, unpacked("zone-e3556a92.tgz"));
-    world.network = crate::support::node("kept".into()).await;
-    world.secret = fs::read_to_string(directory.file("owner"))
-        .unwrap()
-        .parse()
-        .unwrap();
+    let directory = unpacked("zone-e3556a92.tgz");
+    let read = |name| fs::read_to_string(directory.file(name)).unwrap();
+    let mut world = World::of(Vendor::restore(&read("vendor")).unwrap(), "kept".into()).await;
+    world.secret = read("owner").parse().unwrap();
     let zone = world.zone("vault");
     let owner = world.owner(&zone, &world.sign(&zone, 3, images(&[7])));
     let restarted = async {

@@ -84,13 +84,17 @@ async fn wait_for_voters(notes: &Notes, count: usize) {
 
 impl World {
     async fn new() -> Self {
-        let (vendor, now) = (Vendor::new(), Utc::now());
+        Self::of(Vendor::new(), network_id()).await
+    }
+
+    async fn of(vendor: Vendor, id: mosaik::NetworkId) -> Self {
+        let now = Utc::now();
         let collateral = CollateralStore::new(vendor.anchor());
         collateral
             .add(vendor.publish(&Publication::at(now)), now)
             .expect("added");
         Self {
-            network: node(network_id()).await,
+            network: node(id).await,
             vendor,
             collateral,
             secret: OwnerSecret::generate(),

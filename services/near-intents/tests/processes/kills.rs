@@ -6,7 +6,7 @@ use {
         chain::{ACCESS_KEYS, Chain, SALT, sign},
         client::{Client, Status},
         market::Market,
-        nodes::{PROGRAM, until},
+        nodes::until,
         proxy::{Proxy, Step},
     },
     near_intents_core::{Hash, Intent, Payload},
@@ -47,7 +47,6 @@ fn statuses_agree_with_an_unreliable_chain_while_relayers_and_leaders_are_killed
     let chain = Chain::start(&accounts);
     let proxy = Proxy::start(&chain.address);
     let mut market = Market::configured("kills", "main", "simulated");
-    market.nodes.first_program = testkit::released(PROGRAM);
     // The path tells the proxy which relayer calls.
     let rpc = |name| format!("{}/{name}", proxy.address);
     market.start_auctioneers(&proxy.address);
@@ -95,10 +94,7 @@ fn statuses_agree_with_an_unreliable_chain_while_relayers_and_leaders_are_killed
     book.assert_balances_are_right_and_free(&accounts);
     market.nodes.kill("east");
     market.nodes.kill("west");
-    until("the auctioneers to agree", || {
-        let [first, second, third] = market.states();
-        (first.is_some() && first == second && first == third).then_some(())
-    });
+    market.wait_for_agreement();
 }
 
 /// Returns a transfer, or both halves of a trade that nothing else matches.

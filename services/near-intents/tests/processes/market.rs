@@ -121,6 +121,13 @@ impl Market {
         .1
     }
 
+    pub(crate) fn wait_for_agreement(&self) {
+        testkit::until("the auctioneers to agree", || {
+            let [first, second, third] = self.states();
+            first.is_some() && first == second && first == third
+        });
+    }
+
     /// Returns the latest state that each auctioneer has printed.
     pub(crate) fn states(&self) -> [Option<String>; 3] {
         AUCTIONEERS.map(|name| Some(self.nodes.said(name, "commands: state")?.1))

@@ -9,9 +9,10 @@
 use {
     crate::{
         account::{self, Account, FUNDS, NEAR, USDC, diff, transfer},
+        chain::{Chain, sign},
         client::Client,
         market::Market,
-        nodes::until,
+        nodes::{PROGRAM, until},
     },
     near_intents_core::{
         Auction, Fee, Salt,
@@ -150,4 +151,27 @@ fn released_commands_lead_to_the_released_snapshot() {
         auction.save(&mut saved).unwrap();
         assert!(saved == snapshot, "{auction:?}");
     }
+}
+
+#[test]
+fn all_roles_are_upgraded_with_intents_pending_and_in_flight() {
+    let accounts @ [alice, bob] = &["alice", "bob"].map(Account::named);
+    let chain = Chain::start(accounts);
+    let mut market = Market::configured("upgrade", "main", "simulated");
+    market.nodes.first_program = testkit::released(PROGRAM);
+    let mut client = market.open(&chain, &chain.address, 0);
+    for name in ["0", "gateway", "1", "relayer", "2"] {
+        let [first, second] = account::halves(1000);
+        let before = [first, transfer(bob, USDC, 1)].map(|it| client.publish(&sign(alice, it)));
+        market.nodes.kill(name);
+        market.nodes.restart(name);
+        client.address = market.nodes.address("gateway");
+        client.assert_settles(&sign(bob, second));
+        for intent in before.map(Result::unwrap) {
+            assert_eq!(client.settled(intent), chain.executed()[&intent]);
+        }
+    }
+    assert_eq!(chain.balances(alice), [FUNDS[0] - 5005, FUNDS[1] + 4995]);
+    market.nodes.kill("relayer");
+    market.wait_for_agreement();
 }
