@@ -140,7 +140,7 @@ pub enum Event {
         index: Index,
     },
     /// Every member skipped a command, because the state machine panicked while applying it or
-    /// because an older mosaik version encoded it in a form that no member can decode.
+    /// because the release `07a21ce` encoded it in a form that no member can decode.
     Quarantined {
         /// The index of the skipped command, or of the last one if several were skipped together.
         index: Index,

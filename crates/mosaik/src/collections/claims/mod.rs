@@ -91,7 +91,7 @@ impl<P: OrderedKey> Grant<P> {
                 claim,
                 is_done: matches!(ending, Ending::Done),
             },
-            // Older versions know no delays, but an abandoned lease has the same effect.
+            // Nodes of `bc0eff1` know no delays, but an abandoned lease has the same effect.
             Ending::Failed(Next::AfterBackoff) if !is_upgraded => QueueOperation::Renew {
                 claim,
                 lease: FIXED_BACKOFF_MS,
@@ -200,7 +200,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
 
     /// Like [`Claim::fail`], but makes the job a [dead letter](super::PriorityQueue::dead_letters)
     /// however many attempts it has left. Fails with [`Error::OutdatedMember`] while a member runs
-    /// an older version of mosaik.
+    /// the release `bc0eff1`.
     pub async fn dead_letter(self) -> Result<Version, Error<Self>> {
         match self.grant.shared.check_upgrade().await {
             Ok(()) => self.settle(Ending::Failed(Next::Never)).await,

@@ -71,7 +71,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 
     /// Like [`PriorityQueue::claim`], but `policy` decides what happens if the attempt fails.
     ///
-    /// While a member runs an older version of mosaik, the policy is ignored and attempts are not
+    /// While a member runs the release `bc0eff1`, the policy is ignored and attempts are not
     /// counted. A job that is reported as failed is then delayed by a second.
     ///
     /// # Cancel safety
@@ -189,7 +189,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         Ok(None)
     }
 
-    /// Claims a job with the operation of older versions, which always takes the first free one.
+    /// Claims a job with the operation of `bc0eff1`, which always takes the first free one.
     async fn claim_first(&self, lease: Duration) -> Outcome<P, K, V> {
         // Jobs that cannot be decoded stay claimed until the search is past them.
         let mut unreadable = Passed(Vec::new());

@@ -1,4 +1,4 @@
-//! Introduces commands that older versions of mosaik cannot apply (ADRs 16 and 27).
+//! Introduces commands that `bc0eff1` or `e3556a92` cannot apply (ADRs 16 and 27).
 
 use {
     super::Replicated,

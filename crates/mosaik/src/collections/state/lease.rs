@@ -34,7 +34,7 @@ pub(crate) enum LeaseOperation<'a> {
     /// Releases the lock, if it is held under the given attempt id. Also ends the attempt's wait.
     Release(#[serde(borrow)] Raw<'a>),
     /// Lists `attempt` among the [`Waiters`]. This always counts as having no effect, as it does on
-    /// older versions of mosaik, which cannot decode it.
+    /// nodes of `bc0eff1`, which cannot decode it.
     Wait {
         #[serde(borrow)]
         attempt: Raw<'a>,

@@ -110,7 +110,7 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
         true
     }
 
-    /// Returns whether an operation was applied that older versions of mosaik cannot decode. They
+    /// Returns whether an operation was applied that nodes of `bc0eff1` cannot decode. They
     /// then receive neither commands nor snapshots of this collection.
     fn is_upgraded(&self) -> bool {
         false

@@ -3,7 +3,7 @@
 //! Unlike other collection states, this one runs user code: it decodes and compares priorities. A
 //! member that cannot decode a priority stores the entry, but leaves it out of its order.
 //!
-//! A queue behaves as in older versions of mosaik until the first operation that those cannot
+//! A queue behaves as on nodes of `bc0eff1` until the first operation that those cannot
 //! decode [upgrades](QueueOperation::upgrades) it. Their logs therefore replay unchanged (ADR 16).
 
 mod claims;

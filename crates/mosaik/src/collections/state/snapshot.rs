@@ -17,7 +17,7 @@ use {
 };
 
 const FORMAT: u8 = 1;
-/// The format of an [upgraded](State::is_upgraded) state, which older versions of mosaik must
+/// The format of an [upgraded](State::is_upgraded) state, which nodes of `bc0eff1` must
 /// refuse. It is `FORMAT`, followed by the state's records and an empty part.
 const UPGRADED_FORMAT: u8 = 2;
 /// The format of a state with salted tokens: the salt, followed by one of the other formats.

@@ -19,7 +19,7 @@ use {
 /// effect and upgraded queues. Revision 2 added salted fencing tokens and background digests.
 pub(crate) const REVISION: u8 = 2;
 /// Sent as the resource id in a stream's header to ask which protocol revision the peer supports.
-/// Older mosaik versions ignore the request and send an empty reply.
+/// Nodes of `bc0eff1` ignore the request and send an empty reply.
 const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

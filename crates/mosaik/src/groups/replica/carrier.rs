@@ -20,7 +20,7 @@ pub(crate) struct Handover {
     /// The maximum number of bytes by which rewriting may increase the total size of
     /// `commands`.
     pub(crate) spare: usize,
-    /// Whether a connected peer runs an older mosaik version, which merges commands unchanged.
+    /// Whether a connected peer runs `bc0eff1`, which merges commands unchanged.
     pub(crate) has_legacy_peer: bool,
 }
 

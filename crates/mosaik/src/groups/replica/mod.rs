@@ -373,7 +373,7 @@ impl<M: StateMachine> Replica<M> {
 
 /// Decodes a command.
 ///
-/// Older mosaik versions encoded commands without field names, which some command types
+/// `07a21ce` encoded commands without field names, which some command types
 /// need, so no member can decode those commands. `is_read_back` means that the proposer
 /// checked that the command decodes, in which case a failure is specific to this member.
 fn decode<M: StateMachine>(bytes: &Bytes, is_read_back: bool) -> Read<M::Command> {

@@ -33,7 +33,7 @@ impl Core {
             progress.matched >= self.commit
                 && self.now.since(progress.heard) < self.retry_interval()
         });
-        // Proceed only if the other voter has sent its `Profile`. Older mosaik versions send none,
+        // Proceed only if the other voter has sent its `Profile`. Nodes of `bc0eff1` send none,
         // and they could not rejoin the group after this member has continued it alone.
         let report = self
             .lineages

@@ -188,7 +188,7 @@ impl Core {
         }
         let silence = self.now.since(self.following.heard);
         let heavier = self.is_outranked(lineage, hello, inherited);
-        // Check whether the other lineage is the successor of this one. Older mosaik versions send
+        // Check whether the other lineage is the successor of this one. Nodes of `bc0eff1` send
         // no ancestry, and only name their parent lineage in `hello.continues`.
         let goes_on = descends && self.is_cut_off()
             || hello.continues == self.lineage() && self.is_outlived();

@@ -17,8 +17,8 @@ use {
     mosaik_primitives::time::Instant,
 };
 
-/// Set in [`Hello::age_ms`] if the other bits are the age of the sender's lineage. Earlier versions
-/// ignore the field in such a hello, and relay it unchanged.
+/// Set in [`Hello::age_ms`] if the other bits are the age of the sender's lineage. `e3556a92`
+/// ignores the field in such a hello, and relays it unchanged.
 const LINEAGE_AGE: u64 = 1 << 48;
 
 /// Lineages that are founded further apart than this did not start together: the older one existed
@@ -85,7 +85,7 @@ impl Core {
     }
 
     /// Ranks an established lineage above one that was just founded beside it, and otherwise several
-    /// voters above a lone one. Earlier versions know neither rule, so they get neither.
+    /// voters above a lone one. `e3556a92` knows neither rule, so it gets neither.
     fn compare_standing(&self, one: &Hello, other: &Hello) -> Ordering {
         let (Some(one_age), Some(other_age)) = (age_in(one), age_in(other)) else {
             return Ordering::Equal;

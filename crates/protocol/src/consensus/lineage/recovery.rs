@@ -61,7 +61,7 @@ impl Core {
             ..self.tip()
         };
         // If commands may have been lost, advance the term to the next epoch, which raises the
-        // fencing tokens of locks. Older mosaik versions would compute different tokens, so do
+        // fencing tokens of locks. `bc0eff1` would compute different tokens, so do
         // this only if every peer is recent enough to send a profile in its hello.
         let knows_epochs = self
             .lineages

@@ -247,7 +247,7 @@ impl Core {
         let fits = counted == resubmit.commands.len() as u64
             && counted <= limits::ENTRY_COMMANDS as u64
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
-        // Read-only members running older versions also resubmit commands. They may not write, so
+        // Read-only members running `bc0eff1` also resubmit commands. They may not write, so
         // acknowledge their batches without appending them.
         let report = self.lineages.survey.reports.get(&from.peer);
         let reads_only =

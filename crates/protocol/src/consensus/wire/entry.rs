@@ -68,7 +68,7 @@ pub struct Commands {
     /// The number of commands.
     pub count: u32,
     /// Whether the proposer verified that each command can be decoded. Not set in entries from
-    /// earlier mosaik versions, which did not check this.
+    /// `07a21ce`, which did not check this.
     pub is_read_back: bool,
     framed: Bytes,
 }

@@ -98,7 +98,7 @@ pub(crate) enum QueueOperation<'a> {
 }
 
 impl QueueOperation<'_> {
-    /// Returns whether this operation upgrades the queue, as all do that older versions of mosaik
+    /// Returns whether this operation upgrades the queue, as all do that nodes of `bc0eff1`
     /// cannot decode.
     pub(crate) const fn upgrades(&self) -> bool {
         matches!(

@@ -1,4 +1,4 @@
-//! Model tests of upgraded queues, and their behaviour in merges and beside older versions.
+//! Model tests of upgraded queues, and their behaviour in merges and beside nodes of `bc0eff1`.
 
 use {
     super::{End, Next, Policy, Pushed, Queue, QueueOperation, Queued, eviction::Forgotten},

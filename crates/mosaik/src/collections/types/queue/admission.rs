@@ -24,7 +24,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// letter. [`Version::applied`] is `false` in that case, and if the queue is full.
     ///
     /// The write is submitted only when the future is polled. It fails with
-    /// [`Error::OutdatedMember`] while a member runs an older version of mosaik.
+    /// [`Error::OutdatedMember`] while a member runs the release `bc0eff1`.
     pub async fn insert_if_absent(
         &self,
         priority: P,
@@ -43,7 +43,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Claimed entries are never evicted. Among entries of equal priority, the newest is.
     ///
     /// The write is submitted only when the future is polled. It fails with
-    /// [`Error::OutdatedMember`] while a member runs an older version of mosaik, and with
+    /// [`Error::OutdatedMember`] while a member runs the release `bc0eff1`, and with
     /// [`Error::Unknown`] if this node fell too far behind to tell what was evicted.
     pub async fn insert_evicting_min(
         &self,

@@ -1,4 +1,4 @@
-//! Decides whether a queue may use the operations that older versions of mosaik cannot apply.
+//! Decides whether a queue may use the operations that nodes of `bc0eff1` cannot apply.
 
 use crate::collections::{
     Error, OrderedKey,

@@ -39,7 +39,7 @@ struct Batch {
     has_legacy_peer: bool,
 }
 
-/// Tracks the commands being rewritten for a merge, and the peers that run older mosaik versions.
+/// Tracks the commands being rewritten for a merge, and the peers that run `e3556a92` or earlier.
 #[derive(Default)]
 pub(crate) struct Carrying {
     current: Option<(Batch, Rewritten)>,
@@ -68,7 +68,7 @@ impl Member {
             Body::Append { entries, .. } | Body::Copy { entries, .. } => {
                 self.may_replicate(message.to.peer, entries)
             }
-            // An older leader would commit commands that it does not apply itself.
+            // A leader of `bc0eff1` would commit commands that it does not apply itself.
             Body::Forward(batch) => {
                 self.older(&message.to.peer)
                     .is_none_or(|(revision, carrier)| {
