@@ -33,8 +33,8 @@ jobs:
       matrix:
         steps:
           - fmt tidy manual
-          - clippy rustdoc outside
-          - test demo examples sdk
+          - clippy rustdoc
+          - outside test demo examples sdk
           - simulator
     steps:
       - uses: actions/checkout@v4

@@ -58,7 +58,7 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         ["test", ref filters @ ..] => test::run(root, filters),
         ["compare", ref options @ ..] => compare::run(root, options),
         ["tidy"] => run_tidy(root),
-        ["outside"] => outside::check(root).map_err(Error::other),
+        ["outside"] => outside::check(root, false).map_err(Error::other),
         ["book-links"] => manual::book::preprocess(root),
         // mdBook first asks whether the preprocessor supports its renderer.
         ["book-links", "supports", _] => Ok(()),

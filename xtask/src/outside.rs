@@ -5,6 +5,7 @@ use {
     crate::{
         cargo, files,
         manual::{DIRECTORY, code},
+        test,
     },
     std::{
         fmt::Write as _,
@@ -53,14 +54,11 @@ tracing-subscriber = "0.3"
 "#;
 
 /// Packages the crates, and compiles the documentation's code with and without features.
-pub(crate) fn check(root: &Path) -> Result<(), String> {
-    let mut pack = vec![
-        "package",
-        "--no-verify",
-        "--allow-dirty",
-        "--locked",
-        "--quiet",
-    ];
+///
+/// Each set of features needs its own build of most dependencies. Unless `is_full`, the code that
+/// needs features is therefore compiled against the workspace's build, which the tests need anyway.
+pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
+    let mut pack = vec!["package", "--no-verify", "--allow-dirty", "--locked"];
     for package in PACKAGES.iter().chain(&TOOL) {
         pack.extend(["-p", package]);
     }
@@ -75,30 +73,45 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
         unpack(root, &outside, package)?;
     }
     let manifest = manifest(root, &outside)?;
-    let lock = fs::read_to_string(root.join("Cargo.lock")).map_err(|error| error.to_string())?;
-    write(&outside.join("Cargo.lock"), &lock)?;
+    fs::copy(root.join("Cargo.lock"), outside.join("Cargo.lock")).map_err(|it| it.to_string())?;
     write_code(root, &source)?;
     write(&outside.join("Cargo.toml"), &manifest)?;
-    for features in [&[][..], &["--no-default-features"]] {
+    let check = |features: &str| {
         let mut command = cargo::fresh();
-        command
-            .current_dir(&outside)
-            .env("CARGO_TARGET_DIR", root.join("target"))
-            .args(["check", "--bins", "--keep-going"])
-            .args(features);
-        let output = command.output().map_err(|error| error.to_string())?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        eprint!("{said}");
-        if !output.status.success() {
-            let status = output.status;
-            return Err(format!(
-                "a crate outside of the workspace does not build ({status}); \
-                 its files have the names and line numbers of the pages that they come from"
-            ));
+        command.args(["check", "--bins", "--keep-going", features]);
+        command.env("CARGO_TARGET_DIR", root.join("target"));
+        compile(command.current_dir(&outside))
+    };
+    check("--no-default-features")?;
+    if is_full {
+        return check("--all-features");
+    }
+    let mut rustc = Command::new("rustc");
+    rustc.args(["--edition=2024", "--emit=metadata", "fragments/main.rs"]);
+    for artifact in test::artifacts(root, &[]).map_err(|error| error.to_string())? {
+        if let Some(name) = artifact["target"]["name"].as_str()
+            && let Some(file) = artifact["filenames"][0].as_str()
+            && Path::new(file).extension().is_some_and(|it| it == "rlib")
+            && (name == PACKAGES[0] || MANIFEST.replace('-', "_").contains(&format!("\n{name} =")))
+            // Only the builds for procedural macros are unoptimised, apart from our own crates.
+            && (name.starts_with("mosaik") || artifact["profile"]["opt_level"] != "0")
+        {
+            rustc.arg(format!("--extern={name}={file}"));
+            rustc.arg("-L").arg(Path::new(file).with_file_name(""));
         }
-        if said.lines().any(is_our_warning) {
-            return Err("mosaik emits warnings with these features".to_owned());
-        }
+    }
+    compile(rustc.current_dir(source))
+}
+
+fn compile(command: &mut Command) -> Result<(), String> {
+    let output = command.output().map_err(|error| error.to_string())?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    eprint!("{said}");
+    if !output.status.success() {
+        return Err("the manual's code does not build; its files are named after the pages".into());
+    }
+    if said.contains("warning: `mosaik") {
+        return Err("mosaik emits warnings with these features".to_owned());
     }
     Ok(())
 }
@@ -144,11 +157,6 @@ fn write_code(root: &Path, binaries: &Path) -> Result<(), String> {
     write(&fragments.join("main.rs"), &main)
 }
 
-/// Returns whether this line of Cargo's output reports warnings in one of our packages.
-fn is_our_warning(line: &str) -> bool {
-    line.starts_with("warning: `mosaik")
-}
-
 fn failed(path: &Path, error: &std::io::Error) -> String {
     format!("{}: {error}", path.display())
 }
@@ -172,7 +180,10 @@ fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
                 .expect("writing to a String cannot fail");
         }
     }
-    Ok(manifest + &patches)
+    // Cargo reuses the workspace's build of a dependency only if the profiles are equal.
+    let workspace = files::read(&root.join("Cargo.toml"))?;
+    let profiles = workspace.find("[profile.").unwrap_or(workspace.len());
+    Ok(manifest + &patches + &workspace[profiles..])
 }
 
 /// Unpacks a package, and checks that it has the licence text and the README.
@@ -180,16 +191,9 @@ fn unpack(root: &Path, outside: &Path, package: &str) -> Result<PathBuf, String>
     let name = format!("{package}-{}", env!("CARGO_PKG_VERSION"));
     let archive = root.join(format!("target/package/{name}.crate"));
     // tar's `m` flag gives the files fresh timestamps, so that Cargo cannot reuse an older build.
-    let status = Command::new("tar")
-        .arg("xmzf")
-        .arg(&archive)
-        .arg("-C")
-        .arg(outside)
-        .status()
-        .map_err(|error| format!("tar: {error}"))?;
-    if !status.success() {
-        return Err(format!("{} cannot be unpacked", archive.display()));
-    }
+    let mut tar = Command::new("tar");
+    tar.arg("xmzf").arg(&archive).arg("-C").arg(outside);
+    cargo::call(&mut tar).map_err(|error| failed(&archive, &error))?;
     let directory = outside.join(name);
     for file in ["LICENSE", "README.md"] {
         if files::read(&directory.join(file))? != files::read(&root.join(file))? {

@@ -42,9 +42,12 @@ const LIBRARIES: [&str; 11] = [
 
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 6] = [
+const CHECKS: [(&str, Check); 7] = [
     ("semver", semver),
     ("mixed", crate::mixed::run),
+    ("packages", |root| {
+        crate::outside::check(root, true).map_err(Error::other)
+    }),
     ("deny", deny),
     ("targets", targets),
     ("image", |root| image::run(root, 1)),

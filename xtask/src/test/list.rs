@@ -53,11 +53,16 @@ pub(crate) fn cargo_test(root: &Path) -> Command {
     command
 }
 
-pub(super) fn build(root: &Path, options: &[&str]) -> Result<Vec<Test>> {
+/// Builds the tests, and returns Cargo's description of everything that they need.
+pub(crate) fn artifacts(root: &Path, options: &[&str]) -> Result<Vec<Value>> {
     let arguments = ["--no-run", "--message-format=json-render-diagnostics"];
+    let printed = stdout(cargo_test(root).args(arguments).args(options))?;
+    printed.lines().map(|line| Ok(line.parse()?)).collect()
+}
+
+pub(super) fn build(root: &Path, options: &[&str]) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
-    for line in stdout(cargo_test(root).args(arguments).args(options))?.lines() {
-        let artifact: Value = serde_json::from_str(line)?;
+    for artifact in artifacts(root, options)? {
         if artifact["profile"]["test"] == true
             && let Some(binary) = artifact["executable"].as_str()
             && let Some(target) = artifact["target"]["name"].as_str()

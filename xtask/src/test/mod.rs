@@ -6,7 +6,7 @@
 
 mod list;
 
-pub(crate) use list::cargo_test;
+pub(crate) use list::{artifacts, cargo_test};
 
 use {
     list::Test,
