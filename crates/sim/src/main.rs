@@ -4,7 +4,7 @@ use {
     mosaik_sim::{
         campaign::{self, Outcome},
         failure::Failure,
-        guarded, lifecycle, mutants, open,
+        guarded, kept, lifecycle, mutants, open,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -25,6 +25,8 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --lifecycles N    run N lifecycles on all cores
   --guarded S       replay one run of a guarded group and print its trace
   --guarded-runs N  run N guarded groups on all cores
+  --kept S          replay one run of a group under keepers and print its trace
+  --kept-runs N     run N groups under keepers on all cores
   --damage S        replay one run with damaged files and print its trace
   --damage-runs N   run N seeds with damaged files on all cores
   --scenarios       run every scenario script
@@ -33,7 +35,7 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --mutants         plant every known fault and require that each is found
                     (needs the feature `mutants`)
   --ci              determinism, scenarios, 2,000 seeds, 2,000 lifecycles,
-                    150 guarded groups and 500 seeds with damage
+                    150 guarded groups, 120 under keepers and 500 seeds with damage
 
   --first S         first seed of --seeds (default 0)
   --members N       members a run starts with (default 5)
@@ -44,6 +46,7 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
 
 const CI_SEEDS: u64 = 2_000;
 const CI_GUARDED: u64 = 150;
+const CI_KEPT: u64 = 120;
 const CI_DAMAGE: u64 = 500;
 
 /// A kind of randomized run that returns its number of acknowledged writes.
@@ -64,6 +67,11 @@ const GUARDED: Family = Family {
     plural: "guarded groups",
     run: guarded::run,
 };
+const KEPT: Family = Family {
+    flag: "kept",
+    plural: "groups under keepers",
+    run: kept::run,
+};
 const DAMAGE: Family = Family {
     flag: "damage",
     plural: "seeds with damage",
@@ -79,6 +87,8 @@ struct Arguments {
     lifecycles: Option<u64>,
     guarded: Option<u64>,
     guarded_runs: Option<u64>,
+    kept: Option<u64>,
+    kept_runs: Option<u64>,
     damage: Option<u64>,
     damage_runs: Option<u64>,
     first: u64,
@@ -109,6 +119,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--lifecycles" => arguments.lifecycles = Some(number(value()?)?),
             "--guarded" => arguments.guarded = Some(number(value()?)?),
             "--guarded-runs" => arguments.guarded_runs = Some(number(value()?)?),
+            "--kept" => arguments.kept = Some(number(value()?)?),
+            "--kept-runs" => arguments.kept_runs = Some(number(value()?)?),
             "--damage" => arguments.damage = Some(number(value()?)?),
             "--damage-runs" => arguments.damage_runs = Some(number(value()?)?),
             "--first" => arguments.first = number(value()?)?,
@@ -157,6 +169,7 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     for (Family { flag, run, .. }, seed) in [
         (LIFECYCLES, arguments.lifecycle),
         (GUARDED, arguments.guarded),
+        (KEPT, arguments.kept),
         (DAMAGE, arguments.damage),
     ] {
         let Some(seed) = seed else {
@@ -187,6 +200,9 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
         .or(arguments.ci.then_some(CI_GUARDED))
     {
         ran.push(runs(&GUARDED, count, arguments));
+    }
+    if let Some(count) = arguments.kept_runs.or(arguments.ci.then_some(CI_KEPT)) {
+        ran.push(runs(&KEPT, count, arguments));
     }
     if let Some(count) = arguments.damage_runs.or(arguments.ci.then_some(CI_DAMAGE)) {
         ran.push(runs(&DAMAGE, count, arguments));

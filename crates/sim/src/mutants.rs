@@ -6,7 +6,7 @@ use {
     crate::{
         campaign,
         failure::Failure,
-        guarded,
+        guarded, kept,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -74,12 +74,16 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
         noticed.map(|failure| format!("--scenario {name}: {failure}"))
     };
     let survived = || Failure::new("every mutant is detected", format!("{name} survived"));
-    if name.starts_with("guarded-") {
+    if let Some((flag @ ("guarded" | "kept"), _)) = name.split_once('-') {
+        let family = if flag == "kept" {
+            kept::run
+        } else {
+            guarded::run
+        };
         let notices = |seed: u64| {
-            let run =
-                |with| campaign::guarded(|| guarded::run(seed, with, Trace::hashed()).map(drop));
+            let run = |with| campaign::guarded(|| family(seed, with, Trace::hashed()).map(drop));
             let noticed = run(&options).err().filter(|_| run(&sound).is_ok());
-            noticed.map(|failure| format!("--guarded {seed}: {failure}"))
+            noticed.map(|failure| format!("--{flag} {seed}: {failure}"))
         };
         return (0..SEEDS[1]).find_map(notices).ok_or_else(survived);
     }

@@ -12,6 +12,7 @@ use {
         lineage::{Lineages, formation::Fresh, resubmit::Retired},
         membership::{
             Preference,
+            keepers::Keeping,
             lives::record_location,
             stopping::{Intent, Stopping},
         },
@@ -96,6 +97,8 @@ pub struct Core {
     pub(super) later: BTreeMap<PeerKey, u64>,
     pub(super) lineages: Lineages,
     pub(super) damage: Damage,
+    /// Set if the group is under keepers.
+    pub(super) keeping: Option<Box<Keeping>>,
 }
 
 /// Returns the stored or a new hard state, with its start counter incremented.
@@ -205,6 +208,7 @@ impl Core {
             lineages: Lineages::new(age.saturating_sub(config.bootstrap_delay), now),
             damage: Damage::new(!fresh),
             storing: Storing::new(hard, log.last_index()),
+            keeping: None,
             log,
             config,
         };
@@ -242,6 +246,7 @@ impl Core {
         }
         self.take(input, out);
         self.review_attempt();
+        self.follow_record(out);
         self.tick(out);
         self.settle(out);
     }
@@ -283,6 +288,7 @@ impl Core {
             Input::SetAside if self.damage.has_conflict() => self.leave_conflict(out),
             Input::SetAside => self.on_set_aside(),
             Input::Horizon(horizon) => self.lineages.set_horizon(horizon),
+            Input::Keeping(keeping) => self.on_keeping(keeping),
             Input::Recover => self.recover(out),
             Input::Permitted(token) => self.on_permitted(token),
             Input::Remove(member) => self.on_leave_request(member, member, out),
@@ -395,6 +401,7 @@ impl Core {
             fetches: &mut self.fetches,
             snapshot: self.snapshot.as_deref(),
             links: &self.links,
+            keeping: self.keeping.as_deref(),
             commit: self.commit,
             now: self.now,
         };

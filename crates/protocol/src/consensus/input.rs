@@ -134,6 +134,9 @@ pub enum Input {
     SetAside,
     /// Where members that discovery has not shown yet could be. The default is [`Horizon::Machine`].
     Horizon(Horizon),
+    /// Puts the group under keepers, or updates what this member knows about them. On a node with a
+    /// role, this must be the first input. `min_voters` and `max_voters` then have no effect.
+    Keeping(super::Keeping),
 }
 
 /// Where undiscovered members could be, which decides how long a new member looks for them.
@@ -226,6 +229,9 @@ pub enum Output {
         /// A random number that is the same in repeated requests. It starts at most one lineage.
         token: u64,
     },
+    /// A keeper proposes this genesis. Store it in the registry unless the group has a record, and
+    /// report the record with [`Input::Keeping`]. Proposals continue until then.
+    RecordGenesis(Bytes),
 }
 
 /// A committed entry for the driver to apply.

@@ -39,7 +39,10 @@ pub use {
         ProposalId, ReadId, ReadOutcome, Write,
     },
     lineage::{ancestry, guarded::Permit, leaderless::Stall, rival::Generations},
-    membership::{Membership, Preference, Replacement, Standing},
+    membership::{
+        Membership, Preference, Replacement, Standing,
+        keepers::{Founding, Keeping},
+    },
     message::{Body, Message, Strength},
     profile::{ProcessId, Profile},
     state::{HardState, History, SnapshotMeta},

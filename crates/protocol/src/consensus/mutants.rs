@@ -251,6 +251,43 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "a guarded member stops without resigning",
     ),
     (
+        "kept-registry-by-majority",
+        "a majority of blank keepers founds a registry",
+    ),
+    (
+        "kept-founds-again",
+        "blank keepers found a group that the registry has recorded",
+    ),
+    (
+        "kept-founds-with-few",
+        "a minority of the keepers founds a group",
+    ),
+    (
+        "kept-founds-while-adopting",
+        "adopting keepers found a group",
+    ),
+    (
+        "kept-promotes-anyone",
+        "a node that is no keeper gains a vote",
+    ),
+    (
+        "kept-demotes-early",
+        "earlier voters lose their votes before the keepers have theirs",
+    ),
+    (
+        "kept-client-drops-its-vote",
+        "a voter stops voting as soon as it becomes a client",
+    ),
+    ("kept-shrinks", "dead keepers are removed from the voters"),
+    (
+        "kept-leaves",
+        "a keeper is removed at the request of a member",
+    ),
+    (
+        "kept-continues-alone",
+        "a group continues in a new lineage while a keeper is out of reach",
+    ),
+    (
         "damage-ignored",
         "a member that dropped a damaged tail votes at once",
     ),

@@ -12,11 +12,11 @@ use {
         disk::{Disk, Image},
         failure::Failure,
         finale,
-        history::Call,
-        invariants::{self, node_name},
+        invariants::node_name,
         mutants,
         nemesis::Unsynced,
         node::{Node, Process},
+        promises::Promises,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
         run::Options,
@@ -25,7 +25,6 @@ use {
         world::{Habits, World},
     },
     mosaik_protocol::consensus::Config,
-    std::collections::{BTreeMap, BTreeSet},
     warden::Warden,
 };
 
@@ -54,10 +53,7 @@ struct Run {
     shelved: Vec<usize>,
     /// Disks as they were at earlier times.
     copies: Vec<Image>,
-    /// The acknowledged commands that must be kept, in the order in which they were noticed.
-    promised: Vec<u64>,
-    /// For each command in flight, the length of `promised` when it was proposed.
-    pending: BTreeMap<u64, usize>,
+    promises: Promises,
     /// When the clients stop writing.
     busy_until: Nanos,
 }
@@ -105,8 +101,7 @@ impl Run {
             unborn,
             shelved: Vec::new(),
             copies: Vec::new(),
-            promised: Vec::new(),
-            pending: BTreeMap::new(),
+            promises: Promises::default(),
             busy_until: Nanos::MAX,
         }
     }
@@ -171,7 +166,7 @@ impl Run {
         while let left @ 1.. = until.saturating_sub(self.world.now()) {
             if let Some(node) = self.victim() {
                 if self.rng.chance(100) && self.world.now() < self.busy_until {
-                    self.propose(node)?;
+                    self.promises.propose(&mut self.world, node)?;
                 }
                 if self.rng.chance(20) {
                     self.copies.push(self.disk_of(node));
@@ -179,31 +174,7 @@ impl Run {
             }
             finale::pass(&mut self.world, left.min(100 * MILLI))?;
             self.warden.serve(&mut self.world)?;
-            self.check_acknowledged()?;
-        }
-        Ok(())
-    }
-
-    fn propose(&mut self, node: usize) -> Result<u64, Failure> {
-        let value = self.world.number();
-        self.world.propose(node, &[(0, Call::Swap(value))], None)?;
-        let (&tag, _) = self.world.tags.last_key_value().expect("it was proposed");
-        self.pending.insert(tag, self.promised.len());
-        Ok(tag)
-    }
-
-    fn check_acknowledged(&mut self) -> Result<(), Failure> {
-        let world = &self.world;
-        let is_done = |tag: &u64, _: &mut usize| world.acknowledged.contains_key(tag);
-        for (tag, before) in self.pending.extract_if(.., is_done) {
-            let lineage = BTreeSet::from([world.acknowledged[&tag]]);
-            let earlier = self.promised[..before].iter().copied();
-            let missing = invariants::missing(&world.chronicle, &lineage, earlier);
-            if !missing.is_empty() {
-                let facts = format!("{lineage:?} acknowledges #{tag} without {missing:?}");
-                return Err(world.failure("no acknowledged command is lost or forked", facts));
-            }
-            self.promised.push(tag);
+            self.promises.check(&self.world)?;
         }
         Ok(())
     }
@@ -245,8 +216,8 @@ impl Run {
     fn expect_whole(&mut self, what: &'static str, limit: Nanos) -> Result<(), Failure> {
         if self.wait(limit, Self::is_whole)? {
             let node = self.victim().expect("a whole group has members");
-            let tag = self.propose(node)?;
-            if self.wait(5 * SECOND, |run| !run.pending.contains_key(&tag))? {
+            let tag = self.promises.propose(&mut self.world, node)?;
+            if self.wait(5 * SECOND, |run| !run.promises.pending.contains_key(&tag))? {
                 return Ok(());
             }
         }

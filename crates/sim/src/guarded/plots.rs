@@ -182,8 +182,8 @@ impl Run {
         self.start(Image::default())?;
         self.pass(15 * SECOND)?;
         self.expect_stalls()?;
-        self.promised.clear();
-        self.pending.clear();
+        self.promises.promised.clear();
+        self.promises.pending.clear();
         self.world.input(survivor, Input::Recover)?;
         self.expect_whole("an order ends a stall", SETTLE)?;
         let lineage = BTreeSet::from([self.world.nodes[survivor].lineage]);
@@ -191,7 +191,7 @@ impl Run {
         let absent =
             |run: &Self| invariants::missing(&run.world.chronicle, &lineage, tags.iter().copied());
         let mut given_up = absent(self);
-        given_up.retain(|tag| !self.pending.contains_key(tag));
+        given_up.retain(|tag| !self.promises.pending.contains_key(tag));
         for _ in 0..self.shelved.len().min(4) {
             self.restart()?;
         }

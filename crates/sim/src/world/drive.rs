@@ -89,6 +89,7 @@ impl World {
                     }
                 }
                 Output::SetAside => self.schedule_input(node, 20 * MILLI, Input::SetAside),
+                Output::RecordGenesis(genesis) => self.geneses.push((node, genesis)),
                 Output::AskPermit { permit, token } => self.permits.push((node, permit, token)),
                 other => {
                     return Err(self.failure("all outputs are handled", format!("{other:?}")));

@@ -108,6 +108,9 @@ impl World {
         self.execute(node, &mut outputs)?;
         self.outputs = outputs;
         self.after_step(node)?;
+        if let Some(keeping) = self.roles.get(&node) {
+            self.input(node, Input::Keeping(keeping.clone()))?;
+        }
         let epoch = match (slow, fast) {
             (true, _) => 0,
             (_, true) => 1_900_000_000_000,

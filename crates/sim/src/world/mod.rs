@@ -32,7 +32,7 @@ use {
     },
     bytes::Bytes,
     links::Links,
-    mosaik_protocol::consensus::{Lineage, Member, Outputs, Permit},
+    mosaik_protocol::consensus::{Keeping, Lineage, Member, Outputs, Permit},
     std::collections::{BTreeMap, BTreeSet},
     twins::Duplicate,
 };
@@ -113,6 +113,10 @@ pub struct World {
     pub told: Vec<(usize, mosaik_protocol::consensus::Event)>,
     /// The requests of guarded nodes, as `(node, permit, token)`. The caller drains this list.
     pub permits: Vec<(usize, Permit, u64)>,
+    /// The geneses that keepers have proposed. The caller drains this list.
+    pub(crate) geneses: Vec<(usize, Bytes)>,
+    /// The first input of each node that has a role.
+    pub(crate) roles: BTreeMap<usize, Keeping>,
     /// Members whose disks were lost.
     pub wiped: BTreeSet<Member>,
     /// Whether a disk has lost writes without a trace, after which Raft's invariants do not hold.
@@ -159,6 +163,8 @@ impl World {
             dropped: 0,
             told: Vec::new(),
             permits: Vec::new(),
+            geneses: Vec::new(),
+            roles: BTreeMap::new(),
             wiped: BTreeSet::new(),
             has_silent_loss: false,
             applied_since_loss: BTreeSet::new(),

@@ -48,6 +48,10 @@ impl Core {
     }
 
     fn min_voters(&self) -> usize {
+        if self.needs_record() {
+            // A recorded genesis has no rival, so a majority is enough.
+            return 0;
+        }
         let voters = self.log.membership().voters().len();
         voters.min(self.config.min_voters as usize)
     }

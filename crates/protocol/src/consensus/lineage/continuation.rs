@@ -69,7 +69,7 @@ impl Core {
 
     pub(crate) fn grounds(&self) -> Option<Grounds> {
         let (history, membership) = (&self.storing.hard().history, self.log.membership());
-        if membership.is_empty() || self.is_in_doubt() {
+        if membership.is_empty() || self.is_in_doubt() || self.misses_a_keeper() {
             return None;
         }
         if history.outvotes.is_some() {

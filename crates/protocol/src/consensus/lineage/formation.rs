@@ -297,7 +297,10 @@ impl Core {
         // Wait until the previous lineage is erased, so that the store never mixes two lineages.
         let leaving = self.storing.is_busy();
         let is_due = now >= fresh.bootstrap_at;
-        if leaving || able.len() < self.config.min_voters as usize {
+        if self.needs_record() && !leaving {
+            return self.propose_genesis(able, out);
+        }
+        if leaving || !self.may_found_unrecorded() || able.len() < self.config.min_voters as usize {
             return;
         }
         // A permit is good for one genesis, which must therefore depend on as few peers as
@@ -307,6 +310,8 @@ impl Core {
                 self.may_bootstrap(is_due, lowest, out),
                 self.config.min_voters,
             )
+        } else if self.keeping.is_some() {
+            (is_due && lowest, self.config.min_voters)
         } else {
             (is_due && lowest, self.config.max_voters)
         };
@@ -320,17 +325,24 @@ impl Core {
         }
     }
 
-    fn bootstrap(&mut self, membership: Membership, out: &mut Outputs) {
-        let founder = self.me();
-        let nonce = self.rng.next();
+    pub(super) fn new_genesis(&mut self, membership: Membership) -> (Genesis, Bytes) {
         let genesis = Genesis {
             group: self.config.group,
-            founder,
-            nonce,
+            founder: self.me(),
+            nonce: self.rng.next(),
             membership,
         };
-        let body = EntryBody::Genesis(genesis.clone()).encode();
+        (genesis.clone(), EntryBody::Genesis(genesis).encode())
+    }
+
+    pub(super) fn bootstrap(&mut self, membership: Membership, out: &mut Outputs) {
+        let (genesis, body) = self.new_genesis(membership);
         self.take_genesis(&genesis, body.clone(), out);
+        self.stand_as_founder(&genesis, &body, out);
+    }
+
+    pub(super) fn stand_as_founder(&mut self, genesis: &Genesis, body: &Bytes, out: &mut Outputs) {
+        let founder = genesis.founder;
         let votes = BTreeSet::new();
         let retry_at = self.now + self.retry_interval();
         let standing = Standing::Founding(body.clone());
@@ -352,6 +364,10 @@ impl Core {
         hard.lineage = genesis.lineage();
         hard.term = Term(1);
         hard.vote = Some(genesis.founder);
+        self.append_genesis(genesis, body, out);
+    }
+
+    pub(super) fn append_genesis(&mut self, genesis: &Genesis, body: Bytes, out: &mut Outputs) {
         let entry = Entry {
             index: LogIndex(1),
             term: Term(1),
@@ -405,11 +421,16 @@ impl Core {
             || genesis.lineage() != lineage
             || !genesis.membership.is_voter(&self.me())
             || genesis.membership.voters().len() < self.config.min_voters as usize
+                && !self.needs_record()
         {
             return;
         }
         let joining = matches!(&self.role, Role::Fresh(fresh) if fresh.joining.is_some());
-        if self.lineage().is_none() && !joining && !self.must_not_bootstrap() && !self.is_observer()
+        if self.lineage().is_none()
+            && !joining
+            && !self.must_not_bootstrap()
+            && !self.is_observer()
+            && self.may_found_unrecorded()
         {
             self.take_genesis(&genesis, entry, out);
         }

@@ -12,6 +12,7 @@ pub(super) mod leaderless;
 pub(super) mod merge;
 mod newcomer;
 pub(super) mod rank;
+mod recorded;
 mod recovery;
 pub(super) mod resubmit;
 pub(super) mod rival;
@@ -47,6 +48,8 @@ pub(super) struct Lineages {
     /// Whether a member refuses to admit this node. See `Input::Refused`.
     refused: bool,
     attempt: Attempt,
+    /// When this keeper may propose a genesis again.
+    propose_at: Instant,
     age: Age,
     fork: Option<Box<Fork>>,
 }

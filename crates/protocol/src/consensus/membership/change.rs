@@ -51,6 +51,7 @@ impl Leader {
                 self.with_replacement(now, cx)
                     .or_else(|| self.without_dead(now, cx))
                     .or_else(|| self.with_promotion(now, cx))
+                    .or_else(|| self.with_demotion(now, cx))
             })
     }
 
@@ -107,7 +108,8 @@ impl Leader {
         let limit = cx.config.death_timeout();
         let dead = |voter: &&Member| {
             let progress = self.peers.get(voter);
-            progress.is_some_and(|progress| cx.now.since(progress.heard) > limit)
+            may_drop(voter, cx)
+                && progress.is_some_and(|progress| cx.now.since(progress.heard) > limit)
         };
         let old = *now.voters().iter().find(dead)?;
         let next = now.replace(old, self.caught_up(now, cx)?);
@@ -123,6 +125,7 @@ impl Leader {
             .iter()
             .filter(|(_, progress)| silent(progress))
             .map(|(member, _)| *member)
+            .filter(|member| !now.is_voter(member) || may_drop(member, cx))
             .collect();
         let voters = now.voters();
         let dead_voters = dead.iter().filter(|member| voters.contains(member)).count();
@@ -162,6 +165,7 @@ impl Leader {
         let linked = |member: &&Member| cx.links.contains(&member.peer);
         now.learners()
             .iter()
+            .filter(|learner| cx.keeping.is_none_or(|it| it.may_promote(learner, now)))
             .filter(linked)
             .find(caught_up)
             .copied()
@@ -172,6 +176,10 @@ impl Leader {
             return None;
         }
         let learner = self.caught_up(now, cx)?;
+        let next = now.with(learner, Some(Standing::Voter));
+        if cx.keeping.is_some() {
+            return self.could_commit(&next, cx).then_some(next);
+        }
         // Promote only if every voter has responded since the learner joined. A silent voter may be
         // dead, and the learner should then replace it instead of being added.
         let first = self.peers.get(&learner)?.first_round;
@@ -179,10 +187,17 @@ impl Leader {
             let progress = self.peers.get(voter);
             *voter == cx.me() || progress.is_some_and(|progress| progress.acked_round >= first)
         };
-        if !now.voters().iter().all(answers) {
-            return None;
-        }
-        Some(now.with(learner, Some(Standing::Voter)))
+        now.voters().iter().all(answers).then_some(next)
+    }
+
+    /// Takes the vote from a member that is no keeper, once all keepers vote.
+    fn with_demotion(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
+        let keeping = cx.keeping.filter(|keeping| keeping.has_taken_over(now))?;
+        now.voters()
+            .iter()
+            .filter(|voter| **voter != cx.me() && keeping.may_drop(voter))
+            .map(|voter| now.with(*voter, Some(Standing::Learner)))
+            .find(|next| self.could_commit(next, cx))
     }
 
     /// Tells the target of a leadership transfer to campaign, once its log has caught up.
@@ -218,9 +233,13 @@ impl Leader {
         voters
             .filter(|voter| !self.leaves.contains(voter))
             .filter_map(|voter| Some((self.peers.get(voter).filter(alive)?.matched, *voter)))
-            .max()
+            .max_by_key(|&(matched, voter)| (cx.is_keeper(&voter), matched, voter))
             .map(|(_, voter)| voter)
     }
+}
+
+fn may_drop(voter: &Member, cx: &Cx<'_>) -> bool {
+    cx.keeping.is_none_or(|keeping| keeping.may_drop(voter)) || mutant!("kept-shrinks")
 }
 
 /// Returns whether a join request from `member` is redundant: it is already a voter or learner, or
@@ -245,8 +264,12 @@ impl Core {
         leader
             .joins
             .retain(|(member, preference)| !is_admitted_as(membership, member, *preference));
+        // Only the registry retires a keeper. Other members repeat their requests.
+        leader.leaves.retain(|member| {
+            !membership.is_voter(member) || may_drop(member, &cx) || mutant!("kept-leaves")
+        });
         let Some(next) = leader.next_membership(&cx) else {
-            return;
+            return self.yield_to_keepers();
         };
         assert!(
             cx.log.membership().leads_to(&next),
@@ -361,7 +384,7 @@ impl Core {
 
     /// Changes an observer's preference so that it can become a voter.
     pub(crate) fn take_part(&mut self, preference: Preference) {
-        if !self.is_observer() || preference == Preference::Observer {
+        if !self.is_observer() || preference == Preference::Observer || self.must_observe() {
             return;
         }
         self.config.preference = preference;

@@ -46,6 +46,7 @@ impl Core {
         // restart the group.
         let resigns = matches!(durable[..], [other] if self.links.contains(&other.peer))
             && self.is_voter()
+            && self.keeping.is_none()
             && self.following.leader.is_some()
             && voters.len() > self.config.min_voters as usize
             && !mutant!("pair-keeps-its-votes");

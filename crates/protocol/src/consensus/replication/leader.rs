@@ -2,6 +2,7 @@
 
 use {
     crate::consensus::{
+        Keeping,
         client::reads::Rounds,
         config::Config,
         core::{Core, Role, violation},
@@ -83,11 +84,16 @@ pub(crate) struct Cx<'c> {
     pub(crate) fetches: &'c mut Fetches,
     pub(crate) snapshot: Option<&'c SnapshotMeta>,
     pub(crate) links: &'c BTreeSet<PeerKey>,
+    pub(crate) keeping: Option<&'c Keeping>,
     pub(crate) commit: LogIndex,
     pub(crate) now: Instant,
 }
 
 impl Cx<'_> {
+    pub(crate) fn is_keeper(&self, member: &Member) -> bool {
+        self.keeping.is_some_and(|keeping| keeping.lists(member))
+    }
+
     pub(crate) fn me(&self) -> Member {
         self.storing.hard().member
     }
@@ -347,7 +353,10 @@ impl Leader {
         let answers =
             |voter: &Member| *voter == me || heard(voter) > Some(self.liveness_checked_at);
         let silent = |voter: &&Member| !answers(voter);
-        let given_up = |voter: &Member| heard(voter).is_some_and(|at| cx.now.since(at) > limit);
+        // A silent keeper is never replaced, so newcomers have nothing to wait for.
+        let given_up = |voter: &Member| {
+            cx.is_keeper(voter) || heard(voter).is_some_and(|at| cx.now.since(at) > limit)
+        };
         let voters = membership.voters();
         let missing = voters.iter().filter(silent).count();
         // On a long link, one lost packet delays an answer beyond the next heartbeat.
@@ -371,7 +380,10 @@ impl Leader {
             whole: cx.log.membership_index() <= cx.commit
                 && !replaced
                 && voters.iter().filter(silent).all(given_up),
-            open: missing > 0 || voters.len() < cx.config.max_voters as usize,
+            open: match cx.keeping {
+                Some(_) => membership.learners().iter().any(|it| cx.is_keeper(it)),
+                None => missing > 0 || voters.len() < cx.config.max_voters as usize,
+            },
         }
     }
 

@@ -1,0 +1,165 @@
+//! Randomized runs of a group under keepers, with clients that come and go.
+//!
+//! The registry is a model, except in one plot, in which the simulated group is the registry itself.
+
+mod oracle;
+mod plots;
+mod registry;
+
+use {
+    crate::{
+        failure::Failure,
+        finale,
+        invariants::node_name,
+        mutants,
+        node::Node,
+        promises::Promises,
+        queue::{MILLI, Nanos, SECOND},
+        rng::Rng,
+        run::Options,
+        setup::GROUP,
+        trace::Trace,
+        world::{Habits, World},
+    },
+    core::ops::Range,
+    mosaik_protocol::consensus::{Config, Keeping},
+    oracle::Oracle,
+    registry::Registry,
+};
+
+/// The nodes that may be keepers.
+const SERVERS: Range<usize> = 0..6;
+const CLIENTS: Range<usize> = 6..9;
+
+struct Run {
+    world: World,
+    registry: Registry,
+    oracle: Oracle,
+    promises: Promises,
+    rng: Rng,
+}
+
+/// Runs a seed, and returns the number of acknowledged writes.
+pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<usize, Failure> {
+    mutants::with(options.mutant, || {
+        let mut run = Run::new(seed, trace);
+        plots::ALL[seed as usize % plots::ALL.len()](&mut run)?;
+        Ok(run.world.acknowledged.len())
+    })
+}
+
+impl Run {
+    fn new(seed: u64, trace: Trace) -> Self {
+        let mut rng = Rng::split(seed, "kept");
+        let nodes = SERVERS.chain(CLIENTS).map(|id| {
+            let config = Config::new(GROUP, Node::key(id), 0, 0);
+            let mut node = Node::new(id, config, rng.below(1 << 40));
+            node.durable = SERVERS.contains(&id) || rng.chance(300);
+            node.host = id;
+            node.sync_time = Some(rng.between(MILLI, 20 * MILLI));
+            node
+        });
+        let nodes = nodes.collect();
+        let habits = Habits {
+            snapshot_every: rng.chance(400).then_some(8),
+            keep_entries: 4,
+            stalled_reads: 0,
+            ..Habits::default()
+        };
+        let mut keepers = SERVERS.collect::<Vec<_>>();
+        rng.shuffle(&mut keepers);
+        keepers.truncate([1, 2, 3, 3, 3, 3, 4, 5][rng.below(8) as usize]);
+        Self {
+            world: World::new(seed, nodes, habits, trace),
+            oracle: Oracle::new(&keepers),
+            registry: Registry::new(seed, keepers),
+            promises: Promises::default(),
+            rng,
+        }
+    }
+
+    /// Starts a node with its role.
+    fn start(&mut self, node: usize) -> Result<(), Failure> {
+        self.world.roles.entry(node).or_insert_with(|| {
+            let mut role = Keeping::default();
+            role.is_client = CLIENTS.contains(&node);
+            role
+        });
+        self.world.start(node)
+    }
+
+    fn running(&self) -> Vec<usize> {
+        finale::members(&self.world)
+    }
+
+    fn step(&mut self) -> Result<(), Failure> {
+        finale::pass(&mut self.world, self.rng.between(MILLI, 100 * MILLI))?;
+        self.registry.serve(&mut self.world)?;
+        self.oracle.check(&mut self.world)?;
+        self.promises.check(&self.world)
+    }
+
+    /// Lets up to `limit` pass, while the nodes write.
+    fn pass(&mut self, limit: Nanos) -> Result<(), Failure> {
+        let until = self.world.now() + self.rng.below(limit);
+        while self.world.now() < until {
+            if self.rng.chance(100)
+                && let Some(&node) = self.rng.pick(&self.running())
+            {
+                self.promises.propose(&mut self.world, node)?;
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    fn expect(&mut self, what: &'static str, holds: impl Fn(&Self) -> bool) -> Result<(), Failure> {
+        let until = self.world.now() + 90 * SECOND;
+        while !holds(self) {
+            if self.world.now() > until {
+                let view =
+                    |id: usize| format!("{}: {:?}", node_name(id), self.world.nodes[id].view);
+                let views: Vec<_> = self.running().into_iter().map(view).collect();
+                return Err(self.world.failure(what, views.join("\n")));
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Requires that all running nodes come to follow one leader, that exactly `voters` vote, and
+    /// that a write succeeds.
+    fn expect_voters(&mut self, voters: &[usize]) -> Result<(), Failure> {
+        let is_settled = |run: &Self| {
+            let nodes = &run.world.nodes;
+            let leader = nodes
+                .iter()
+                .find(|node| node.leads())
+                .map(|node| (node.member, node.view.commit));
+            nodes
+                .iter()
+                .filter_map(|node| node.core.as_ref())
+                .all(|core| {
+                    let status = core.status();
+                    leader.is_some()
+                        && status.leader.zip(Some(status.commit)) == leader
+                        && status.membership_index <= status.commit
+                        && status.membership.standing(&status.me).is_some()
+                        && status.membership.counted().count() == voters.len()
+                        && voters
+                            .iter()
+                            .all(|id| status.membership.is_voter(&nodes[*id].member))
+                })
+        };
+        // Late reports of lost links may still cause an election.
+        let calm = self.world.now() + 2 * self.world.habits.link_loss;
+        self.expect("the right nodes vote", |run| {
+            run.world.now() > calm && is_settled(run)
+        })?;
+        let node = *self.rng.pick(&self.running()).expect("a leader runs");
+        let tag = self.promises.propose(&mut self.world, node)?;
+        self.expect("a write succeeds", |run| {
+            run.world.acknowledged.contains_key(&tag)
+        })
+    }
+}
