@@ -9,7 +9,11 @@ use {
     core::time::Duration,
     mosaik::{iroh::RelayUrl, network::Preset},
     mosaik_toolkit::network::{Peer, parse_host, parse_relay},
-    std::path::PathBuf,
+    std::{
+        collections::BTreeSet,
+        net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+        path::PathBuf,
+    },
 };
 
 /// The arguments that identify a network and configure how to join it.
@@ -49,6 +53,36 @@ pub(crate) struct NetworkArgs {
     pub(crate) relay_ca: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) admission: AdmissionArgs,
+}
+
+/// The addresses of a node through which others join.
+#[derive(Debug, Args)]
+pub(crate) struct ListenArgs {
+    /// Listen on this UDP port, so that others can be configured with it [default: any free port]
+    #[arg(long, conflicts_with = "listen", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// Listen only on this address. Repeatable.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    pub(crate) listen: Vec<SocketAddr>,
+}
+
+impl ListenArgs {
+    /// Returns the addresses to bind, or an empty set to use the library's defaults.
+    pub(crate) fn addresses(&self, preset: Preset) -> BTreeSet<SocketAddr> {
+        let mut addresses: BTreeSet<SocketAddr> = self.listen.iter().copied().collect();
+        let Some(port) = self.port else {
+            return addresses;
+        };
+        if matches!(preset, Preset::Isolated | Preset::Local) {
+            addresses.insert((Ipv4Addr::LOCALHOST, port).into());
+        } else {
+            addresses.insert((Ipv4Addr::UNSPECIFIED, port).into());
+            if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+                addresses.insert((Ipv6Addr::UNSPECIFIED, port).into());
+            }
+        }
+        addresses
+    }
 }
 
 /// The `--timeout` option.

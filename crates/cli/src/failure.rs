@@ -99,7 +99,10 @@ impl fmt::Display for Failure {
 
 impl From<mosaik::network::Error> for Failure {
     fn from(error: mosaik::network::Error) -> Self {
-        Self::new(error.to_string())
+        match error {
+            mosaik::network::Error::Role(why) => Self::usage(why.to_string()),
+            other => Self::new(other.to_string()),
+        }
     }
 }
 

@@ -50,6 +50,7 @@ pub mod functions;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod groups;
+pub mod keepers;
 pub mod network;
 mod peer;
 pub mod primitives;

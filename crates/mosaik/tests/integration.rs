@@ -18,6 +18,7 @@ mod dht;
 mod functions;
 mod groups;
 mod inspection;
+mod keepers;
 mod networks;
 mod node;
 #[cfg(target_os = "linux")]

@@ -19,7 +19,7 @@ const LAYERS: &[&[&str]] = &[
     &["streams", "functions", "groups"],
     &["network"],
     &["collections"],
-    &["ext"],
+    &["ext", "keepers"],
     &["deployments"],
     &["tee", "declare"],
     &["zones"],

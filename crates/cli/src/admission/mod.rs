@@ -8,6 +8,7 @@ mod identity;
 mod node;
 mod presented;
 mod required;
+mod role;
 mod rule;
 mod trust;
 
@@ -16,6 +17,7 @@ pub(crate) use {
     node::AdmissionArgs,
     presented::{bare_token, refusal},
     required::{CollectionTickets, FunctionTickets, StreamTickets},
+    role::RoleArgs,
     rule::{Rule, parse_claim},
     trust::Trust,
 };

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        args::NetworkArgs,
+        args::{ListenArgs, NetworkArgs},
         failure::Failure,
         io::output,
         names,
@@ -12,10 +12,6 @@ use {
     mosaik::{
         Network, Tag,
         network::{Preset, RelayMode},
-    },
-    std::{
-        collections::BTreeSet,
-        net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     },
 };
 
@@ -37,12 +33,8 @@ pub(crate) struct BeaconArgs {
         value_parser = names::parse
     )]
     pub(crate) tags: Vec<String>,
-    /// Listen on this UDP port, so that others can be configured with it [default: any free port]
-    #[arg(long, conflicts_with = "listen", value_parser = clap::value_parser!(u16).range(1..))]
-    pub(crate) port: Option<u16>,
-    /// Listen only on this address. Repeatable.
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    pub(crate) listen: Vec<SocketAddr>,
+    #[command(flatten)]
+    pub(crate) listen: ListenArgs,
     /// Do not use relays, even if the preset does.
     #[arg(long, conflicts_with = "relays")]
     pub(crate) no_relay: bool,
@@ -56,8 +48,9 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     if args.no_relay {
         builder = builder.with(|it| it.with_relay_mode(RelayMode::Disabled));
     }
-    let addresses = addresses(&args, preset);
-    if !addresses.is_empty() {
+    let addresses = args.listen.addresses(preset);
+    let is_fixed = !addresses.is_empty();
+    if is_fixed {
         builder = builder.with(|it| it.with_addresses(addresses));
     }
     let network = session::start(builder).await?;
@@ -66,9 +59,7 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     if matches!(preset, Preset::Isolated | Preset::Local) {
         say!("only local processes can join; use --preset lan or internet for other machines");
     }
-    if !args.network.admission.identity.is_given()
-        || (args.port.is_none() && args.listen.is_empty())
-    {
+    if !args.network.admission.identity.is_given() || !is_fixed {
         say!("the --peer value changes at every start, unless --identity and --port are given");
     }
     tokio::select! {
@@ -77,23 +68,6 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     }
     network.close().await;
     Ok(())
-}
-
-/// Returns the addresses to bind, or an empty set to use the library's defaults.
-fn addresses(args: &BeaconArgs, preset: Preset) -> BTreeSet<SocketAddr> {
-    let mut addresses: BTreeSet<SocketAddr> = args.listen.iter().copied().collect();
-    let Some(port) = args.port else {
-        return addresses;
-    };
-    if matches!(preset, Preset::Isolated | Preset::Local) {
-        addresses.insert((Ipv4Addr::LOCALHOST, port).into());
-    } else {
-        addresses.insert((Ipv4Addr::UNSPECIFIED, port).into());
-        if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-            addresses.insert((Ipv6Addr::UNSPECIFIED, port).into());
-        }
-    }
-    addresses
 }
 
 fn describe(network: &Network, args: &BeaconArgs) -> String {

@@ -12,6 +12,7 @@ pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod id;
 pub(crate) mod inspect;
+pub(crate) mod keeper;
 pub(crate) mod lock;
 pub(crate) mod map;
 pub(crate) mod peers;
@@ -20,6 +21,7 @@ pub(crate) mod queue;
 #[cfg(feature = "relay")]
 pub(crate) mod relay;
 pub(crate) mod serve;
+pub(crate) mod server;
 pub(crate) mod subscribe;
 pub(crate) mod ticket;
 pub(crate) mod top;
@@ -105,6 +107,12 @@ pub(crate) enum Command {
     /// Add jobs to a queue that all nodes of a network share, and work on them.
     #[command(after_help = queue::HELP)]
     Queue(queue::QueueArgs),
+    /// Keep every collection and lock that clients open, until interrupted.
+    #[command(after_help = server::HELP)]
+    Server(server::ServerArgs),
+    /// List, add, replace and retire the keepers of all groups.
+    #[command(after_help = keeper::HELP)]
+    Keeper(keeper::KeeperArgs),
     /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
     #[command(subcommand, after_help = group::HELP)]
     Group(group::GroupCommand),
@@ -143,6 +151,7 @@ impl Command {
             | Self::Pub(_)
             | Self::Queue(_)
             | Self::Serve(_)
+            | Self::Server(_)
             | Self::Sub(_)
             | Self::Top(_) => true,
             _ => false,
@@ -175,6 +184,8 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Map(command) => Box::pin(map::run(command)).await,
         Command::Lock(args) => Box::pin(lock::run(args)).await,
         Command::Queue(args) => Box::pin(queue::run(args)).await,
+        Command::Server(args) => Box::pin(server::run(args)).await,
+        Command::Keeper(args) => Box::pin(keeper::run(args)).await,
         Command::Group(command) => Box::pin(group::run(command)).await,
         #[cfg(feature = "attest")]
         Command::Attest(command) => Box::pin(attest::run(&command)).await,

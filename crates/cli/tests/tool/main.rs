@@ -27,6 +27,7 @@ mod queue;
 #[cfg(feature = "relay")]
 mod relay;
 mod secrets;
+mod servers;
 #[cfg(target_os = "linux")]
 mod signals;
 mod suspended;

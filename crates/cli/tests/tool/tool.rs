@@ -39,6 +39,7 @@ impl Place {
             .env_remove("MOSAIK_IDENTITY_FILE")
             .env_remove("MOSAIK_TICKET_FILE")
             .env_remove("MOSAIK_REQUIRE_NETWORK_TICKET")
+            .env_remove("MOSAIK_ROLE")
             .env_remove("RUST_LOG");
         piped(without_proxies(&mut command));
         command

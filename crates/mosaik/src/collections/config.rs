@@ -26,6 +26,7 @@ pub struct CollectionConfig {
     pub(super) writer_tickets: Vec<Arc<dyn TicketValidator>>,
     pub(super) secret: GroupSecret,
     pub(super) is_without_vote: bool,
+    pub(super) is_without_keepers: bool,
 }
 
 impl CollectionConfig {
@@ -63,6 +64,19 @@ impl CollectionConfig {
     pub const fn without_vote(mut self) -> Self {
         self.is_without_vote = true;
         self
+    }
+
+    /// Exempts the collection from this node's [role](crate::keepers::Role): its writers found it and
+    /// vote, and the promises of keepers do not apply. Set this on all of its nodes that have a role.
+    #[must_use]
+    pub const fn without_keepers(mut self) -> Self {
+        self.is_without_keepers = true;
+        self
+    }
+
+    /// Returns whether a zone or keepers make sure that the collection is founded only once.
+    pub(super) fn is_founded_once(&self, network: &Network) -> bool {
+        network.groups().is_guarded() || network.groups().has_role() && !self.is_without_keepers
     }
 
     /// Admits only nodes that have `secret`, as readers and as writers.
@@ -139,17 +153,16 @@ impl CollectionConfig {
 }
 
 /// Warns if `consensus` allows a split brain, once per process for each consequence `what`.
-/// A zone (`is_guarded`) starts each collection only once.
 pub(super) fn warn_if_split_brain_possible(
     consensus: &ConsensusConfig,
-    is_guarded: bool,
+    is_founded_once: bool,
     what: &'static str,
 ) {
     static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-    if consensus.min_voters < 2 && !is_guarded && WARNED.lock().insert(what) {
+    if consensus.min_voters < 2 && !is_founded_once && WARNED.lock().insert(what) {
         tracing::warn!(
-            "{what}: set `min_voters` to more than half of all writers' nodes, so that writers that \
-             cannot see each other do not begin two collections"
+            "{what} if writers cannot see each other. Run `mosaik server`, and give this node the role \
+             `client` (`NetworkBuilder::with_role`). Unlike raising `min_voters`, that keeps existing data"
         );
     }
 }
@@ -162,6 +175,7 @@ impl_debug! {
         writer_tickets: .writer_tickets.len(),
         has_secret: .has_secret(),
         is_without_vote,
+        is_without_keepers,
         ..
     }
 }

@@ -83,6 +83,10 @@ pub enum Error<T> {
     /// text names the field.
     #[error("{1}")]
     Invalid(T, String),
+    /// This node is a [client](crate::keepers::Role::Client), and the keepers refuse to create the
+    /// collection. The text has the reason and the remedy.
+    #[error("The keepers do not keep the collection: {1}")]
+    NotKept(T, String),
 }
 
 impl<T> fmt::Debug for Error<T> {
@@ -102,6 +106,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::Fenced(_) => "Fenced",
             Self::OutdatedMember(..) => "OutdatedMember",
             Self::Invalid(..) => "Invalid",
+            Self::NotKept(..) => "NotKept",
         };
         write!(f, "{name}({self})")
     }
@@ -123,6 +128,7 @@ impl<T> Error<T> {
             | Self::Fenced(item)
             | Self::OutdatedMember(item, _)
             | Self::Invalid(item, _)
+            | Self::NotKept(item, _)
             | Self::Halted(item, _) => Some(item),
             Self::NetworkDown => None,
         }
@@ -150,6 +156,7 @@ impl<T> Error<T> {
             },
             Self::Fenced(item) => Error::Fenced(of(item)),
             Self::OutdatedMember(item, peer) => Error::OutdatedMember(of(item), peer),
+            Self::NotKept(item, reason) => Error::NotKept(of(item), reason),
             Self::Invalid(item, reason) => Error::Invalid(of(item), reason),
         }
     }

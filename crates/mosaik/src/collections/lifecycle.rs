@@ -50,6 +50,9 @@ deletion! {
 
 impl<S: Delete> Replicated<S> {
     pub(super) async fn leave(&self) -> Result<(), ManageError> {
+        if self.group.is_keeper() {
+            return Err(ManageError::Keeper);
+        }
         self.reader.cancelled.settled().await;
         if self.group.is_voter().await? {
             // Check for a majority first, because removing this voter requires one.
@@ -67,7 +70,9 @@ impl<S: Delete> Replicated<S> {
         self.confirm_majority().await?;
         let cleared = match S::deletion() {
             Deletion::Clear(operation) => Some(self.submit((), Ok(operation))),
-            Deletion::IfAlone if self.status().members.len() == 1 => None,
+            Deletion::IfAlone if self.status().members.len() == 1 && !self.group.is_keeper() => {
+                None
+            }
             Deletion::IfAlone | Deletion::IfEmpty if self.len() == 0 => None,
             Deletion::IfAlone | Deletion::IfEmpty => return Err(ManageError::InUse),
         };
@@ -77,7 +82,9 @@ impl<S: Delete> Replicated<S> {
                 return Err(ManageError::NotAllowed);
             }
         }
-        self.group.leave().await;
+        if !self.group.is_keeper() {
+            self.group.leave().await;
+        }
         Ok(())
     }
 
@@ -154,7 +161,7 @@ macro_rules! lifecycle {
     (writer) => {
         /// Removes the content on every node, then leaves the collection and erases this node's
         /// stored copy. Other members keep an empty collection until they leave, and may write to
-        /// it again. Needs a majority.
+        /// it again. Needs a majority. A [keeper]($crate::keepers::Role) does not leave.
         ///
         /// Fails with [`InUse`]($crate::groups::ManageError::InUse) for a lock that is held, and
         /// for a `Once` that has a value and other members.

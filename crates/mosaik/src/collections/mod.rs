@@ -100,6 +100,7 @@ mod metrics;
 mod reading;
 mod replacing;
 mod replicated;
+pub(crate) mod server;
 mod state;
 mod token;
 mod transaction;

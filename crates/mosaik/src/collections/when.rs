@@ -63,6 +63,12 @@ impl When {
         }
     }
 
+    /// Resolves with the reason when the keepers refuse to create the collection for this
+    /// [client](crate::keepers::Role::Client). [`online`](Self::online) keeps waiting meanwhile.
+    pub fn not_kept(&self) -> impl Future<Output = String> + Send + Sync + 'static + use<> {
+        self.group.blocked(|now| now.not_kept.clone())
+    }
+
     /// Resolves when the collection cannot continue because too many voters are missing, or this
     /// node's disk is full. The [`Stall`] names the cause and the remedy. If voters are missing,
     /// [`When::online`] resolves when the stall ends.

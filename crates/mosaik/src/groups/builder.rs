@@ -5,6 +5,7 @@ use {
         config::GroupConfig,
         consensus::ConsensusConfig,
         handle::Group,
+        keeping::Custody,
         key::GroupKey,
         log_store::{InMemoryLogStore, Storage},
         machine::{NoOp, StateMachine},
@@ -36,6 +37,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     name: Option<Arc<str>>,
     kind: Option<Arc<str>>,
     types: [String; 2],
+    custody: Custody,
 }
 
 impl_debug! { [S, M] GroupBuilder<'_, S, M> { key, consensus, .. } }
@@ -56,6 +58,7 @@ impl<'g> GroupBuilder<'g> {
             name: None,
             kind: None,
             types: Default::default(),
+            custody: Custody::default(),
         }
     }
 
@@ -78,6 +81,7 @@ impl<'g> GroupBuilder<'g> {
             name: self.name,
             kind: self.kind,
             types: self.types,
+            custody: self.custody,
         }
     }
 
@@ -132,6 +136,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             name: self.name,
             kind: self.kind,
             types: self.types,
+            custody: self.custody,
         }
     }
 }
@@ -170,6 +175,17 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
+    /// Exempts the group from this node's [role](crate::keepers::Role): its writers found it and vote,
+    /// and the promises of keepers do not apply. Set this on all members that have a role.
+    pub fn without_keepers(self) -> Self {
+        self.with_custody(Custody::Exempt)
+    }
+
+    pub(crate) fn with_custody(mut self, custody: Custody) -> Self {
+        self.custody = custody;
+        self
+    }
+
     /// Adds a collection's secret to the key, which is only its name.
     pub(crate) const fn with_secret(mut self, secret: GroupSecret) -> Self {
         self.secret = secret;
@@ -203,11 +219,18 @@ where
     /// [`leadership_preference`](StateMachine::leadership_preference) is also `Observer`. If the
     /// configuration is invalid, the group ends immediately, see [`Group::ended`].
     pub fn join(self) -> Group<M> {
-        let config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
+        self.join_gated(&[])
+    }
+
+    /// Joins the group with further validators, which are not part of its id.
+    pub(crate) fn join_gated(self, gate: &[Arc<dyn TicketValidator>]) -> Group<M> {
+        let mut config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
             .with_writers(self.writers)
             .with_secret(self.secret)
             .with_labels(self.name, self.kind)
-            .with_types(self.types);
+            .with_types(self.types)
+            .with_gate(gate);
+        config.custody = self.custody;
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)
     }

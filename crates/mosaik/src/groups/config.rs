@@ -3,6 +3,7 @@
 use {
     super::{
         consensus::ConsensusConfig,
+        keeping::Custody,
         key::GroupKey,
         machine::StateMachine,
         secrets::{self, GroupSecret},
@@ -108,6 +109,7 @@ pub struct GroupConfig {
     kind: Arc<str>,
     /// The key and value types of a collection, for reports.
     types: [String; 2],
+    pub(crate) custody: Custody,
 }
 
 impl GroupConfig {
@@ -138,6 +140,7 @@ impl GroupConfig {
             name: core::any::type_name::<M>().into(),
             kind: "group".into(),
             types: Default::default(),
+            custody: Custody::default(),
         };
         config.id = config.id_with(&config.consensus);
         config
@@ -195,6 +198,17 @@ impl GroupConfig {
         };
         self.secret = secret;
         self.id = self.id_with(&self.consensus);
+        self
+    }
+
+    /// Returns whether the group is closed to nodes that know only its name.
+    pub(crate) fn is_protected(&self) -> bool {
+        self.has_secret() || !self.signatures.is_empty()
+    }
+
+    /// Admits only peers that `validators` accept, without changing the id.
+    pub(super) fn with_gate(mut self, validators: &[Arc<dyn TicketValidator>]) -> Self {
+        self.auth.extend_from_slice(validators);
         self
     }
 

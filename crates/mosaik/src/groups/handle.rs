@@ -9,6 +9,7 @@ use {
         cursor::Cursor,
         driver::{
             Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot,
+            blocked::Blocked,
             proposing::results::{Filled, ResultSlot},
             setup::Shared,
         },
@@ -30,7 +31,7 @@ use {
     mosaik_primitives::ShortFmtExt,
     mosaik_protocol::consensus::{NotDone, Outcome, limits},
     std::{panic::catch_unwind, sync::Arc},
-    tokio::sync::{broadcast, oneshot},
+    tokio::sync::{broadcast, oneshot, watch},
 };
 
 /// Maximum total size of the commands in one proposal.
@@ -108,9 +109,19 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.leadership.borrow().leader
     }
 
-    /// Returns whether the group is in a trust zone.
-    pub(crate) fn is_guarded(&self) -> bool {
-        self.0.is_guarded
+    /// Returns whether a zone or keepers make sure that the group is founded only once.
+    pub(crate) fn is_founded_once(&self) -> bool {
+        self.0.is_guarded || self.0.shared.kept.is_some()
+    }
+
+    pub(crate) fn is_keeper(&self) -> bool {
+        self.0.shared.is_keeper()
+    }
+
+    /// Watches why the group cannot be used, if it is under keepers.
+    pub(crate) fn blocked_under_keepers(&self) -> Option<watch::Receiver<Blocked>> {
+        let shared = &self.0.shared;
+        shared.kept.as_ref().map(|_| shared.blocked.subscribe())
     }
 
     /// Returns this node's bonds: its authenticated sessions with other members of the group.
@@ -318,8 +329,11 @@ impl<M: StateMachine> Group<M> {
 
     /// Leaves the group for good: a member that keeps its log on disk does not resume its membership
     /// at its next start. Resolves once the node has left.
+    ///
+    /// A [keeper](crate::keepers::Role) only stops running the group, and keeps its vote and its data.
     pub async fn leave(&self) {
-        self.send_action(Action::Leave { permanently: true });
+        let permanently = !self.is_keeper();
+        self.send_action(Action::Leave { permanently });
         self.ended().await;
     }
 

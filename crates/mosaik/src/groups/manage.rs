@@ -63,6 +63,9 @@ pub enum ManageError {
     /// The group is in a trust zone, where recovery takes an order from the zone's owner.
     #[error("only the zone's owner can recover the group, with `mosaik zone recover`")]
     OwnerOnly,
+    /// The node is a [keeper](crate::keepers::Role), which cannot leave a single group.
+    #[error("a keeper votes in all groups: use `mosaik keeper replace` or `mosaik keeper retire`")]
+    Keeper,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -74,6 +77,15 @@ impl<M: StateMachine> Group<M> {
     pub async fn remove_member(&self, peer: PeerId) -> Result<(), ManageError> {
         if peer == self.0.local {
             return Err(ManageError::StillRunning);
+        }
+        if self
+            .0
+            .shared
+            .kept
+            .as_ref()
+            .is_some_and(|kept| kept.lists(&peer))
+        {
+            return Err(ManageError::Keeper);
         }
         let mut was_member = false;
         let mut timed_out = ManageError::Offline;
@@ -113,6 +125,9 @@ impl<M: StateMachine> Group<M> {
             None => status.leader.map(|_| Err(ManageError::NotStalled)),
         });
         stalled.await.unwrap_or(Err(ManageError::Offline))?;
+        if self.0.shared.is_mere_client(&self.0.local) {
+            return Err(ManageError::CannotVote);
+        }
         self.recover();
         let led = self.poll_status(|status| {
             (status.leader.is_some() && status.stall.is_none()).then_some(Ok(()))

@@ -26,6 +26,7 @@ mod event;
 pub(crate) mod fuzzing;
 mod handle;
 mod index;
+pub(crate) mod keeping;
 mod key;
 mod lanes;
 mod link;

@@ -17,6 +17,7 @@ use {
         },
         error::Halted,
         handle::{Group, Inner as GroupInner},
+        keeping::{Kept, NodeRole},
         key::GroupKey,
         log_store::Storage,
         machine::{LeadershipPreference, StateMachine},
@@ -36,18 +37,18 @@ use {
     },
     core::{any::Any, time::Duration},
     managed::Managed,
-    mosaik_primitives::ShortFmtExt,
+    mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
     parking_lot::Mutex,
     std::{
         collections::HashMap,
         sync::{
-            Arc, Weak,
+            Arc, OnceLock, Weak,
             atomic::{AtomicU32, Ordering},
         },
     },
     tokio::{
-        sync::{oneshot, watch},
+        sync::{Notify, oneshot, watch},
         time::Instant,
     },
 };
@@ -126,6 +127,7 @@ struct Inner {
     /// Whether the node has a store.
     durable: bool,
     warden: Option<Arc<dyn Warden>>,
+    role: OnceLock<NodeRole>,
     token_floor: Option<Arc<TokenFloor>>,
     /// Joined groups, so that joining twice returns the same group.
     joined: Mutex<HashMap<GroupId, Joined>>,
@@ -182,6 +184,22 @@ impl Overview {
         let spare = alive.saturating_sub(status.voters().count() / 2 + 1) as u32;
         let confirmed = status.can_lose.filter(|_| status.is_membership_committed);
         spare.min(confirmed.unwrap_or(0))
+    }
+
+    /// Tells the core of a group under keepers what the registry says, if that has changed.
+    pub(crate) fn keep(&self, keepers: &[Digest], founding: consensus::Founding) {
+        let Some(kept) = &self.shared.kept else {
+            return;
+        };
+        let keepers: Vec<_> = keepers.iter().map(|id| PeerKey(*id.as_bytes())).collect();
+        let mut known = kept.keeping.lock();
+        if (&known.keepers, &known.founding) != (&keepers, &founding) {
+            (known.keepers, known.founding) = (keepers, founding);
+            self.inbox.notify(Command::Action {
+                slot: self.slot,
+                action: Action::Keep,
+            });
+        }
     }
 
     /// See [`Group::recover`].
@@ -246,6 +264,7 @@ impl Groups {
             departure_window,
             durable,
             warden,
+            role: OnceLock::new(),
             token_floor,
             joined: Mutex::default(),
             joins: watch::Sender::new(false),
@@ -268,10 +287,11 @@ impl Groups {
     pub(crate) fn overview(&self) -> Vec<Overview> {
         let joined = self.0.joined.lock();
         let existing = joined.values().filter_map(|joined| {
+            let shared = joined.shared.upgrade()?;
             Some(Overview {
                 config: Arc::clone(&joined.config),
-                shared: joined.shared.upgrade()?,
-                is_observer: joined.is_observer,
+                is_observer: joined.is_observer || shared.is_mere_client(&self.0.links.local_id()),
+                shared,
                 managed: Weak::clone(&joined.managed),
                 slot: joined.slot,
                 inbox: Arc::clone(&self.0.inbox),
@@ -280,6 +300,25 @@ impl Groups {
             })
         });
         existing.collect()
+    }
+
+    /// Puts all groups under keepers. The result is notified when a group proposes its genesis.
+    pub(crate) fn take_role(&self, is_client: bool) -> Arc<Notify> {
+        let proposed = Arc::default();
+        Arc::clone(
+            &self
+                .0
+                .role
+                .get_or_init(|| NodeRole {
+                    is_client,
+                    proposed,
+                })
+                .proposed,
+        )
+    }
+
+    pub(crate) fn has_role(&self) -> bool {
+        self.0.role.get().is_some()
     }
 
     /// Returns whether this node has a [`Warden`].
@@ -393,10 +432,16 @@ impl Groups {
         let (id, network) = (*config.group_id(), *links.network_id());
         let local = links.local_id();
         let slot = slots.fetch_add(1, Ordering::AcqRel);
-        let shared = Arc::new(Shared::new(Metrics::new(&[
+        let mut shared = Shared::new(Metrics::new(&[
             label("network", &network),
             label("group", &id),
-        ])));
+        ]));
+        shared.kept = self
+            .0
+            .role
+            .get()
+            .and_then(|role| Kept::new(role, &config.custody));
+        let shared = Arc::new(shared);
         let applier = Arc::new(
             Applier::new(
                 slot,
@@ -448,9 +493,9 @@ impl Groups {
                 leadership,
                 |now| now.online,
                 move || {
-                    shown
-                        .upgrade()
-                        .is_some_and(|shown| is_forming(&shown.status.lock()))
+                    shown.upgrade().is_some_and(|shown| {
+                        shown.kept.is_none() && is_forming(&shown.status.lock())
+                    })
                 },
             );
         }

@@ -41,6 +41,8 @@ pub struct Stall {
     pub lacks_ticket: bool,
     /// Whether the group is in a trust zone, where only the owner can recover it.
     pub(crate) is_guarded: bool,
+    /// Whether the group is under keepers.
+    pub(crate) is_kept: bool,
     /// What this member was doing when the stall was found.
     pub(crate) role: Role,
     /// Whether this node abstains because the end of its journal was damaged.
@@ -69,6 +71,8 @@ impl fmt::Display for Stall {
         let (group, network) = (self.group.short(), self.network.short());
         let remedy = if self.is_guarded {
             "have the zone's owner run `mosaik zone recover`".to_owned()
+        } else if self.is_kept {
+            format!("run `mosaik keeper recover -n {network}`")
         } else {
             format!("run `mosaik group recover {group} -n {network}`")
         };
@@ -99,6 +103,14 @@ impl fmt::Display for Stall {
                  directories, which may hold writes that the other side lacks, and restart them with \
                  new ones. If the earlier side loses its majority first, its remaining nodes follow the \
                  backup and move their data to `set-aside/`"
+            );
+        }
+        if self.is_kept && self.voters == 0 && self.role == Role::Joining {
+            return write!(
+                f,
+                "the keepers' registry says that it exists, but no reachable member has its state. \
+                 Start or reconnect the nodes that have it. To start it empty instead, run \
+                 `mosaik group recover {group} -n {network}`"
             );
         }
         // Recovering a group whose members are only slow would fork it. A zone needs its owner's
@@ -151,7 +163,7 @@ impl fmt::Display for Stall {
             )?;
         }
         match self.writers_needed {
-            0 if self.voters == 2 && self.missing.len() == 1 => f.write_str(
+            0 if !self.is_kept && self.voters == 2 && self.missing.len() == 1 => f.write_str(
                 ". If that voter was the follower and one voter is enough, the leader continues alone \
                  within about 10 s. If the stall lasts longer, start or reconnect that voter. If it is \
                  gone for good,",
@@ -165,7 +177,9 @@ impl fmt::Display for Stall {
             n => write!(f, ". Start {n} more voting writers (keepers), or")?,
         }
         write!(f, " {remedy}")?;
-        if !self.is_guarded {
+        if self.is_kept {
+            f.write_str(" on a keeper's machine")?;
+        } else if !self.is_guarded {
             f.write_str(" on a machine where a voting writer runs")?;
         }
         Ok(())

@@ -2,7 +2,8 @@
 
 use {
     super::{
-        error::Error, handle::Network, identity, inspect::Inspector, relay, store::DamagedData,
+        error::Error, handle::Network, identity, inspect::Inspector, keepers, relay,
+        store::DamagedData,
     },
     crate::{
         discovery::{self, Validators},
@@ -11,7 +12,7 @@ use {
         streams,
         tickets::{Ticket, TicketValidator},
         transport::Preset,
-        util::{NetworkId, impl_debug},
+        util::{NetworkId, PeerId, impl_debug},
     },
     iroh::{RelayMode, SecretKey},
     mosaik_primitives::Limits,
@@ -57,6 +58,7 @@ pub struct NetworkConfig {
     pub(super) validators: Validators,
     /// The validators of which a peer must satisfy one to inspect this node.
     pub(super) inspectors: Validators,
+    pub(super) keepers: keepers::Settings,
     pub(super) name: String,
     /// The tickets in the node's first entry.
     pub(super) tickets: Vec<Ticket>,
@@ -99,6 +101,7 @@ pub struct NetworkBuilder {
     limits: Limits,
     validators: Validators,
     inspectors: Validators,
+    keepers: keepers::Settings,
     name: Option<String>,
     tickets: Vec<Ticket>,
     #[cfg(feature = "prometheus")]
@@ -182,6 +185,30 @@ impl NetworkBuilder {
     /// and is not published in discovery. Default: the file name of the program.
     pub fn with_name(mut self, name: &str) -> Self {
         self.name = Some(name.to_owned());
+        self
+    }
+
+    /// Gives the node a [role](crate::keepers) in all of its groups and collections. Derived networks
+    /// do not inherit it. Default: none, so that every writer votes.
+    pub const fn with_role(mut self, role: keepers::Role) -> Self {
+        self.keepers.role = Some(role);
+        self
+    }
+
+    /// Accepts as keepers only nodes with a ticket that `validator` accepts. The rule is part of no id.
+    ///
+    /// Servers learn the keys of the collections that they keep. Clients and keepers therefore need
+    /// this rule or [`with_keeper_ids`](Self::with_keeper_ids) if the network requires tickets, and
+    /// for collections that have a secret or validators.
+    pub fn require_keeper_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.keepers.validators.0.push(Arc::new(validator));
+        self
+    }
+
+    /// Accepts as keepers only these nodes. They must also meet any
+    /// [ticket rule](Self::require_keeper_ticket).
+    pub fn with_keeper_ids(mut self, ids: impl IntoIterator<Item = PeerId>) -> Self {
+        self.keepers.pinned.get_or_insert_default().extend(ids);
         self
     }
 
@@ -271,6 +298,8 @@ impl NetworkBuilder {
 
     pub(super) fn config(self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
+        let is_gated = !self.validators.0.is_empty() || !self.discovery.validators().is_empty();
+        self.keepers.validate(self.data_dir.is_some(), is_gated)?;
         let network_id = self.network_id.ok_or(Error::MissingNetworkId)?;
         let preset = self.preset.map_or_else(Preset::from_env, Ok)?;
         Ok(NetworkConfig {
@@ -302,6 +331,7 @@ impl NetworkBuilder {
             damaged_data: self.damaged_data,
             limits: self.limits,
             validators: self.validators,
+            keepers: self.keepers,
             inspectors: self.inspectors,
             name: self.name.unwrap_or_else(Inspector::default_name),
             tickets: self.tickets,

@@ -72,4 +72,7 @@ pub enum Error {
     /// Discovery could not start.
     #[error("Discovery error: {0}")]
     Discovery(#[from] discovery::Error),
+    /// The node's role does not fit its other settings.
+    #[error("Role error: {0}")]
+    Role(#[from] super::keepers::RoleError),
 }

@@ -6,6 +6,7 @@ use {
         derived::Inherited,
         error::Error,
         inspect::{self, Inspector, Report, Subject},
+        keepers::{self, Keeper},
         local::LocalNode,
         relay::{self, RelayTokenError},
         status::NetworkStatus,
@@ -92,6 +93,7 @@ struct Running {
     groups: Groups,
     inspector: Arc<Inspector>,
     _inspection: Option<inspect::remote::Served>,
+    keeper: Option<Arc<Keeper>>,
     closer: Closer,
     _listing: Listing,
 }
@@ -131,6 +133,7 @@ impl Network {
             }
             None => None,
         };
+        let stored = keepers::stored_groups(&config.keepers, opened.as_ref()).await?;
         let (preset, resumes) = (config.preset, opened.is_some());
         let (mode, others) = (relay::mode(&config), Others::default());
         let outbound = Outbound::new(preset, &config.relay_roots).for_relays(&mode);
@@ -219,7 +222,8 @@ impl Network {
             groups: groups.clone(),
         });
         tasks.spawn(inspect::gauges::export(Arc::clone(&inspector)));
-        super::control::start(&links, &inspector, opened);
+        let keeper = keepers::start(&config.keepers, &inspector, stored);
+        super::control::start(&links, &inspector, opened, keeper.clone());
         unowned.disarm();
         let running = Running {
             runtime: Handle::current(),
@@ -232,6 +236,7 @@ impl Network {
             groups: groups.clone(),
             _inspection: inspect::remote::serve(&inspector, &config.inspectors.0),
             inspector,
+            keeper,
             closer,
             _listing: listing,
         };
@@ -245,6 +250,10 @@ impl Network {
             inherited: Box::new(Inherited::of(&config)),
             running: Some(Arc::new(running)),
         })
+    }
+
+    pub(crate) fn keeper(&self) -> Option<&Arc<Keeper>> {
+        self.running.as_ref()?.keeper.as_ref()
     }
 
     pub(super) fn inherited(&self) -> &Inherited {

@@ -16,6 +16,7 @@ pub(crate) mod host;
 pub mod http;
 pub(crate) mod identity;
 pub mod inspect;
+pub(crate) mod keepers;
 mod local;
 #[cfg(feature = "prometheus")]
 mod prometheus;

@@ -63,7 +63,7 @@ a leader follow it too, and first save their data under `set-aside/` in their da
 the restored and the original group have a leader, they stay apart and say so.";
 
 const RECOVER_HELP: &str = "\
-GROUP is the group's id as `mosaik group status` or a log shows it; the first digits are enough.
+GROUP is the group's name, or its id as `mosaik group status` or a log shows it; the first digits are enough.
 
 Commands that only the lost voters had stored are lost. First try to get enough of the voters back.
 Otherwise run this once, on one machine. Members that come back later join the continued group. If they
@@ -77,6 +77,7 @@ The command fails, and changes nothing, while a majority of the voters answers."
 
 const REMOVE_HELP: &str = "\
 GROUP and MEMBER are ids as `mosaik group status` shows them; the first digits are enough.
+GROUP may also be a name.
 
 Stop the member first. The group needs a majority to remove it; without one, see `mosaik group
 recover`. Removal is not a ban: a member that starts again rejoins.";

@@ -21,18 +21,16 @@ pub(crate) struct Member {
     pub(crate) group: GroupOverview,
 }
 
-/// Splits positional arguments into an optional leading directory and exactly `N` ids.
+/// Splits positional arguments into an optional leading directory and exactly `N` names or ids.
 pub(crate) fn operands<const N: usize>(
     operands: &[PathBuf],
 ) -> Result<(Option<&Path>, [String; N]), Failure> {
     let Some((directory @ ([] | [_]), texts)) = operands.split_last_chunk::<N>() else {
         return Err(Failure::usage("wrong number of arguments; see --help"));
     };
-    let mut ids = [const { String::new() }; N];
-    for (id, text) in ids.iter_mut().zip(texts) {
-        let text = text.to_string_lossy();
-        *id = parse_id(&text).map_err(|why| Failure::usage(format!("{text}: {why}")))?;
-    }
+    let ids = texts
+        .each_ref()
+        .map(|text| text.to_string_lossy().into_owned());
     Ok((directory.first().map(PathBuf::as_path), ids))
 }
 
@@ -99,14 +97,28 @@ impl NodeArgs {
         Ok(nodes)
     }
 
-    /// Returns the matching members of the group whose id starts with `prefix`. Fails if none.
+    /// Returns the matching members of the group with this name or prefix of its id. Fails if none.
     pub(crate) async fn members(
         &self,
         directory: Option<&Path>,
-        prefix: &str,
+        group: &str,
     ) -> Result<Vec<Member>, Failure> {
         let nodes = self.nodes(directory).await?;
         let groups = nodes.iter().flat_map(|(_, node)| &node.groups);
+        let named = groups
+            .clone()
+            .filter(|it| !it.name.is_empty() && it.name == group.trim());
+        let named: BTreeSet<_> = named.map(|it| it.id).collect();
+        let prefix = &match (named.first(), named.len()) {
+            (Some(id), 1) => id.to_string(),
+            (Some(_), _) => {
+                return Err(Failure::new(format!(
+                    "several groups are named {group:?}; give an id"
+                )));
+            }
+            (None, _) => parse_id(group)
+                .map_err(|why| Failure::usage(format!("{group}: {why}, or a group's name")))?,
+        };
         let id = complete(groups.map(|group| group.id), prefix, "group")?.ok_or_else(|| {
             let has = if directory.is_some() {
                 "the node has"

@@ -3,7 +3,7 @@
 mod args;
 mod members;
 
-pub(crate) use args::{GroupCommand, HELP};
+pub(crate) use args::{GroupCommand, HELP, NodeArgs, parse_id};
 
 use {
     crate::{
@@ -13,6 +13,7 @@ use {
             units,
         },
         session::{is_interrupted, meanwhile, say, unless_interrupted},
+        terminal::text::safe,
     },
     args::{BackupArgs, RecoverArgs, RemoveArgs, RestoreArgs, StatusArgs},
     core::{fmt::Write as _, time::Duration},
@@ -185,6 +186,7 @@ async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
 
 async fn remove_member(args: &RemoveArgs) -> Result<(), Failure> {
     let (directory, [group, member]) = members::operands(&args.operands)?;
+    let member = parse_id(&member).map_err(|why| Failure::usage(format!("{member}: {why}")))?;
     let members = args.nodes.members(directory, &group).await?;
     let best = members
         .into_iter()
@@ -251,6 +253,9 @@ fn as_text(node: &NodeOverview) -> String {
         let _ = writeln!(text, "group {}  {}", group.id.short(), group_text(group));
         for member in &group.members {
             let _ = writeln!(text, "  {}", member_text(member, group));
+        }
+        if !group.name.is_empty() {
+            let _ = writeln!(text, "  name {}", safe(&group.name));
         }
         if let Some(content) = content_text(group) {
             let _ = writeln!(text, "  {content}");
@@ -375,6 +380,7 @@ fn as_json(node: &NodeOverview) -> Value {
     let group = |group: &GroupOverview| {
         json!({
             "id": group.id.to_string(),
+            "name": group.name,
             "joined": group.joined,
             "role": group.role,
             "lineage": id(&group.lineage),

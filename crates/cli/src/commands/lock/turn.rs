@@ -38,6 +38,7 @@ impl Turn {
     /// Waits until this process may open the lock, and makes `node` its host if it has no keeper.
     pub(super) async fn take(args: &RunArgs, node: &mut Node<'_, Lock>) -> Result<Self, Failure> {
         let is_local = !node.reaches_other_machines()?
+            && args.lock.role.role()?.is_none()
             && args.lock.min_keepers.is_none_or(|keepers| keepers == 1);
         let id = node.network.network_id();
         let name = id

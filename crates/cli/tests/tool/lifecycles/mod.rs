@@ -19,4 +19,5 @@ mod plan;
 mod program;
 mod released;
 mod runner;
+mod servers;
 mod world;

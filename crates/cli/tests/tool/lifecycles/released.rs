@@ -248,3 +248,60 @@ fn upgrade(world: &World, old: &str, is_durable: bool, order: [usize; 3]) {
         load.acknowledged.len()
     ));
 }
+
+// Guarantees: K1
+#[test]
+fn voters_are_upgraded_to_clients_of_servers_under_writes() {
+    let (world, old) = (
+        &World::new(Layout::OneMachine).expect("no namespace is needed"),
+        &old_tool(),
+    );
+    let directories = ["0", "1", "2"].map(|name| world.path(name));
+    let mut voters = directories.each_ref().map(|directory| {
+        let voter = map(world, old, "keep", &["--data-dir", directory]);
+        until("the old voter is online", || is_ready(&voter));
+        voter
+    });
+    let mut load = Load {
+        world,
+        tools: [old, TOOL],
+        started: 0,
+        acknowledged: BTreeSet::new(),
+    };
+    let _servers = ["a", "b", "c"].map(|name| {
+        world.tool(
+            DESK,
+            &[
+                "server",
+                "-n",
+                NETWORK,
+                "--role",
+                "adopting:3",
+                "--data-dir",
+                &world.path(name),
+            ],
+        )
+    });
+    for (voter, directory) in voters.iter_mut().zip(&directories) {
+        load.during(|| voter.terminate());
+        voter.succeed(seconds(60));
+        *voter = map(
+            world,
+            TOOL,
+            "keep",
+            &["--data-dir", directory, "--role", "client"],
+        );
+        load.until("the client is online", || is_ready(voter));
+    }
+    load.until("only the servers vote", || {
+        let mut list = world.tool(DESK, &["keeper", "list"]);
+        list.wait(seconds(60));
+        list.lines()
+            .iter()
+            .any(|line| line.contains(" kept ") && line.contains(STORE))
+    });
+    load.during(|| voters.iter_mut().for_each(Process::kill));
+    load.until("the servers accept writes", || true);
+    load.assert_nothing_is_lost();
+    assert!(!world.logged().concat().contains("violated the protocol"));
+}

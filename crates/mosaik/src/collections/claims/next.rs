@@ -112,8 +112,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         has_submitted: &AtomicBool,
     ) -> Outcome<P, K, V> {
         let consensus = self.shared.group.config().consensus();
-        let is_guarded = self.shared.group.is_guarded();
-        warn_if_split_brain_possible(consensus, is_guarded, "two workers can have the same job");
+        let is_founded_once = self.shared.group.is_founded_once();
+        warn_if_split_brain_possible(
+            consensus,
+            is_founded_once,
+            "two workers can have the same job",
+        );
         // The job is chosen from the local replica, which may lag.
         self.shared.refreshed().await?;
         if self.is_fenced_out() {

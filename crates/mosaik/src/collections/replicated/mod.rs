@@ -11,6 +11,7 @@ use {
         error::Refusal,
         machine::{Machine, Packed, Store},
         reading::Reader,
+        server::Order,
         state::{
             Schema, State,
             merge::Rules,
@@ -48,8 +49,11 @@ pub(super) enum Role {
 pub(super) struct Opening {
     pub(super) config: CollectionConfig,
     pub(super) secret: Digest,
-    name: Option<Arc<str>>,
-    types: [String; 2],
+    pub(super) store: StoreId,
+    pub(super) name: Option<Arc<str>>,
+    pub(super) types: [String; 2],
+    /// The order of a queue's priorities, if a server can reproduce it.
+    pub(super) order: Option<Order>,
 }
 
 impl Opening {
@@ -62,6 +66,8 @@ impl Opening {
         Self {
             config,
             secret,
+            store,
+            order: None,
             name: store.name(),
             types: Default::default(),
         }
@@ -130,16 +136,18 @@ impl<S: State> Replicated<S> {
         (of, schema): (String, Schema),
         empty: S,
     ) -> Self {
+        let difference = opening.config.sync.difference();
+        let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
+        let description = format!("{} of {of}{difference}", S::KIND);
+        let custody = opening.custody(network, &description);
         let Opening {
             config,
             secret,
             name,
             types,
+            ..
         } = opening;
         config.warn_if_open_to_internet(network);
-        let difference = config.sync.difference();
-        let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
-        let description = format!("{} of {of}{difference}", S::KIND);
         let store = Arc::new(Store::new(empty));
         let permit = Permit::new(network, &config.writer_tickets);
         let votes = role == Role::Writer && !config.is_without_vote;
@@ -165,6 +173,7 @@ impl<S: State> Replicated<S> {
         let builder = groups
             .with_key(GroupKey::new(secret))
             .with_secret(config.secret)
+            .with_custody(custody)
             .with_name(name.as_deref().unwrap_or_default())
             .with_kind(&description, types)
             .with_state_machine(machine)
@@ -272,6 +281,7 @@ impl<S: State> Replicated<S> {
             result = call => result,
             () = self.ended() => Err(Error::NetworkDown),
             _ = self.when.refused() => Err(Error::NotAllowed(())),
+            why = self.when.not_kept() => Err(Error::NotKept((), why)),
             never = remind => never,
         }
     }
@@ -321,25 +331,34 @@ impl<S: State> Replicated<S> {
                 Ok::<_, Error<()>>(this.group.execute_many(commands).await)
             }))
         });
-        let store = Arc::clone(&self.store);
+        let (store, explain) = (Arc::clone(&self.store), self.explainer());
         async move {
             let done = match done {
                 Ok(Either::Left(done)) => done.await,
                 Ok(Either::Right(salted)) => match salted.await {
                     Ok(done) => done,
-                    Err(error) => return Err(error.map(|()| item)),
+                    Err(error) => return Err(explain(error.map(|()| item))),
                 },
                 Err(refusal) => return Err(refusal.error(item)),
             };
             let index = match done {
                 Ok(indices) => *indices.end(),
-                Err(error) => return Err(Error::of_command(error, item)),
+                Err(error) => return Err(explain(Error::of_command(error, item))),
             };
             let had_effect = store.read().had_effect(index.as_u64());
             match had_effect {
                 Some(applied) => Ok(Version::new(index, applied)),
                 None => Err(Error::Unknown(item)),
             }
+        }
+    }
+
+    /// Returns a function that replaces `Offline` with the keepers' refusal, if there is one by then.
+    fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
+        let blocked = self.group.blocked_under_keepers();
+        move |error| match (error, blocked.and_then(|it| it.borrow().not_kept.clone())) {
+            (Error::Offline(item), Some(why)) => Error::NotKept(item, why),
+            (error, _) => error,
         }
     }
 
@@ -393,9 +412,11 @@ impl<S: State> Replicated<S> {
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<S> {
         let answer = self.group.query((), Consistency::Strong);
-        let store = Arc::clone(&self.store);
+        let (store, explain) = (Arc::clone(&self.store), self.explainer());
         async move {
-            answer.await.map_err(Error::of_query)?;
+            answer
+                .await
+                .map_err(|error| explain(Error::of_query(error)))?;
             Ok(Version::new(Index::from(store.read().version), true))
         }
     }

@@ -106,10 +106,9 @@ impl Lock {
         config: impl Into<CollectionConfig>,
     ) -> Self {
         let config = config.into();
-        let is_guarded = network.groups().is_guarded();
         warn_if_split_brain_possible(
             &config.consensus,
-            is_guarded,
+            config.is_founded_once(network),
             "two nodes can have the same lock",
         );
         let opening = Opening::new(store_id.into(), config);

@@ -59,7 +59,7 @@ impl OnceKind {
     fn check_config(network: &Network, role: Role, config: &CollectionConfig) {
         if role == Role::Writer {
             let what = "a value that is written once can be written twice";
-            warn_if_split_brain_possible(&config.consensus, network.groups().is_guarded(), what);
+            warn_if_split_brain_possible(&config.consensus, config.is_founded_once(network), what);
         }
     }
 }

@@ -19,6 +19,7 @@ use {
             handle::handle,
             reading::unreadable::Place,
             replicated::{Opening, Replicated, Role},
+            server::Order,
             state::{KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
             type_names,
             value::Encoded,
@@ -88,7 +89,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
     fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
-        let opening = Opening::new(store, config).reporting_types::<K, V>();
+        let mut opening = Opening::new(store, config).reporting_types::<K, V>();
+        opening.order = Order::of::<P>();
         let empty = Queue::new(KeyHasher::of::<K>(&opening.secret), CAP);
         let (priority, key) = (type_names::exact::<P>(), type_names::exact::<K>());
         let room = match CAP {

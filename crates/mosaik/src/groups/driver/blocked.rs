@@ -7,6 +7,8 @@ use crate::{discovery::TicketVersion, groups::stall::Stall, util::PeerId};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,
+    /// Why the keepers refuse to create the group.
+    pub(crate) not_kept: Option<String>,
     pub(crate) refused_by: Option<PeerId>,
     /// The tickets that were refused. Without them, adding a ticket does not suspend the refusal.
     pub(crate) refused_tickets: Option<TicketVersion>,

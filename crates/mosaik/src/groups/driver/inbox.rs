@@ -113,6 +113,8 @@ pub(crate) enum Action {
     },
     /// Make this member, so far an observer, eligible to vote.
     Vote(LeadershipPreference),
+    /// Pass the latest knowledge of the keepers to the core.
+    Keep,
     CloseBond {
         peer: PeerId,
         code: u32,

@@ -149,6 +149,10 @@ impl Member {
                 Disposal::Keep
             }
         };
+        if self.shared.kept.is_some() {
+            // The registry would never let an erased group be founded again.
+            return erase_if(!keeps);
+        }
         if io.warden.is_none() {
             // This node must always have been the only member. Any other member could come back
             // and would then wait for this node's vote.

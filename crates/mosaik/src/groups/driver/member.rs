@@ -84,16 +84,24 @@ impl Member {
         }
         let carrier = join.machine.carrier();
         join.core.merge_fails_proposals = carrier.is_some_and(|carrier| carrier.has_leases());
-        let observes = join.core.preference == consensus::Preference::Observer;
         let mut outputs = Outputs::new();
         let new_core = match &store {
             Store::Disk(log) if log.is_suspect => Core::after_damage,
             _ => Core::new,
         };
-        let core = match new_core(join.core.clone(), restored, io.now, &mut outputs) {
+        let mut core = match new_core(join.core.clone(), restored, io.now, &mut outputs) {
             Ok(core) => core,
             Err(error) => return Err(NotStarted { join, error }),
         };
+        if let Some(kept) = &join.shared.kept {
+            core.handle(
+                io.now,
+                Input::Keeping(kept.keeping.lock().clone()),
+                &mut outputs,
+            );
+        }
+        let observes =
+            join.core.preference == consensus::Preference::Observer || core.must_observe();
         let status = core.status();
         let mut member = Self {
             slot: join.slot,
@@ -146,6 +154,17 @@ impl Member {
                     self.handle(Input::Remove(member), io);
                 }
             }
+            Action::Keep => {
+                if let Some(keeping) = self
+                    .shared
+                    .kept
+                    .as_ref()
+                    .map(|it| it.keeping.lock().clone())
+                {
+                    self.handle(Input::Keeping(keeping), io);
+                }
+            }
+            Action::Vote(_) if self.core.must_observe() => {}
             Action::Vote(preference) => {
                 self.handle(Input::Vote(preference.into()), io);
                 self.bond_as_voter(io);

@@ -33,7 +33,7 @@ pub(super) mod warden;
 
 pub(super) use {
     inbox::{Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot},
-    io::{random, wall_clock},
+    io::{peer_key, random, wall_clock},
     leaving::HAND_OVER_WINDOWS,
     run::Driver,
 };

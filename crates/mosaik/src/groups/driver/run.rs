@@ -391,9 +391,9 @@ impl Driver {
             Command::Read { question, .. } if is_full => {
                 machine.refuse(question, ReadOutcome::Overloaded);
             }
-            // Never drop a leave request, even if the stash is full.
+            // These are not repeated, so keep them even if the stash is full.
             Command::Action {
-                action: Action::Leave { .. },
+                action: Action::Leave { .. } | Action::Keep,
                 ..
             } => stashed.push(command),
             Command::Action { .. } if is_full => {

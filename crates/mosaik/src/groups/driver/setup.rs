@@ -13,6 +13,7 @@ use {
             error::Halted,
             event::Event,
             index::Index,
+            keeping::Kept,
             metrics::Metrics,
             replica::carrier::Carrier,
             status::{GroupStatus, Role},
@@ -179,6 +180,8 @@ pub(crate) struct Shared {
     pub(crate) writes: FailedWrites,
     /// When this member last gave up its side of a fork, and began to join the other.
     pub(crate) merged_at: Mutex<Option<Instant>>,
+    /// Set if the group is under keepers.
+    pub(crate) kept: Option<Kept>,
     /// Set when the group has ended on this node.
     pub(crate) ended: watch::Sender<bool>,
 }
@@ -198,6 +201,7 @@ impl Shared {
             describe: OnceLock::new(),
             writes: FailedWrites::default(),
             merged_at: Mutex::default(),
+            kept: None,
             ended: watch::Sender::new(false),
         }
     }

@@ -60,7 +60,18 @@ impl Target {
         self.change(asked).await
     }
 
-    async fn change(&self, asked: Request) -> Result<GroupOverview, Refused> {
+    /// Adds and retires the given keepers, if any, in one change. Returns the registry's content.
+    pub async fn keepers(
+        &self,
+        added: Option<Digest>,
+        retired: Option<Digest>,
+    ) -> Result<super::KeepersOverview, Refused> {
+        let mut asked = request(message::KEEPERS, None, None);
+        (asked.added, asked.member) = (added, retired);
+        self.change(asked).await
+    }
+
+    async fn change<D: Datum>(&self, asked: Request) -> Result<D, Refused> {
         let done = ask(self, asked, SILENCE, &|| true).await?;
         done.ok_or_else(|| match self {
             Self::Directory(directory) => Refused::new(format_args!(
@@ -165,6 +176,7 @@ fn request(ask: &str, group: Option<GroupId>, path: Option<&Path>) -> Request {
         ask: ask.to_owned(),
         group,
         member: None,
+        added: None,
         path: path.map_or_else(Vec::new, |path| {
             path.as_os_str().as_encoded_bytes().to_vec()
         }),

@@ -28,12 +28,16 @@ pub(super) struct Request {
     /// The node to remove from the group.
     #[serde(default)]
     pub(super) member: Option<Digest>,
+    /// The node to add to the keepers. `member` is then the keeper to retire.
+    #[serde(default)]
+    pub(super) added: Option<Digest>,
 }
 
 pub(super) const STATUS: &str = "status";
 pub(super) const INSPECT: &str = "inspect";
 pub(super) const BACK_UP: &str = "backup";
 pub(super) const RECOVER: &str = "recover";
+pub(super) const KEEPERS: &str = "keepers";
 pub(super) const REMOVE_MEMBER: &str = "remove-member";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +138,7 @@ mod tests {
             group: Some(GroupId::hash(b"group")),
             path: b"/a path".to_vec(),
             member: None,
+            added: None,
         };
         write(&mut wire, Kind::Done, &request)
             .await

@@ -22,13 +22,16 @@ mod socket;
 mod stopped;
 
 use {
-    super::{inspect::Inspector, store::Opened},
+    super::{inspect::Inspector, keepers::Keeper, store::Opened},
     crate::transport::{links::Links, tasks::Tasks},
     std::sync::Arc,
 };
 
 pub use {
-    super::identity::stored_id,
+    super::{
+        identity::stored_id,
+        keepers::{KeeperNode, KeepersOverview, KeptGroup},
+    },
     backup::BackUp,
     client::{Target, back_up, recover, restore, running, status},
     kept::Kept,
@@ -52,7 +55,12 @@ impl Refused {
 }
 
 /// Starts the control server, which runs until the network closes.
-pub(super) fn start(links: &Links, inspector: &Arc<Inspector>, disk: Option<Opened>) {
+pub(super) fn start(
+    links: &Links,
+    inspector: &Arc<Inspector>,
+    disk: Option<Opened>,
+    keeper: Option<Arc<Keeper>>,
+) {
     let (tasks, groups) = (links.tasks(), &inspector.groups);
     if let Some(disk) = &disk {
         tasks.spawn(settings::report_other_settings(
@@ -69,6 +77,7 @@ pub(super) fn start(links: &Links, inspector: &Arc<Inspector>, disk: Option<Open
             groups: groups.clone(),
             inspector: Arc::clone(inspector),
             disk,
+            keeper,
         },
         tasks,
     );

@@ -102,6 +102,9 @@ pub struct GroupOverview {
     /// See [`GroupReport::locks`].
     #[serde(default)]
     pub locks: Option<LocksReport>,
+    /// The group's name, if the program has joined it.
+    #[serde(default)]
+    pub name: String,
 }
 
 /// See [`Stall`](crate::groups::Stall).
@@ -211,6 +214,7 @@ impl GroupOverview {
             failed_writes: 0,
             queue: None,
             locks: None,
+            name: String::new(),
         }
     }
 
@@ -239,6 +243,7 @@ impl GroupOverview {
             queue: content.queue,
             locks: content.locks,
             joined: true,
+            name: group.config.subject().name,
             min_voters: group.config.consensus().min_voters,
             is_observer: group.is_observer,
             role: role(status.role).to_owned(),

@@ -14,7 +14,11 @@ use {
     },
     crate::{
         groups::{Groups, Overview},
-        network::{inspect::Inspector, store::Opened},
+        network::{
+            inspect::Inspector,
+            keepers::{Keeper, KeepersOverview},
+            store::Opened,
+        },
         primitives::Datum,
         transport::tasks::Tasks,
         util::{GroupId, NetworkId, PeerId},
@@ -48,6 +52,7 @@ pub(super) struct Control {
     pub(super) groups: Groups,
     pub(super) inspector: Arc<Inspector>,
     pub(super) disk: Option<Opened>,
+    pub(super) keeper: Option<Arc<Keeper>>,
 }
 
 /// Serves the control sockets until the network closes. Failure to listen is only logged.
@@ -149,6 +154,7 @@ impl Control {
             message::INSPECT => reply(&mut stream, async { Ok(self.inspector.report()) }).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
             message::REMOVE_MEMBER => reply(&mut stream, self.remove_member(&request)).await,
+            message::KEEPERS => reply(&mut stream, self.keepers(&request)).await,
             message::BACK_UP => reply(&mut stream, self.back_up(&request.path, tasks)).await,
             other => {
                 let version = env!("CARGO_PKG_VERSION");
@@ -255,6 +261,20 @@ impl Control {
             }
             (Err(error), _) => Err(Refused::new(error)),
         }
+    }
+
+    async fn keepers(&self, request: &Request) -> Result<KeepersOverview, Refused> {
+        let keeper = self
+            .keeper
+            .as_ref()
+            .ok_or_else(|| Refused::new("the node is no keeper"))?;
+        if request.added.or(request.member).is_some() {
+            keeper
+                .change(request.added, request.member)
+                .await
+                .map_err(Refused)?;
+        }
+        Ok(keeper.overview())
     }
 
     async fn back_up(&self, to: &[u8], tasks: &Tasks) -> Result<BackUp, Refused> {

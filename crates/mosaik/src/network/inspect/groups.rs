@@ -35,13 +35,17 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
             is_durable: group.config.durability() == Durability::Disk,
             ..describe(&overview, kind, &subject)
         });
+        // The node's role has its own advice on missing keepers and on groups that do not form.
+        let is_kept = group.shared.kept.is_some();
         let worst = diagnose(&overview, &subject, &status);
+        let worst =
+            worst.filter(|problem| !group.shared.is_keeper() || problem.kind != "missing voter");
         if worst.as_ref().is_none_or(|problem| !problem.is_error) {
             report.problems.extend(failing_writes(&group, &subject));
         }
         report.problems.extend(worst);
         report.problems.extend_from_slice(&status.problems);
-        if is_forming(&status) {
+        if is_forming(&status) && !is_kept {
             forming(&group, discovery, &subject, report);
         }
     }

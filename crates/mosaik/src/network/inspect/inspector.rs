@@ -68,12 +68,16 @@ impl Inspector {
         links.probes().report(&mut report);
         self.streams.report(&mut report);
         self.functions.report(&mut report);
+        let internal = [
+            super::remote::function(),
+            crate::network::keepers::function(),
+        ];
         report
             .handlers
-            .retain(|handler| handler.function.id != super::remote::function());
+            .retain(|handler| !internal.contains(&handler.function.id));
         report
             .callers
-            .retain(|caller| caller.function.id != super::remote::function());
+            .retain(|caller| !internal.contains(&caller.function.id));
         groups::report(&self.groups, &self.discovery, &mut report);
         problems::of_node(&self.discovery, &status, &mut report);
         problems::of_refusals(&self.discovery, &mut report);

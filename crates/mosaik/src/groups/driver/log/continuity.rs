@@ -37,6 +37,7 @@ impl Member {
             needed_bytes: None,
             lacks_ticket: io.discovery.lacks_ticket(),
             is_guarded: io.warden.is_some(),
+            is_kept: self.shared.kept.is_some(),
             role: self.core.status().role.into(),
             is_damaged: self.core.abstains_for().is_some(),
         });
@@ -75,6 +76,7 @@ impl Member {
                 lacks_ticket: false,
                 is_damaged: false,
                 is_guarded: io.warden.is_some(),
+                is_kept: self.shared.kept.is_some(),
                 role: self.core.status().role.into(),
             }),
         };

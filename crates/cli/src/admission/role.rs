@@ -1,0 +1,57 @@
+//! The options that give a node a role, and say which nodes may be keepers.
+
+use {
+    super::{HEADING, Rule, variable},
+    crate::{failure::Failure, session::Joining},
+    clap::Args,
+    mosaik::{PeerId, keepers::Role, network::NetworkBuilder},
+};
+
+const ROLE_ENV: &str = "MOSAIK_ROLE";
+
+#[derive(Debug, Args)]
+pub(crate) struct RoleArgs {
+    /// `client` to have `mosaik server` keep the data, `keeper:N` for one of N keepers, or `adopting:N`
+    /// while keepers take over an existing installation [default: `MOSAIK_ROLE` if set]
+    #[arg(long, value_name = "ROLE")]
+    role: Option<Role>,
+    /// Accept as keepers only nodes whose ticket meets the rule. Repeatable. See
+    /// --require-network-ticket for the syntax.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_keeper_ticket: Vec<Rule>,
+    /// Accept as keepers only the nodes with these ids. Repeatable.
+    #[arg(long, value_name = "ID", help_heading = HEADING, value_delimiter = ',', value_parser = parse_peer)]
+    keeper_id: Vec<PeerId>,
+}
+
+fn parse_peer(text: &str) -> Result<PeerId, &'static str> {
+    text.trim()
+        .to_ascii_lowercase()
+        .parse()
+        .map_err(|_| "expected a whole peer id, as `mosaik id` prints it")
+}
+
+impl RoleArgs {
+    pub(crate) fn role(&self) -> Result<Option<Role>, Failure> {
+        let Some(text) = variable(ROLE_ENV).filter(|_| self.role.is_none()) else {
+            return Ok(self.role);
+        };
+        let role = text.to_string_lossy().parse();
+        role.map(Some)
+            .map_err(|why| Failure::usage(format!("{ROLE_ENV}: {why}")))
+    }
+
+    pub(crate) fn apply(&self, node: Joining) -> Result<Joining, Failure> {
+        let role = self.role()?;
+        Ok(node.with(|mut builder| {
+            if let Some(role) = role {
+                builder = builder.with_role(role);
+            }
+            if !self.keeper_id.is_empty() {
+                builder = builder.with_keeper_ids(self.keeper_id.iter().copied());
+            }
+            let rules = self.require_keeper_ticket.iter().map(Rule::validator);
+            rules.fold(builder, NetworkBuilder::require_keeper_ticket)
+        }))
+    }
+}

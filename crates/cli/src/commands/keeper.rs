@@ -1,0 +1,300 @@
+//! `mosaik keeper`: shows and changes the keepers of all groups at once.
+
+use {
+    super::group::{NodeArgs, parse_id},
+    crate::{
+        failure::Failure,
+        io::confirm::confirm,
+        session::{meanwhile, say, unless_interrupted},
+        terminal::text::safe,
+    },
+    clap::{Args, Subcommand, ValueHint},
+    core::time::Duration,
+    mosaik::{
+        Digest,
+        network::control::{KeepersOverview, KeptGroup, NodeOverview, Target},
+        primitives::ShortFmtExt,
+    },
+    std::{
+        io::{self, Write},
+        path::PathBuf,
+    },
+    tokio::time::sleep,
+};
+
+pub(crate) const HELP: &str = "\
+Run this on a keeper's machine, as the same user. A node is given by its --node-name or by the first
+digits of its id. Start a new keeper before you add it:
+  mosaik server -n shop --role keeper:3 --data-dir d --node-name d
+  mosaik keeper replace -n shop c d";
+
+#[derive(Debug, Args)]
+pub(crate) struct KeeperArgs {
+    #[command(subcommand)]
+    command: Command,
+    /// The network: its name, or the beginning of its id.
+    #[arg(short, long, global = true, value_name = "NAME", value_parser = crate::names::parse)]
+    network: Option<String>,
+    /// The data directory of the running keeper to ask [default: any keeper on this machine]
+    #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    data_dir: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List the keepers and their groups.
+    List,
+    /// Give a running node a vote in all groups.
+    Add {
+        /// The new keeper.
+        new: String,
+    },
+    /// Move a keeper's votes to a running node.
+    Replace {
+        /// The keeper to retire, running or not.
+        old: String,
+        /// The new keeper.
+        new: String,
+    },
+    /// Take a keeper's votes away.
+    Retire {
+        /// The keeper to retire, running or not.
+        old: String,
+    },
+    /// Continue all stalled groups from one keeper, after a majority is gone for good.
+    Recover {
+        /// Do not ask for confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// The keeper that the command talks to.
+struct Asked {
+    target: Target,
+    node: NodeOverview,
+    registry: KeepersOverview,
+}
+
+pub(crate) async fn run(args: KeeperArgs) -> Result<(), Failure> {
+    unless_interrupted(async {
+        let asked = Asked::find(&args).await?;
+        match &args.command {
+            Command::List => asked.list(),
+            Command::Add { new } => asked.change(Some(new), None).await,
+            Command::Replace { old, new } => asked.change(Some(new), Some(old)).await,
+            Command::Retire { old } => asked.change(None, Some(old)).await,
+            Command::Recover { yes } => asked.recover(*yes).await,
+        }
+    })
+    .await
+}
+
+const fn state(group: &KeptGroup) -> &'static str {
+    match group {
+        KeptGroup { kind: None, .. } => "not open",
+        KeptGroup { exists: false, .. } => "not founded",
+        KeptGroup {
+            has_leader: false, ..
+        } => "no leader",
+        KeptGroup {
+            is_settled: false, ..
+        } => "moving",
+        KeptGroup { .. } => "kept",
+    }
+}
+
+impl Asked {
+    async fn find(args: &KeeperArgs) -> Result<Self, Failure> {
+        let filter = NodeArgs {
+            network: args.network.clone(),
+            node: None,
+        };
+        let mut keepers = Vec::new();
+        for (target, node) in filter.nodes(args.data_dir.as_deref()).await? {
+            match target.keepers(None, None).await {
+                Ok(registry) => keepers.push(Self {
+                    target,
+                    node,
+                    registry,
+                }),
+                Err(why) if args.data_dir.is_some() => return Err(why.into()),
+                // Nodes that are no keepers refuse the request.
+                Err(_) => {}
+            }
+        }
+        if keepers
+            .iter()
+            .any(|it| it.node.network != keepers[0].node.network)
+        {
+            return Err(Failure::usage(
+                "keepers of several networks run here; choose one with --network",
+            ));
+        }
+        let best = keepers
+            .into_iter()
+            .max_by_key(|Self { node, registry, .. }| {
+                let is_listed = registry
+                    .nodes
+                    .iter()
+                    .any(|it| it.is_listed && Some(it.node.id) == node.node);
+                (
+                    registry.problem.is_none(),
+                    is_listed,
+                    node.groups.iter().filter_map(|it| it.last).sum::<u64>(),
+                )
+            });
+        best.ok_or_else(|| {
+            Failure::new(
+                "no keeper answers here. Run this on a keeper's machine, or give its --data-dir",
+            )
+        })
+    }
+
+    fn check(&self) -> Result<(), Failure> {
+        self.registry
+            .problem
+            .clone()
+            .map_or(Ok(()), |why| Err(Failure::new(why)))
+    }
+
+    fn list(&self) -> Result<(), Failure> {
+        let mut out = io::stdout().lock();
+        for it in &self.registry.nodes {
+            let what = if it.is_listed { "keeper" } else { "spare" };
+            let state = if it.is_running { "running" } else { "missing" };
+            writeln!(
+                out,
+                "{what:6}  {}  {state:11}  {}",
+                it.node.id.short(),
+                safe(&it.node.name)
+            )?;
+        }
+        for it in &self.registry.groups {
+            let label = it
+                .kind
+                .as_ref()
+                .map(|kind| format!("{} ({kind})", it.group.label()));
+            writeln!(
+                out,
+                "group   {}  {:11}  {}",
+                it.group.id.short(),
+                state(it),
+                safe(label.as_deref().unwrap_or("-"))
+            )?;
+        }
+        self.check()
+    }
+
+    /// Finds a keeper or a spare node. A replacement often has the name of the keeper that it replaces.
+    fn resolve(&self, text: &str, is_listed: bool) -> Result<Digest, Failure> {
+        let nodes = self
+            .registry
+            .nodes
+            .iter()
+            .filter(|it| it.is_listed == is_listed)
+            .map(|it| &it.node);
+        let has_prefix =
+            |id: Digest| parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix));
+        let found: Vec<_> = nodes
+            .filter(|it| it.name == text.trim() || has_prefix(it.id))
+            .collect();
+        let what = if is_listed {
+            "keeper"
+        } else {
+            "running spare node"
+        };
+        let count = match found[..] {
+            [node] => return Ok(node.id),
+            [] => "no",
+            _ => "more than one",
+        };
+        Err(Failure::new(format!(
+            "{count} {what} has the name or id {text:?}; see `mosaik keeper list`"
+        )))
+    }
+
+    async fn change(&self, new: Option<&str>, old: Option<&str>) -> Result<(), Failure> {
+        self.check()?;
+        let added = new.map(|text| self.resolve(text, false)).transpose()?;
+        let retired = old.map(|text| self.resolve(text, true)).transpose()?;
+        let mut now = self.target.keepers(added, retired).await?;
+        let moved = async {
+            while now
+                .groups
+                .iter()
+                .any(|it| it.exists && it.kind.is_some() && !it.is_settled)
+            {
+                sleep(Duration::from_millis(200)).await;
+                now = self.target.keepers(None, None).await?;
+                if now.nodes.iter().any(|it| it.is_listed && !it.is_running) {
+                    return Ok(false);
+                }
+            }
+            Ok::<_, Failure>(true)
+        };
+        let waiting = "the change is recorded; waiting for the votes to move, which `mosaik keeper list` shows";
+        if !meanwhile(moved, waiting).await? {
+            say!(
+                "warning: a keeper is missing, so votes may not have moved yet; see `mosaik keeper list`"
+            );
+        }
+        if let closed @ 1.. = now.groups.iter().filter(|it| it.kind.is_none()).count() {
+            say!(
+                "warning: {closed} groups are not open, so their votes have not moved; keep the old data"
+            );
+        }
+        let count = now.nodes.iter().filter(|it| it.is_listed).count();
+        say!("the keepers have changed; from its next start, each needs the role keeper:{count}");
+        Ok(())
+    }
+
+    async fn recover(&self, is_confirmed: bool) -> Result<(), Failure> {
+        let is_kept = |id| {
+            self.registry
+                .groups
+                .iter()
+                .any(|it| it.group.id == id && it.exists)
+        };
+        let groups = self
+            .node
+            .groups
+            .iter()
+            .filter(|it| it.joined && is_kept(it.id));
+        let stalled = groups.filter(|it| it.leader.is_none() || it.stall.is_some());
+        let (stalled, blank): (Vec<_>, Vec<_>) = stalled.partition(|it| it.lineage.is_some());
+        for group in blank {
+            say!(
+                "warning: skipping group {}, because this keeper has none of its data",
+                group.id.short()
+            );
+        }
+        if stalled.is_empty() {
+            return Err(Failure::new("no group needs recovery. Nothing was changed"));
+        }
+        if let Some((id, why)) = stalled
+            .iter()
+            .find_map(|it| Some((it.id, it.not_alone.as_ref()?)))
+        {
+            return Err(Failure::new(format!(
+                "group {}: {why}. Nothing was changed",
+                id.short()
+            )));
+        }
+        say!(
+            "{} groups have no majority. Writes that only the lost keepers had stored will be lost. If \
+             those keepers still run elsewhere, the groups will exist twice.",
+            stalled.len()
+        );
+        if !is_confirmed {
+            confirm("continue the groups from this keeper").await?;
+        }
+        for group in stalled {
+            self.target.recover(group.id).await?;
+        }
+        say!(
+            "the groups continue from this keeper. Replace the lost ones with `mosaik keeper replace`"
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,151 @@
+//! `mosaik server`: keeps the collections of stateless programs.
+
+use {
+    crate::{
+        admission::{RoleArgs, Rule},
+        args::{ListenArgs, NetworkArgs},
+        failure::Failure,
+        session::{self, interrupted, say},
+    },
+    bytes::Bytes,
+    clap::{Args, ValueHint},
+    core::{
+        convert::Infallible,
+        future::{pending, ready},
+        time::Duration,
+    },
+    http_body_util::Full,
+    hyper::{Response, StatusCode, header::CONTENT_TYPE},
+    mosaik::{
+        Network,
+        keepers::{Role, RoleError, Server},
+        network::http::HttpServer,
+    },
+    std::{io, net::SocketAddr, path::PathBuf},
+    tokio::{net::TcpListener, sync::watch, time::sleep},
+};
+
+pub(crate) const HELP: &str = "\
+Start three, each with its own directory. Any one of them may then fail:
+  mosaik server -n shop --role keeper:3 --data-dir a --node-name a
+Programs and commands use them in the role of a client:
+  mosaik map set -n shop --role client prices tea 250";
+
+const READINESS_INTERVAL: Duration = Duration::from_millis(250);
+const HTTP: HttpServer = HttpServer {
+    max_connections: 64,
+    header_timeout: Duration::from_secs(5),
+    connection_timeout: Some(Duration::from_secs(5)),
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct ServerArgs {
+    #[command(flatten)]
+    network: NetworkArgs,
+    #[command(flatten)]
+    role: RoleArgs,
+    /// The directory for this server's data and, by default, its identity.
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    data_dir: PathBuf,
+    #[command(flatten)]
+    listen: ListenArgs,
+    /// Serve /livez and /readyz over HTTP.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    health: Option<SocketAddr>,
+    /// Serve Prometheus metrics over HTTP.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    metrics: Option<SocketAddr>,
+    /// Also keep collections that require tickets with this rule. Repeatable. The server needs such a
+    /// ticket itself.
+    #[arg(long, value_name = "RULE")]
+    validator: Vec<Rule>,
+    /// Refuse new collections beyond this number [default: 1000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    max_collections: Option<u32>,
+}
+
+type Readiness = Result<(), RoleError>;
+
+pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
+    if matches!(args.role.role()?, None | Some(Role::Client)) {
+        return Err(Failure::usage(
+            "a server needs --role keeper:N, where N is the number of servers",
+        ));
+    }
+    let mut listener = None;
+    if let Some(address) = args.health {
+        let bound = TcpListener::bind(address).await;
+        let bound = bound.map_err(|why| Failure::new(format!("--health {address}: {why}")))?;
+        say!("readiness is at http://{}/readyz", bound.local_addr()?);
+        listener = Some(bound);
+    }
+    let addresses = args.listen.addresses(args.network.preset()?);
+    let node = args.role.apply(args.network.builder(Vec::new()).await?)?;
+    let node = node.with(|it| {
+        it.with_addresses(addresses)
+            .with_prometheus_addr(args.metrics)
+    });
+    let network = session::start(node.with_data_dir(&args.data_dir)).await?;
+    for address in network.local().addr().ip_addrs() {
+        say!("join with --peer {}@{address}", network.local().id());
+    }
+    let mut server = args
+        .validator
+        .iter()
+        .map(Rule::validator)
+        .fold(Server::new(), Server::with_validator);
+    if let Some(max) = args.max_collections {
+        server = server.with_max_collections(max);
+    }
+    let readiness = watch::Sender::new(Server::check_ready(&network));
+    let outcome = tokio::select! {
+        biased;
+        Err(error) = server.run(&network) => Err(Failure::new(error.to_string())),
+        () = interrupted() => Ok(()),
+        never = watch_readiness(&network, &readiness) => match never {},
+        never = serve_health(listener, readiness.subscribe()) => match never {},
+    };
+    network.close().await;
+    outcome
+}
+
+/// Checks at a fixed rate, so that requests cannot load the node.
+async fn watch_readiness(network: &Network, readiness: &watch::Sender<Readiness>) -> Infallible {
+    let mut was_ready = false;
+    loop {
+        let now = Server::check_ready(network);
+        if now.is_ok() && !core::mem::replace(&mut was_ready, true) {
+            say!("the server is ready");
+        }
+        readiness.send_modify(|shown| *shown = now);
+        sleep(READINESS_INTERVAL).await;
+    }
+}
+
+async fn serve_health(
+    listener: Option<TcpListener>,
+    readiness: watch::Receiver<Readiness>,
+) -> Infallible {
+    let Some(listener) = listener else {
+        return pending().await;
+    };
+    HTTP.serve(&listener, move |request| {
+        let (status, text) = match (request.uri().path(), &*readiness.borrow()) {
+            ("/livez", _) | ("/readyz", Ok(())) => (StatusCode::OK, "ok".to_owned()),
+            ("/readyz", Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+            _ => (
+                StatusCode::NOT_FOUND,
+                "the paths are /livez and /readyz".to_owned(),
+            ),
+        };
+        let response = Response::builder()
+            .status(status)
+            .header(CONTENT_TYPE, "text/plain; charset=utf-8");
+        ready(
+            response
+                .body(Full::new(Bytes::from(text + "\n")))
+                .map_err(io::Error::other),
+        )
+    })
+    .await
+}

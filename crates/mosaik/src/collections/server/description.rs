@@ -1,0 +1,236 @@
+//! [`Description`]: everything that a server needs to open a collection without its Rust types.
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, StoreId,
+            dynamic::{CollectionType, Priority, RawKey},
+            replicated::{Opening, Replicated, Role},
+            state::{
+                CellKind, KeyHasher, Keyed, Lease, Leases, List, MapKind, OnceKind, Schema,
+                SetKind, Single, State,
+            },
+        },
+        groups::{ConsensusConfig, keeping::Custody, secrets::GroupSecret},
+        network::{Network, keepers::Obstacle},
+        tickets::TicketValidator,
+        util::GroupId,
+    },
+    core::{any::TypeId, cmp::Reverse},
+    futures::future::BoxFuture,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    serde::{Deserialize, Serialize},
+    std::sync::Arc,
+};
+
+/// Leaves room for the longest key and value types that reports show.
+const MAX_BYTES: usize = 20 << 10;
+const EMBED: &str =
+    "Open the collection in every keeper's own program, or exempt it with `without_keepers`.";
+
+/// The order of a queue's integer priorities. Their shape does not show it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Order {
+    Ascending,
+    Descending,
+}
+
+impl Order {
+    /// Returns `None` for other types than integers and their `Reverse`, whose `Ord` could do anything.
+    pub(crate) fn of<P: 'static>() -> Option<Self> {
+        macro_rules! known {
+            ($($integer:ty),*) => {[$(
+                (TypeId::of::<$integer>(), Self::Ascending),
+                (TypeId::of::<Reverse<$integer>>(), Self::Descending),
+            )*]};
+        }
+        let mut known = known!(u8, u16, u32, u64, usize, i8, i16, i32, i64, isize).into_iter();
+        known.find_map(|(id, order)| (id == TypeId::of::<P>()).then_some(order))
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Description {
+    store: StoreId,
+    name: String,
+    /// The text of the [`CollectionType`].
+    of: String,
+    types: [String; 2],
+    pub(super) order: Option<Order>,
+    consensus: ConsensusConfig,
+    secret: Option<Digest>,
+    /// The signatures of the validators, which the server must have been given.
+    tickets: Vec<Digest>,
+    writer_tickets: Vec<Digest>,
+}
+
+/// A server's copy of a collection of any kind.
+pub(super) trait Replica: Send + Sync {
+    fn entries(&self) -> usize;
+
+    /// Waits for all acknowledged writes. Returns `false` if the group has no majority.
+    fn refresh(&self) -> BoxFuture<'static, bool>;
+}
+
+impl<S: State> Replica for Replicated<S> {
+    fn entries(&self) -> usize {
+        self.len()
+    }
+
+    fn refresh(&self) -> BoxFuture<'static, bool> {
+        let refreshed = self.refreshed();
+        Box::pin(async move { refreshed.await.is_ok() })
+    }
+}
+
+pub(super) type Opener = Box<dyn FnOnce(&Network) -> Arc<dyn Replica> + Send>;
+
+impl Opening {
+    pub(in crate::collections) fn custody(&self, network: &Network, of: &str) -> Custody {
+        let config = &self.config;
+        if config.is_without_keepers || !network.groups().has_role() {
+            return Custody::Exempt;
+        }
+        let signatures =
+            |all: &[Arc<dyn TicketValidator>]| all.iter().map(TicketValidator::signature).collect();
+        let description = Description {
+            store: self.store,
+            name: self.name.as_deref().unwrap_or_default().to_owned(),
+            of: of.to_owned(),
+            types: self.types.clone(),
+            order: self.order,
+            consensus: config.consensus.clone(),
+            secret: match config.secret {
+                GroupSecret::Some(secret) => Some(secret),
+                GroupSecret::None | GroupSecret::Empty => None,
+            },
+            tickets: signatures(&config.tickets),
+            writer_tickets: signatures(&config.writer_tickets),
+        };
+        let bytes = postcard::to_allocvec(&description).expect("numbers and text can be encoded");
+        Custody::Described(bytes.into())
+    }
+}
+
+fn malformed(why: impl core::fmt::Display) -> Obstacle {
+    Obstacle::refusal(
+        format!("the collection's description is invalid: {why}"),
+        "Check its settings, and upgrade the servers before their clients.",
+    )
+}
+
+impl Description {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Obstacle> {
+        if bytes.len() > MAX_BYTES {
+            let detail = format!(
+                "the collection's description has {} bytes, and the limit is {MAX_BYTES}",
+                bytes.len()
+            );
+            return Err(Obstacle::refusal(detail, EMBED));
+        }
+        postcard::from_bytes(bytes).map_err(malformed)
+    }
+
+    fn kind(&self) -> &str {
+        self.of.split_once(" of ").unwrap_or_default().0
+    }
+
+    pub(super) const fn is_protected(&self) -> bool {
+        self.secret.is_some() || !self.tickets.is_empty() || !self.writer_tickets.is_empty()
+    }
+
+    pub(super) fn has_name_of(&self, other: &Self) -> bool {
+        self.store == other.store && self.kind() == other.kind()
+    }
+
+    /// Says how this collection differs from `other`, which has the same name.
+    pub(super) fn difference(&self, other: &Self) -> String {
+        let voters = |it: &Self| (it.consensus.min_voters, it.consensus.max_voters);
+        if self.of != other.of {
+            format!("as a {}, not as a {}", self.of, other.of)
+        } else if voters(self) != voters(other) {
+            let (min, max) = voters(self);
+            format!("with min_voters {min} and max_voters {max}")
+        } else if self.consensus.digest() != other.consensus.digest() {
+            "with other consensus settings".to_owned()
+        } else {
+            "with another secret or other validators".to_owned()
+        }
+    }
+
+    /// Returns the settings, having checked that they lead to `group`.
+    pub(super) fn config(
+        &self,
+        group: &GroupId,
+        known: &[Arc<dyn TicketValidator>],
+    ) -> Result<CollectionConfig, Obstacle> {
+        self.consensus.validate().map_err(malformed)?;
+        let find = |signature: &Digest| {
+            known.iter().find(|it| it.signature() == *signature).cloned().ok_or_else(|| {
+                Obstacle::refusal(
+                    format!("the server lacks the collection's validator {}", signature.short()),
+                    "Give every server that rule with --validator. A custom validator needs `Server::with_validator`.",
+                )
+            })
+        };
+        let config = CollectionConfig {
+            consensus: self.consensus.clone(),
+            tickets: self.tickets.iter().map(find).collect::<Result<_, _>>()?,
+            writer_tickets: self
+                .writer_tickets
+                .iter()
+                .map(find)
+                .collect::<Result<_, _>>()?,
+            secret: self.secret.map_or(GroupSecret::None, GroupSecret::Some),
+            ..CollectionConfig::default()
+        };
+        if CollectionType::from_description(&self.of).group_id(self.store, &config) != *group {
+            return Err(malformed("it belongs to another group"));
+        }
+        Ok(config)
+    }
+
+    /// Returns the function that opens the collection, or why no server can run it.
+    pub(super) fn opener(&self, config: CollectionConfig) -> Result<Opener, Obstacle> {
+        let mut opening = Opening::new(self.store, config);
+        (opening.name, opening.types) = (Some(self.name.as_str().into()), self.types.clone());
+        let hasher = KeyHasher::of::<RawKey>(&opening.secret);
+        Ok(match self.kind() {
+            "map" => self.open(opening, Keyed::<MapKind>::new(hasher.untyped())),
+            "set" => self.open(opening, Keyed::<SetKind>::new(hasher.untyped())),
+            "vec" => self.open(opening, List::default()),
+            "cell" => self.open(opening, Single::<CellKind>::default()),
+            "once" => self.open(opening, Single::<OnceKind>::default()),
+            "lock" => self.open(opening, Lease::default()),
+            "locks" => self.open(opening, Leases::default()),
+            "queue" => {
+                let of = CollectionType::from_description(&self.of);
+                let empty = self.order.and_then(|order| match order {
+                    Order::Ascending => Priority::queue::<1>(&of, hasher),
+                    Order::Descending => Priority::queue::<-1>(&of, hasher),
+                });
+                let detail = "a server can order only priorities that are integers of up to 64 bits, or their `Reverse`";
+                self.open(
+                    opening,
+                    empty.ok_or_else(|| Obstacle::refusal(detail, EMBED))?,
+                )
+            }
+            _ => return Err(malformed("its kind is unknown")),
+        })
+    }
+
+    fn open<S: State>(&self, opening: Opening, empty: S) -> Opener {
+        let types = self.of.split_once(" of ").unwrap_or_default().1.to_owned();
+        Box::new(move |network| {
+            Arc::new(Replicated::open(
+                network,
+                Role::Writer,
+                opening,
+                (types, Schema::none()),
+                empty,
+            ))
+        })
+    }
+}
+
+crate::util::pinned::shapes!("descriptions of collections": Description);

@@ -1,0 +1,100 @@
+//! [`Server`]: a keeper that opens whichever collections its clients describe.
+
+mod description;
+mod hosting;
+
+use {
+    crate::{
+        discovery::Validators,
+        network::{
+            Network,
+            keepers::{Host, Keeper, RoleError},
+        },
+        tickets::TicketValidator,
+    },
+    core::{convert::Infallible, time::Duration},
+    hosting::Hosting,
+    std::sync::Arc,
+};
+
+pub(super) use description::Order;
+
+/// How often a collection that could not be opened is tried again, in case a ticket has arrived.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Keeps every collection that [clients](crate::keepers::Role::Client) open, without knowing their
+/// Rust types. `mosaik server` runs one.
+///
+/// A program that embeds a server can also keep what a server cannot run, such as its own state
+/// machines. Open those, and any typed queues, on every keeper before [`run`](Self::run).
+#[derive(Clone, Debug)]
+#[must_use = "a server does nothing until it runs"]
+pub struct Server {
+    validators: Validators,
+    max_collections: u32,
+}
+
+impl Default for Server {
+    fn default() -> Self {
+        Self {
+            validators: Validators::default(),
+            max_collections: 1_000,
+        }
+    }
+}
+
+impl Server {
+    /// Creates a server with the default settings.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Lets the server keep collections that require tickets with this validator. Its node needs such a
+    /// ticket too.
+    pub fn with_validator(mut self, validator: impl TicketValidator) -> Self {
+        self.validators.0.push(Arc::new(validator));
+        self
+    }
+
+    /// Sets the number of collections beyond which new ones are refused. Default: 1,000.
+    pub const fn with_max_collections(mut self, max: u32) -> Self {
+        self.max_collections = max;
+        self
+    }
+
+    /// Keeps the collections until the future is dropped. Fails if the node is no keeper, or already
+    /// runs a server.
+    pub async fn run(self, network: &Network) -> Result<Infallible, RoleError> {
+        let keeper = keeper(network)?;
+        let hosting = Arc::new(Hosting::new(self, keeper, network));
+        {
+            let mut host = keeper.host.lock();
+            if host.as_ref().is_some_and(|host| host.strong_count() > 0) {
+                return Err(RoleError("the node already runs a server".into()));
+            }
+            *host = Some(Arc::downgrade(&(Arc::clone(&hosting) as Arc<dyn Host>)));
+        }
+        let mut state = keeper.state.clone();
+        loop {
+            hosting.open_recorded(network).await;
+            tokio::select! {
+                Ok(()) = state.changed() => {}
+                () = tokio::time::sleep(RETRY_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Succeeds if the node is one of the keepers, is an up-to-date voter in all of its groups, and none
+    /// of them has an error. In a rolling restart, wait for this before you stop the next keeper.
+    pub fn check_ready(network: &Network) -> Result<(), RoleError> {
+        keeper(network)?
+            .check_ready()
+            .map_err(|obstacle| RoleError(obstacle.to_string()))
+    }
+}
+
+fn keeper(network: &Network) -> Result<&Arc<Keeper>, RoleError> {
+    network
+        .keeper()
+        .ok_or_else(|| RoleError("a server needs the role of a keeper, such as keeper:3".into()))
+}

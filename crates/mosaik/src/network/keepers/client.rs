@@ -1,0 +1,201 @@
+//! A client's task: asks the keepers to keep the node's groups, and reports why they do not.
+
+use {
+    super::{
+        INTERVAL, Obstacle, kept,
+        problems::{REFUSED, WAITING, show},
+        role::MAX_KEEPERS,
+        wire::{MAX_BATCH, Reply, Request, function},
+    },
+    crate::{
+        discovery::Discovery,
+        functions::Caller,
+        groups::{Groups, Overview, keeping::Custody},
+        network::inspect::Inspector,
+        tickets::{Policy, TicketValidator},
+        util::{GroupId, PeerId},
+    },
+    core::time::Duration,
+    futures::{
+        StreamExt,
+        future::join_all,
+        stream::{self, FuturesUnordered},
+    },
+    mosaik_protocol::consensus::Founding,
+    std::sync::Arc,
+    tokio::time::{Instant, sleep},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The delay before the next keeper is asked too, because the catalog may list dead ones.
+const STAGGER: Duration = Duration::from_millis(150);
+/// How often the keepers are asked about a group that works.
+const REFRESH: Duration = Duration::from_secs(10);
+const CONCURRENT: usize = 32;
+
+struct Client {
+    discovery: Discovery,
+    caller: Caller<Request, Reply, ()>,
+    keepers: Policy,
+}
+
+pub(super) fn start(node: &Inspector, rules: &[Arc<dyn TicketValidator>], stored: Vec<GroupId>) {
+    node.groups.take_role(true);
+    let caller = node
+        .functions
+        .caller()
+        .with_function_id(function())
+        .with_call_timeout(TIMEOUT);
+    let client = Client {
+        discovery: node.discovery.clone(),
+        caller: caller.online_when(|when| when.minimum_of(0)).build(),
+        // With `require_handler_ticket`, the function's id would depend on the rules.
+        keepers: Policy::new(&node.network.id, "the keepers", |_| true, rules),
+    };
+    node.discovery
+        .tasks()
+        .spawn(client.run(node.groups.clone(), stored));
+}
+
+impl Client {
+    async fn run(self, groups: Groups, mut stored: Vec<GroupId>) {
+        let (mut joins, mut candidates) = (groups.joins(), self.caller.candidates());
+        loop {
+            if !stored.is_empty() {
+                let rest = stored.len().saturating_sub(MAX_BATCH);
+                let request = Request {
+                    existing: stored[rest..].to_vec(),
+                    group: None,
+                    description: Vec::new(),
+                };
+                if self.ask(&request).await.obstacle.is_none() {
+                    stored.truncate(rest);
+                }
+            }
+            stream::iter(kept(&groups))
+                .for_each_concurrent(CONCURRENT, |group| self.review(group, &stored))
+                .await;
+            tokio::select! {
+                Ok(()) = joins.changed() => {}
+                Ok(()) = candidates.changed() => {}
+                () = sleep(INTERVAL) => {}
+            }
+        }
+    }
+
+    /// `stored` are the groups on disk that are not registered yet.
+    async fn review(&self, group: Overview, stored: &[GroupId]) {
+        let (id, shared) = (*group.config.group_id(), &group.shared);
+        let Some(kept) = shared
+            .kept
+            .as_ref()
+            .filter(|it| *it.ask_at.lock() <= Instant::now())
+        else {
+            return;
+        };
+        let (description, is_withheld) = match &group.config.custody {
+            Custody::Described(_)
+                if group.config.is_protected() && !self.keepers.needs_tickets() =>
+            {
+                (Vec::new(), true)
+            }
+            Custody::Described(description) => (description.to_vec(), false),
+            _ => (Vec::new(), false),
+        };
+        let exists = || shared.has_history() || stored.contains(&id);
+        let existing = Vec::from_iter(exists().then_some(id));
+        let reply = self
+            .ask(&Request {
+                existing,
+                group: Some(id),
+                description,
+            })
+            .await;
+        if (1..=MAX_KEEPERS as usize).contains(&reply.keepers.len()) {
+            group.keep(&reply.keepers, Founding::Forbidden);
+        }
+        let has_leader = shared.leadership.borrow().leader.is_some();
+        let (refusal, wait) = match reply.obstacle {
+            Some(it) if it.is_refusal && is_withheld => {
+                (Some(Obstacle::unguarded("this client")), None)
+            }
+            Some(it) if it.is_refusal => (Some(it), None),
+            None if !has_leader => (
+                None,
+                Some(Obstacle::passing(
+                    "the keepers have not admitted this node yet",
+                )),
+            ),
+            None => {
+                *kept.ask_at.lock() = Instant::now() + REFRESH;
+                (None, None)
+            }
+            wait => (None, wait),
+        };
+        // A group that exists may well work, so its writes are not refused.
+        let not_kept = refusal
+            .as_ref()
+            .filter(|_| !exists())
+            .map(ToString::to_string);
+        show(&group, REFUSED, true, refusal);
+        show(&group, WAITING, !has_leader, wait);
+        shared.blocked.send_if_modified(|blocked| {
+            core::mem::replace(&mut blocked.not_kept, not_kept) != blocked.not_kept
+        });
+    }
+
+    /// Returns the first success, or else the most telling reply, of the nodes that may be keepers.
+    async fn ask(&self, request: &Request) -> Reply {
+        let peers: Vec<_> = self.caller.candidates().borrow().keys().copied().collect();
+        let verdicts = join_all(peers.iter().map(|peer| self.check(*peer))).await;
+        let mut calls = FuturesUnordered::new();
+        for (peer, turn) in verdicts.iter().flatten().zip(0..MAX_KEEPERS) {
+            calls.push(async move {
+                sleep(STAGGER * turn).await;
+                self.caller.call_peer(peer, request.clone()).await
+            });
+        }
+        let distrust = verdicts
+            .iter()
+            .find_map(|it| it.clone().err())
+            .filter(|_| calls.is_empty());
+        let mut best = Reply {
+            keepers: Vec::new(),
+            obstacle: Some(distrust.unwrap_or_else(unanswered)),
+        };
+        while let Some(reply) = calls.next().await {
+            match reply {
+                Ok(reply) if reply.obstacle.is_none() => return reply,
+                Ok(reply) if weight(&reply) >= weight(&best) => best = reply,
+                Ok(_) => {}
+                Err(error) => tracing::debug!(%error, "a keeper did not answer"),
+            }
+        }
+        best
+    }
+
+    async fn check(&self, peer: PeerId) -> Result<PeerId, Obstacle> {
+        let info = self.discovery.entry(&peer).ok_or_else(unanswered)?;
+        self.keepers.admit(&info).await.map(|_| peer).map_err(|why| {
+            Obstacle::waiting(
+                format!("node {} claims to be a keeper, but does not meet this node's rule for keepers ({why})", peer.fmt_short()),
+                "Start the real keepers, or check their tickets and ids against the rule.",
+            )
+        })
+    }
+}
+
+/// A refusal says more than a wait, and a node that knows the keepers more than one that does not.
+fn weight(reply: &Reply) -> (bool, bool) {
+    (
+        !reply.keepers.is_empty(),
+        reply.obstacle.as_ref().is_some_and(|it| it.is_refusal),
+    )
+}
+
+fn unanswered() -> Obstacle {
+    Obstacle::waiting(
+        "this node is a client, and no keeper answers",
+        "Start the keepers with `mosaik server`, or check the connection with `mosaik doctor`.",
+    )
+}

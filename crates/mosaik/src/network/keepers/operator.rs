@@ -1,0 +1,187 @@
+//! What operators ask of a keeper: its view, its readiness, and changes to the list of keepers.
+
+use {
+    super::{Keeper, Obstacle, kept, registry::Command, role::MAX_KEEPERS},
+    crate::{
+        groups::Overview,
+        util::inspection::{node, report::Subject},
+    },
+    mosaik_primitives::{Digest, ShortFmtExt},
+    serde::{Deserialize, Serialize},
+    std::collections::BTreeMap,
+};
+
+/// The registry, as one keeper sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeepersOverview {
+    /// The keepers, and the running nodes that could be added.
+    pub nodes: Vec<KeeperNode>,
+    /// The groups that are recorded, or open on this keeper.
+    pub groups: Vec<KeptGroup>,
+    /// Why the registry is unavailable, in which case the lists may be outdated.
+    pub problem: Option<String>,
+}
+
+/// A node that has the role of a keeper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeeperNode {
+    /// The node's id and name.
+    pub node: Subject,
+    /// Whether the registry lists the node as a keeper.
+    pub is_listed: bool,
+    /// Whether the node is connected.
+    pub is_running: bool,
+}
+
+/// A group under keepers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeptGroup {
+    /// The group's id, and its name if the group is open.
+    pub group: Subject,
+    /// The kind and types, or `None` if the group is not open on this keeper.
+    pub kind: Option<String>,
+    /// Whether the group has been founded or adopted.
+    pub exists: bool,
+    /// Whether the group has a leader.
+    pub has_leader: bool,
+    /// Whether exactly the keepers vote.
+    pub is_settled: bool,
+}
+
+impl Keeper {
+    pub(crate) fn overview(&self) -> KeepersOverview {
+        let (running, problem) = (self.running(), self.check_registry().err());
+        let open = kept(&self.node.groups);
+        let state = self.state.borrow();
+        let nodes = state.nodes.iter().cloned().map(|(id, name)| KeeperNode {
+            node: Subject { id, name },
+            is_listed: state.keepers.contains(&id),
+            is_running: running.contains(&id),
+        });
+        let recorded = |&id| {
+            (
+                id,
+                KeptGroup {
+                    group: Subject {
+                        id,
+                        name: String::new(),
+                    },
+                    exists: true,
+                    ..KeptGroup::default()
+                },
+            )
+        };
+        let mut groups: BTreeMap<_, _> = state.origins.keys().map(recorded).collect();
+        for Overview { config, shared, .. } in open {
+            let exists = shared.has_history() || groups.contains_key(config.group_id());
+            let status = shared.status.lock();
+            let is_settled = status.is_membership_committed
+                && status.lost_voters.is_empty()
+                && status.voters().count() == state.keepers.len()
+                && status
+                    .voters()
+                    .all(|voter| state.keepers.contains(&node(&voter.peer)));
+            let has_leader = status.leader.is_some();
+            let group = KeptGroup {
+                group: config.subject(),
+                kind: Some(config.kind().to_owned()),
+                exists,
+                has_leader,
+                is_settled: is_settled && has_leader,
+            };
+            groups.insert(*config.group_id(), group);
+        }
+        KeepersOverview {
+            nodes: nodes.filter(|it| it.is_listed || it.is_running).collect(),
+            groups: groups.into_values().collect(),
+            problem: problem.map(|it| it.to_string()),
+        }
+    }
+
+    /// Succeeds if this node is an up-to-date voter of all its groups, and none of them has an error.
+    pub(crate) fn check_ready(&self) -> Result<(), Obstacle> {
+        self.check_registry()?;
+        self.check_listed(&self.keepers())?;
+        self.host_failure().map_or(Ok(()), Err)?;
+        for group in self
+            .node
+            .groups
+            .overview()
+            .iter()
+            .filter(|it| it.shared.is_keeper())
+        {
+            // A client's request for a new collection must not make all servers unready.
+            if !group.shared.has_history()
+                && !self
+                    .state
+                    .borrow()
+                    .origins
+                    .contains_key(group.config.group_id())
+            {
+                continue;
+            }
+            let status = group.shared.status.lock().clone();
+            let is_online = group.shared.leadership.borrow().online;
+            let error = status
+                .problems
+                .iter()
+                .find(|it| it.is_error)
+                .map(|it| it.detail.clone());
+            let lags =
+                !is_online || !group.is_observer && !self.live_voters(group).contains(&self.id);
+            let why = status
+                .halted
+                .map(|it| it.to_string())
+                .or(status.stall.map(|it| it.to_string()))
+                .or(error)
+                .or(lags.then(|| "this node is not an up-to-date voter yet".to_owned()));
+            if let Some(why) = why {
+                return Err(Obstacle::passing(format!(
+                    "group {}: {why}",
+                    group.config.group_id().short()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn change(
+        &self,
+        added: Option<Digest>,
+        retired: Option<Digest>,
+    ) -> Result<(), String> {
+        self.check_registry().map_err(|it| it.to_string())?;
+        let (from, running) = (self.keepers(), self.running());
+        let staying = from.iter().copied().filter(|id| Some(*id) != retired);
+        let to: Vec<_> = staying.chain(added).collect();
+        let objection = if added.is_some_and(|id| from.contains(&id)) {
+            "the node to add is a keeper already"
+        } else if retired.is_some_and(|id| !from.contains(&id)) {
+            "the node to retire is no keeper"
+        } else if added
+            .is_some_and(|id| !running.contains(&id) || !self.state.borrow().is_enrolled(&id))
+        {
+            "the node to add must be running with the role of a keeper"
+        } else if !(1..=MAX_KEEPERS as usize).contains(&to.len()) {
+            &format!("there must be 1 to {MAX_KEEPERS} keepers")
+        } else if 2 * to.iter().filter(|id| running.contains(id)).count() <= to.len() {
+            "the running keepers would have no majority: start or replace the missing ones first"
+        } else {
+            let change = self
+                .execute(Command::Change {
+                    from,
+                    to: to.clone(),
+                })
+                .await;
+            change.map_err(|it| format!("{}; the change may still happen", it.detail))?;
+            if self.keepers() == to {
+                return Ok(());
+            }
+            "another command has changed the keepers meanwhile"
+        };
+        Err(format!("{objection}. Nothing was changed"))
+    }
+}

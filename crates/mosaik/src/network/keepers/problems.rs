@@ -1,0 +1,279 @@
+//! Finds and words the problems of nodes that have a role.
+
+use {
+    super::{Keeper, Obstacle, Role},
+    crate::{
+        groups::{Overview, Standing},
+        util::inspection::{node, report::Problem},
+    },
+    core::time::Duration,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    tokio::time::Instant,
+};
+
+pub(super) const WAITING: &str = "waiting for keepers";
+pub(super) const REFUSED: &str = "not kept";
+/// Starting, founding and electing normally take less than this.
+const GRACE: Duration = Duration::from_secs(4);
+
+/// Raises or withdraws a problem. A refusal is raised at once, and a wait when it has lasted.
+pub(super) fn show(
+    group: &Overview,
+    kind: &'static str,
+    is_error: bool,
+    obstacle: Option<Obstacle>,
+) {
+    let Some(mut troubled) = group.shared.kept.as_ref().map(|kept| kept.troubled.lock()) else {
+        return;
+    };
+    let Some(Obstacle {
+        is_refusal,
+        detail,
+        remedy,
+    }) = obstacle
+    else {
+        if troubled.remove(kind).is_some() {
+            group.shared.withdraw(kind);
+        }
+        return;
+    };
+    if troubled.entry(kind).or_insert_with(Instant::now).elapsed() >= GRACE || is_refusal {
+        let (kind, subject) = (kind.to_owned(), group.config.subject());
+        group.shared.raise(Problem {
+            is_error,
+            kind,
+            subject,
+            peers: Vec::new(),
+            detail,
+            remedy,
+        });
+    }
+}
+
+fn names(nodes: impl Iterator<Item = Digest>) -> Option<String> {
+    let names: Vec<_> = nodes.take(8).map(|id| id.short().to_string()).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn has_leader(group: &Overview) -> bool {
+    group.shared.leadership.borrow().leader.is_some()
+}
+
+impl Keeper {
+    pub(super) fn report(&self, groups: &[Overview], keepers: &[Digest]) {
+        let (registry, running) = (self.check_registry().err(), self.running());
+        for group in groups {
+            let is_registry = group.config.group_id() == self.registry.id();
+            if is_registry {
+                // Existing groups keep working while their voters become keepers one at a time.
+                let is_error = !groups.iter().any(has_leader) || self.miscount().is_some();
+                show(group, WAITING, is_error, registry.clone());
+                show(
+                    group,
+                    "further keeper",
+                    true,
+                    self.check_listed(keepers).err(),
+                );
+                show(
+                    group,
+                    "number of keepers",
+                    false,
+                    self.other_number(keepers),
+                );
+                show(group, REFUSED, true, self.host_failure());
+            } else {
+                // A group that has a history reports a stall by itself.
+                let wait = (!group.shared.has_history())
+                    .then(|| registry.clone().or_else(|| self.check_group(group).err()));
+                show(group, WAITING, true, wait.flatten());
+                show(
+                    group,
+                    "writer without a role",
+                    false,
+                    self.without_role(group),
+                );
+            }
+            // A keeper that is down is reported once, for the registry.
+            let expected = keepers
+                .iter()
+                .filter(|id| is_registry || running.contains(id));
+            show(
+                group,
+                "missing keeper",
+                false,
+                self.missing(group, expected),
+            );
+        }
+    }
+
+    /// Returns this node and the others that it is connected to in the registry.
+    pub(super) fn running(&self) -> Vec<Digest> {
+        self.registry
+            .bonds()
+            .all_peers()
+            .iter()
+            .map(node)
+            .chain([self.id])
+            .collect()
+    }
+
+    pub(super) fn host_failure(&self) -> Option<Obstacle> {
+        let host = self.host.lock().as_ref()?.upgrade()?;
+        host.failure()
+    }
+
+    /// Returns why the nodes that are present must not found a registry.
+    pub(super) fn miscount(&self) -> Option<Obstacle> {
+        let of = self
+            .role
+            .keepers()
+            .filter(|_| self.registry.status().lineage.is_none())?;
+        let peers: Vec<_> = self
+            .registry
+            .bonds()
+            .iter()
+            .map(|bond| bond.peer())
+            .collect();
+        let declared = peers
+            .iter()
+            .filter_map(|peer| Some((peer.id(), Role::advertised_by(peer)?.keepers()?)));
+        let detail = match declared.filter(|(_, theirs)| *theirs != of).min() {
+            Some((peer, theirs)) => format!(
+                "keeper {} declares {of} keepers, but {} declares {theirs}",
+                self.id.short(),
+                peer.fmt_short()
+            ),
+            None if peers.len() >= of as usize => format!(
+                "{} keepers are running, but their role declares {of}",
+                peers.len() + 1
+            ),
+            None => return None,
+        };
+        Some(Obstacle::waiting(
+            detail,
+            "Start exactly N keepers, each with the role keeper:N.",
+        ))
+    }
+
+    pub(super) fn check_registry(&self) -> Result<(), Obstacle> {
+        let status = self.registry.status();
+        if status.leader.is_some() && !self.keepers().is_empty() {
+            return Ok(());
+        }
+        let (running, of) = (
+            self.running().len(),
+            self.role.keepers().unwrap_or_default(),
+        );
+        Err(self.miscount().unwrap_or_else(|| match status.lineage {
+            Some(_) if status.leader.is_none() => Obstacle::waiting("the keepers' registry has no leader", "Start or reconnect a majority of the keepers."),
+            _ => Obstacle::waiting(
+                format!("the keepers' registry has not formed: {running} of {of} keepers are present"),
+                "Start or reconnect the others, and check their tickets. The first start needs all keepers.",
+            ),
+        }))
+    }
+
+    pub(super) fn check_group(&self, group: &Overview) -> Result<(), Obstacle> {
+        if has_leader(group) {
+            return Ok(());
+        }
+        if self
+            .state
+            .borrow()
+            .origins
+            .contains_key(group.config.group_id())
+        {
+            return Err(Obstacle::waiting(
+                "the group exists, but has no leader",
+                "Start or reconnect the nodes that have its data.",
+            ));
+        }
+        self.check_room()?;
+        Err(match self.role {
+            Role::Adopting { .. } => Obstacle::waiting(
+                "the keepers are adopting, so they found no new group",
+                "Start the nodes that have its data. Once all of them have had a role, restart the keepers as keeper:N.",
+            ),
+            _ => Obstacle::waiting(
+                "too few keepers have opened the group",
+                "Open it with the same types and settings on every keeper.",
+            ),
+        })
+    }
+
+    pub(super) fn check_listed(&self, keepers: &[Digest]) -> Result<(), Obstacle> {
+        if keepers.is_empty() || keepers.contains(&self.id) {
+            return Ok(());
+        }
+        let id = self.id.short();
+        Err(Obstacle::waiting(
+            format!(
+                "this node is not one of the {} keepers, so it gains no vote",
+                keepers.len()
+            ),
+            &format!(
+                "Run `mosaik keeper replace OLD {id}` or `mosaik keeper add {id}`. If the node is retired, stop it."
+            ),
+        ))
+    }
+
+    fn other_number(&self, keepers: &[Digest]) -> Option<Obstacle> {
+        let (role, count) = (self.role, keepers.len());
+        (keepers.contains(&self.id) && role.keepers() != Some(count as u32)).then(|| {
+            Obstacle::waiting(
+                format!("this node's role is {role}, but there are {count} keepers"),
+                "Correct the role. After a loss of disks, too low a number could found a second registry.",
+            )
+        })
+    }
+
+    /// Only the leader reports members, because only the leader is connected to all of them.
+    fn leads(&self, group: &Overview) -> bool {
+        group.shared.leadership.borrow().leader.as_ref().map(node) == Some(self.id)
+    }
+
+    fn without_role(&self, group: &Overview) -> Option<Obstacle> {
+        let members = self
+            .leads(group)
+            .then(|| group.shared.status.lock().members.clone())?;
+        let writers = members
+            .iter()
+            .filter(|member| member.standing != Standing::Observer);
+        let entries = writers.filter_map(|member| self.node.discovery.entry(&member.peer));
+        let names = names(
+            entries
+                .filter(|it| Role::advertised_by(it).is_none())
+                .map(|it| node(it.id())),
+        )?;
+        Some(Obstacle::waiting(
+            format!("{names} could found the group again when cut off from the keepers"),
+            "Restart those nodes with the role `client`.",
+        ))
+    }
+
+    fn missing<'a>(
+        &self,
+        group: &Overview,
+        expected: impl Iterator<Item = &'a Digest>,
+    ) -> Option<Obstacle> {
+        let voters = self.leads(group).then(|| self.live_voters(group))?;
+        let names = names(expected.copied().filter(|id| !voters.contains(id)))?;
+        Some(Obstacle::waiting(
+            format!("the group lacks the vote of {names}"),
+            "Start or reconnect that keeper, and stop no other. If it is gone for good, use `mosaik keeper replace`.",
+        ))
+    }
+
+    /// Returns the voters that are this node or connected to it.
+    pub(super) fn live_voters(&self, group: &Overview) -> Vec<Digest> {
+        let status = group.shared.status.lock().clone();
+        let live = status.voters().filter(|voter| {
+            if node(&voter.peer) == self.id {
+                return voter.incarnation == status.incarnation;
+            }
+            group.shared.bonds.silence(&voter.peer).is_none()
+                && !status.lost_voters.contains(&voter.peer)
+        });
+        live.map(|voter| node(&voter.peer)).collect()
+    }
+}

@@ -1,0 +1,162 @@
+//! [`Role`], how nodes advertise it, and which nodes count as keepers.
+
+use {
+    crate::{
+        discovery::{PeerEntry, Validators},
+        tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
+        util::PeerId,
+    },
+    core::{fmt, str::FromStr},
+    mosaik_primitives::Digest,
+    std::{collections::BTreeSet, sync::Arc},
+};
+
+pub(super) const MAX_KEEPERS: u32 = 15;
+
+/// A node's part in all of its groups and collections. Parses from `client`, `keeper:3` and `adopting:3`.
+///
+/// Under a role, `min_voters` and `max_voters` have no effect, although they remain part of ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Role {
+    /// Reads and writes, but founds no group and gains no vote. A vote from before the node took this
+    /// role lasts until all keepers vote.
+    Client,
+    /// Votes in every group that the node opens. Needs a data directory.
+    Keeper {
+        /// The number of keepers, from 1 to 15. All of them must be present at the first start.
+        of: u32,
+    },
+    /// A keeper that takes over existing groups and founds none, for as long as data may exist on nodes
+    /// that have no role yet.
+    Adopting {
+        /// The number of keepers.
+        of: u32,
+    },
+}
+
+/// Why a role is invalid, or why a node cannot play it at present.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct RoleError(pub(crate) String);
+
+fn advert_class() -> Digest {
+    Digest::hash(b"mosaik.role")
+}
+
+impl Role {
+    /// Returns the declared number of keepers, or `None` for a client.
+    pub(super) const fn keepers(self) -> Option<u32> {
+        match self {
+            Self::Client => None,
+            Self::Keeper { of } | Self::Adopting { of } => Some(of),
+        }
+    }
+
+    fn validate(self) -> Result<Self, RoleError> {
+        match self.keepers() {
+            None | Some(1..=MAX_KEEPERS) => Ok(self),
+            Some(of) => Err(RoleError(format!(
+                "the number of keepers must be 1 to {MAX_KEEPERS}, not {of}"
+            ))),
+        }
+    }
+
+    /// Returns the ticket that shows this role to peers. It proves nothing.
+    pub(super) fn advert(self) -> Ticket {
+        Ticket::new(advert_class(), self.to_string().into())
+    }
+
+    pub(super) fn advertised_by(peer: &PeerEntry) -> Option<Self> {
+        str::from_utf8(peer.tickets_of(advert_class()).next()?.data())
+            .ok()?
+            .parse()
+            .ok()
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Client => f.write_str("client"),
+            Self::Keeper { of } => write!(f, "keeper:{of}"),
+            Self::Adopting { of } => write!(f, "adopting:{of}"),
+        }
+    }
+}
+
+impl FromStr for Role {
+    type Err = RoleError;
+
+    fn from_str(text: &str) -> Result<Self, RoleError> {
+        let text = text.trim().to_ascii_lowercase();
+        match text
+            .split_once(':')
+            .map(|(name, of)| (name.trim(), of.trim().parse()))
+        {
+            None if text == "client" => Ok(Self::Client),
+            Some(("keeper", Ok(of))) => Self::Keeper { of }.validate(),
+            Some(("adopting", Ok(of))) => Self::Adopting { of }.validate(),
+            _ => Err(RoleError(
+                "expected client, keeper:N or adopting:N, where N is the number of keepers".into(),
+            )),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Settings {
+    pub(crate) role: Option<Role>,
+    pub(crate) validators: Validators,
+    pub(crate) pinned: Option<BTreeSet<PeerId>>,
+}
+
+impl Settings {
+    /// `is_gated` means that the network requires tickets.
+    pub(crate) fn validate(&self, has_data_dir: bool, is_gated: bool) -> Result<(), RoleError> {
+        let has_rule = !self.rules().is_empty();
+        let why = match self.role.map(Role::validate).transpose()? {
+            None if has_rule => {
+                "a rule for keepers has no effect without a role (`with_role`, --role)"
+            }
+            Some(role) if role != Role::Client && !has_data_dir => {
+                "a keeper needs a data directory (`with_data_dir`, --data-dir)"
+            }
+            Some(_) if is_gated && !has_rule => {
+                "the network requires tickets, so say which nodes may be keepers \
+                 (`require_keeper_ticket` or `with_keeper_ids`; --require-keeper-ticket or --keeper-id)"
+            }
+            _ => return Ok(()),
+        };
+        Err(RoleError(why.to_owned()))
+    }
+
+    /// Returns the validators that a keeper must satisfy.
+    pub(super) fn rules(&self) -> Vec<Arc<dyn TicketValidator>> {
+        let mut rules = self.validators.0.clone();
+        rules.extend(self.pinned.clone().map(|ids| Arc::new(Pinned(ids)) as _));
+        rules
+    }
+}
+
+/// Accepts the adverts of certain nodes.
+struct Pinned(BTreeSet<PeerId>);
+
+impl TicketValidator for Pinned {
+    fn class(&self) -> Digest {
+        advert_class()
+    }
+
+    fn signature(&self) -> Digest {
+        self.0
+            .iter()
+            .fold(advert_class(), |all, id| all.derive(id.as_bytes()))
+    }
+
+    fn validate(&self, _: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        self.0
+            .get(peer.id())
+            .map(|_| Expiration::Never)
+            .ok_or(InvalidTicket)
+    }
+}
