@@ -19,11 +19,12 @@ pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
 const LIBRARY: &str = "crates/mosaik/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 5] = [
+const NOT_METRICS: [&str; 6] = [
     "mosaik.collections.places",
     "mosaik.derived",
     "mosaik.group.bond.id",
     "mosaik.inspect",
+    "mosaik.keepers",
     "mosaik.zone.register",
 ];
 

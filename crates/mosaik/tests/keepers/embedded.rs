@@ -75,7 +75,10 @@ async fn keepers_that_disagree_on_their_number_found_nothing() {
     let second = start_node(site.keeper("b", 2)).await;
     ready(&second).await;
     // Another id would open an empty registry beside the stored one.
-    assert_eq!(second.inspect().groups[0].group.id.to_string(), "PIN");
+    assert_eq!(
+        second.inspect().groups[0].group.id.to_string(),
+        "80009a907dcc41e95eef7683eed2e71ff6ecab36b3b24e89a202fbb6e3b1c8de"
+    );
     let further = start_node(site.keeper("c", 2)).await;
     assert!(problem(&further, "not one of the 2 keepers").await.is_error);
 }

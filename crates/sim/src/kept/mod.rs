@@ -163,3 +163,23 @@ impl Run {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The other keepers' votes then reach the founder before its own vote is stored.
+    #[test]
+    fn a_group_is_founded_whichever_keeper_has_a_slow_disk() {
+        for seed in 0..100 {
+            let mut run = Run::new(seed, Trace::hashed());
+            let keepers = run.registry.keepers.clone();
+            run.world.nodes[keepers[0]].sync_time = Some(400 * MILLI);
+            for keeper in keepers {
+                run.start(keeper).unwrap();
+            }
+            let is_led = |run: &Run| run.world.nodes.iter().any(Node::leads);
+            run.expect("a keeper leads", is_led).unwrap();
+        }
+    }
+}

@@ -23,7 +23,12 @@ impl Run {
         let nodes = self.start_all()?;
         self.trouble(&nodes, &[])?;
         self.settle()?;
-        // The last leader of two voters must not go on alone, and nor may any other minority.
+        self.restart_the_leader_apart()?;
+        self.settle()
+    }
+
+    /// The last leader of two voters must not go on alone, and nor may any other minority.
+    fn restart_the_leader_apart(&mut self) -> Result<(), Failure> {
         let leader = self.world.nodes.iter().position(crate::node::Node::leads);
         let leader = leader.expect("the group has settled");
         let lineage = self.world.nodes[leader].view.lineage;
@@ -36,7 +41,7 @@ impl Run {
                 .world
                 .failure("a minority waits", "the leader continued alone"));
         }
-        self.settle()
+        self.world.mend()
     }
 
     /// All keepers but one may lose their disks. The group may then stall, but must not fork.
@@ -127,9 +132,15 @@ impl Run {
             self.pass(4 * SECOND)?;
         }
         self.expect_voters(founders)?;
+        self.registry.is_always_reached = false;
+        self.restart_the_leader_apart()?;
+        self.expect_voters(founders)?;
+        self.registry.is_always_reached = true;
         self.lose_all_but_the_first()?;
         self.world.mend()?;
         self.pass(20 * SECOND)?;
+        // A leader needs a few seconds to notice that it has lost its majority.
+        (0..8).try_for_each(|_| self.step_for_a_second())?;
         let survivor = self.world.nodes[keepers[0]].core.as_ref().expect("it runs");
         if survivor.status().leader.is_none() {
             self.world.input(keepers[0], Input::Recover)?;

@@ -119,7 +119,7 @@ impl Hosting {
             self.check_tickets("client", client, &config.tickets)
                 .await?;
             // A collection that exists needs keepers even if it has a namesake.
-            if !self.exists(&group) {
+            if !self.keeper.exists(&group) {
                 self.check_namesakes(&group, &asked, true).await?;
             }
             self.keeper
@@ -127,10 +127,6 @@ impl Hosting {
                 .await?;
         }
         self.check_namesakes(&group, &asked, false).await
-    }
-
-    fn exists(&self, group: &GroupId) -> bool {
-        self.keeper.state.borrow().origins.contains_key(group)
     }
 
     /// Fails if another collection of the same name and kind has content, which `asked` would hide.
@@ -162,7 +158,7 @@ impl Hosting {
         };
         let namesakes: Vec<_> = self.held.lock().iter().filter_map(namesake).collect();
         for (id, (other, replica)) in namesakes {
-            if is_new && self.exists(&id) && !replica.refresh().await {
+            if is_new && self.keeper.exists(&id) && !replica.refresh().await {
                 return Err(unavailable());
             }
             if replica.entries() > 0 {

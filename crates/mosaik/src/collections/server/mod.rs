@@ -63,7 +63,7 @@ impl Server {
     }
 
     /// Keeps the collections until the future is dropped. Fails if the node is no keeper, or already
-    /// runs a server.
+    /// runs a server, and when the registry stops on this node. Restart the process then.
     pub async fn run(self, network: &Network) -> Result<Infallible, RoleError> {
         let keeper = keeper(network)?;
         let hosting = Arc::new(Hosting::new(self, keeper, network));
@@ -78,6 +78,7 @@ impl Server {
         loop {
             hosting.open_recorded(network).await;
             tokio::select! {
+                why = keeper.stopped() => return Err(RoleError(why)),
                 Ok(()) = state.changed() => {}
                 () = tokio::time::sleep(RETRY_INTERVAL) => {}
             }

@@ -135,7 +135,7 @@ impl Client {
         // A group that exists may well work, so its writes are not refused.
         let not_kept = refusal
             .as_ref()
-            .filter(|_| !exists())
+            .filter(|_| !reply.exists && !exists())
             .map(ToString::to_string);
         show(&group, REFUSED, true, refusal);
         show(&group, WAITING, !has_leader, wait);
@@ -160,6 +160,7 @@ impl Client {
             .find_map(|it| it.clone().err())
             .filter(|_| calls.is_empty());
         let mut best = Reply {
+            exists: false,
             keepers: Vec::new(),
             obstacle: Some(distrust.unwrap_or_else(unanswered)),
         };

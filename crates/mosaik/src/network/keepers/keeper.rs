@@ -91,6 +91,19 @@ impl Keeper {
         }
     }
 
+    /// Returns whether `group` has been founded or adopted.
+    pub(crate) fn exists(&self, group: &GroupId) -> bool {
+        self.state.borrow().origins.contains_key(group)
+    }
+
+    /// Resolves with the cause when the registry has stopped on this node, which only a restart repairs.
+    pub(crate) async fn stopped(&self) -> String {
+        self.registry.ended().await;
+        let why = self.registry.status().halted.map(|why| why.to_string());
+        let why = why.as_deref().unwrap_or("see the log");
+        format!("the keepers' registry has stopped on this node: {why}")
+    }
+
     pub(super) async fn execute(&self, command: Command) -> Result<(), Obstacle> {
         let done = self.registry.execute(command).await;
         done.map(drop).map_err(|error| {
@@ -100,9 +113,7 @@ impl Keeper {
 
     /// Records that `groups` exist.
     pub(super) async fn adopt(&self, groups: &[GroupId]) -> Result<(), Obstacle> {
-        let is_new = |id: &GroupId| {
-            id != self.registry.id() && !self.state.borrow().origins.contains_key(id)
-        };
+        let is_new = |id: &GroupId| id != self.registry.id() && !self.exists(id);
         let new: Vec<_> = groups.iter().copied().filter(is_new).collect();
         for batch in new.chunks(MAX_BATCH) {
             self.check_room()?;

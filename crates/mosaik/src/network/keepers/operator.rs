@@ -54,6 +54,9 @@ pub struct KeptGroup {
 impl Keeper {
     pub(crate) fn overview(&self) -> KeepersOverview {
         let (running, problem) = (self.running(), self.check_registry().err());
+        let mut problems = self.registry.status().problems.into_iter();
+        let fork = problems.find(|it| it.kind == "forked group");
+        let fork = fork.map(|it| format!("the keepers' registry exists twice: {}", it.detail));
         let open = kept(&self.node.groups);
         let state = self.state.borrow();
         let nodes = state.nodes.iter().cloned().map(|(id, name)| KeeperNode {
@@ -97,7 +100,7 @@ impl Keeper {
         KeepersOverview {
             nodes: nodes.filter(|it| it.is_listed || it.is_running).collect(),
             groups: groups.into_values().collect(),
-            problem: problem.map(|it| it.to_string()),
+            problem: problem.map(|it| it.to_string()).or(fork),
         }
     }
 
@@ -114,13 +117,7 @@ impl Keeper {
             .filter(|it| it.shared.is_keeper())
         {
             // A client's request for a new collection must not make all servers unready.
-            if !group.shared.has_history()
-                && !self
-                    .state
-                    .borrow()
-                    .origins
-                    .contains_key(group.config.group_id())
-            {
+            if !group.shared.has_history() && !self.exists(group.config.group_id()) {
                 continue;
             }
             let status = group.shared.status.lock().clone();
@@ -167,7 +164,9 @@ impl Keeper {
             "the node to add must be running with the role of a keeper"
         } else if !(1..=MAX_KEEPERS as usize).contains(&to.len()) {
             &format!("there must be 1 to {MAX_KEEPERS} keepers")
-        } else if 2 * to.iter().filter(|id| running.contains(id)).count() <= to.len() {
+        } else if retired.is_some_and(|id| running.contains(&id))
+            && 2 * to.iter().filter(|id| running.contains(id)).count() <= to.len()
+        {
             "the running keepers would have no majority: start or replace the missing ones first"
         } else {
             let change = self

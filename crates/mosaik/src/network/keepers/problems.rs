@@ -168,7 +168,7 @@ impl Keeper {
             Some(_) if status.leader.is_none() => Obstacle::waiting("the keepers' registry has no leader", "Start or reconnect a majority of the keepers."),
             _ => Obstacle::waiting(
                 format!("the keepers' registry has not formed: {running} of {of} keepers are present"),
-                "Start or reconnect the others, and check their tickets. The first start needs all keepers.",
+                "Start or reconnect the others, and check their tickets and ids. The first start needs all keepers.",
             ),
         }))
     }
@@ -177,12 +177,7 @@ impl Keeper {
         if has_leader(group) {
             return Ok(());
         }
-        if self
-            .state
-            .borrow()
-            .origins
-            .contains_key(group.config.group_id())
-        {
+        if self.exists(group.config.group_id()) {
             return Err(Obstacle::waiting(
                 "the group exists, but has no leader",
                 "Start or reconnect the nodes that have its data.",
@@ -196,7 +191,7 @@ impl Keeper {
             ),
             _ => Obstacle::waiting(
                 "too few keepers have opened the group",
-                "Open it with the same types and settings on every keeper.",
+                "Start or replace missing keepers. Keepers that are not servers must open it themselves.",
             ),
         })
     }
@@ -260,7 +255,8 @@ impl Keeper {
         let names = names(expected.copied().filter(|id| !voters.contains(id)))?;
         Some(Obstacle::waiting(
             format!("the group lacks the vote of {names}"),
-            "Start or reconnect that keeper, and stop no other. If it is gone for good, use `mosaik keeper replace`.",
+            "Start or reconnect that keeper, and stop no other. If it is gone for good, or was left out \
+             of a recovery, use `mosaik keeper replace`.",
         ))
     }
 

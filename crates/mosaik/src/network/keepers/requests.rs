@@ -32,23 +32,26 @@ impl Keeper {
         // The keeper owns the functions, so a strong reference would form a cycle.
         let weak = Arc::downgrade(self);
         let handler = self.node.functions.handler().with_function_id(function());
-        let served = handler
-            .with_max_concurrent(MAX_CONCURRENT)
-            .serve(move |request, context| {
-                let keeper = weak.upgrade();
-                async move {
-                    let keeper = keeper.ok_or(())?;
-                    let obstacle = keeper.answer(request, context.caller_info()).await.err();
-                    Ok(Reply {
-                        keepers: keeper.keepers(),
-                        obstacle,
-                    })
-                }
-            });
+        let served =
+            handler
+                .with_max_concurrent(MAX_CONCURRENT)
+                .serve(move |request: Request, context| {
+                    let keeper = weak.upgrade();
+                    async move {
+                        let keeper = keeper.ok_or(())?;
+                        let obstacle = keeper.answer(&request, context.caller_info()).await.err();
+                        let exists = request.group.is_some_and(|id| keeper.exists(&id));
+                        Ok(Reply {
+                            exists,
+                            keepers: keeper.keepers(),
+                            obstacle,
+                        })
+                    }
+                });
         served.expect("a node that is starting has no other handlers")
     }
 
-    async fn answer(&self, request: Request, client: &PeerInfo) -> Result<(), Obstacle> {
+    async fn answer(&self, request: &Request, client: &PeerInfo) -> Result<(), Obstacle> {
         self.check_registry()?;
         if request.existing.len() > MAX_BATCH {
             return Err(Obstacle::refusal(
@@ -75,7 +78,7 @@ impl Keeper {
                     .ok_or_else(|| Obstacle::passing("the server is stopping"))?;
                 host.admit(id, &request.description, client).await?;
             }
-            None if group.is_none() && !is_described => return Err(not_run(&request)),
+            None if group.is_none() && !is_described => return Err(not_run(request)),
             _ => {}
         }
         let group =

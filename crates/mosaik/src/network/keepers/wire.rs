@@ -27,6 +27,8 @@ pub(super) struct Request {
 pub(super) struct Reply {
     /// Empty if the node that replies does not know the keepers.
     pub(super) keepers: Vec<Digest>,
+    /// Whether the group has been founded or adopted.
+    pub(super) exists: bool,
     pub(super) obstacle: Option<Obstacle>,
 }
 

@@ -363,10 +363,11 @@ impl Core {
         if !voters.is_quorum(votes) || count < self.founders_needed() {
             return;
         }
-        if real {
-            self.become_leader(out);
-        } else {
+        if !real {
             self.campaign(false, out);
+        } else if self.storing.hard_stored() {
+            // Voters that take a recorded genesis answer unasked, so their votes can come first.
+            self.become_leader(out);
         }
     }
 
