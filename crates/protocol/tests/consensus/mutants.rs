@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 43] = [
+const SIMULATOR_ONLY: [&str; 53] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
