@@ -16,8 +16,10 @@ use {
 const CLIENT: &str = "-n shop --role client";
 
 fn server(shell: &Shell, name: &str, of: usize) -> Process {
+    // A node's port derives from its identity, so tests that shared identities would meet.
+    let secret = mosaik::Digest::hash(shell.0.file(name).as_os_str().as_encoded_bytes());
     shell.start(&format!(
-        "server -n shop --role keeper:{of} --data-dir {name} --node-name {name} --identity secret-of-server-{name} \
+        "server -n shop --role keeper:{of} --data-dir {name} --node-name {name} --identity secret-{secret} \
          --health 127.0.0.1:0"
     ))
 }
