@@ -1,7 +1,7 @@
 //! Online backup and restore, both of which copy a store record by record.
 //!
-//! Each group is read from its own snapshot of the tables. This keeps the group consistent, and
-//! blocks the reuse of freed pages only while that one group is read. Every record is verified, and
+//! All groups are read from one snapshot of the tables, so the copy has a prefix of the store's writes.
+//! Freed pages are not reused until the copy ends. Every record is verified, and
 //! unused records are skipped.
 //!
 //! The copy is an ordinary store with a new journal. An [`Origin`] record marks it as a copy,
@@ -10,7 +10,7 @@
 
 use {
     super::{
-        database::{Database, guard},
+        database::{Database, Reader, guard},
         journal::Journal,
         lock::{Access, COPYING, DirectoryLock, LOCK, OpenError, failed, media, sync_directory},
         medium::{JOURNALS, TABLES},
@@ -24,6 +24,7 @@ use {
         fs::{self, File},
         io, mem,
         path::{Path, PathBuf},
+        sync::Arc,
     },
     thiserror::Error,
 };
@@ -195,9 +196,7 @@ fn fill(
 
     let name = unfinished.display().to_string();
     let mut copy = Copy::new(Database::create(&media.tables, &name, CACHE_BYTES)?);
-    for group in from.read_applied(read::groups)? {
-        copy.take(from, group, wanted)?;
-    }
+    copy.take_all(from, wanted)?;
     let copied = copy.finish(origin, journal_bytes)?;
     media
         .tables
@@ -263,19 +262,27 @@ impl Copy {
         }
     }
 
-    /// Copies the current state of a group, unless the group has been removed in the meantime.
-    fn take(
-        &mut self,
-        from: &Shared,
-        group: GroupId,
-        wanted: &dyn Fn() -> bool,
-    ) -> Result<(), StoreError> {
+    fn take_all(&mut self, from: &Shared, wanted: &dyn Fn() -> bool) -> Result<(), StoreError> {
         let database = from.database()?;
         // Get the `database` handle before waiting for the journal to be applied. If we waited
         // first, the file could be reopened in between, which can roll back applied commits.
         from.pipeline.wait_applied()?;
+        let reader = guard(&from.file, || database.read())?;
+        for group in guard(&from.file, || read::groups_in(&database, &reader))? {
+            self.take(from, (&database, &reader), group, wanted)?;
+        }
+        Ok(())
+    }
+
+    fn take(
+        &mut self,
+        from: &Shared,
+        (database, reader): (&Arc<Database>, &Reader),
+        group: GroupId,
+        wanted: &dyn Fn() -> bool,
+    ) -> Result<(), StoreError> {
         let record = guard(&from.file, || {
-            read::visit(&database, group, |key, value| {
+            read::visit(database, reader, group, |key, value| {
                 if !wanted() {
                     let reason = "the copy was cancelled".to_owned();
                     return Err(StoreError::Stopped { reason });
@@ -283,7 +290,7 @@ impl Copy {
                 self.put(key, value)
             })
         })?;
-        if !from.is_current(&database) {
+        if !from.is_current(database) {
             // A full disk forced the file to be reopened, so the records just read may be invalid.
             let file = from.file.clone();
             return Err(StoreError::NoSpace { file });

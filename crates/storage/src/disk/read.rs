@@ -11,7 +11,10 @@ use {
 };
 
 pub(super) fn groups(database: &Database) -> Result<Vec<GroupId>, StoreError> {
-    let reader = database.read()?;
+    groups_in(database, &database.read()?)
+}
+
+pub(super) fn groups_in(database: &Database, reader: &Reader) -> Result<Vec<GroupId>, StoreError> {
     let rows = reader
         .meta
         .range(record::GROUP_KEYS)
@@ -36,7 +39,7 @@ pub(super) fn load(
     verify: bool,
 ) -> Result<Option<GroupRecord>, StoreError> {
     if verify {
-        visit(database, group, |_, _| Ok(()))
+        visit(database, &database.read()?, group, |_, _| Ok(()))
     } else {
         record(database, group)
     }
@@ -46,16 +49,16 @@ pub(super) fn load(
 /// encoded value of every intact record.
 pub(super) fn visit(
     database: &Database,
+    reader: &Reader,
     group: GroupId,
     mut each: impl FnMut(RecordKey, &[u8]) -> Result<(), StoreError>,
 ) -> Result<Option<GroupRecord>, StoreError> {
-    let reader = database.read()?;
     let Some(record) = group_record(database, &reader.meta, group)? else {
         return Ok(None);
     };
     let scan = Scan {
         database,
-        reader: &reader,
+        reader,
         group,
     };
     scan.log(&record, &mut each)?;
