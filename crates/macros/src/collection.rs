@@ -37,6 +37,20 @@ const GRAMMAR: Grammar = Grammar {
                 named: [Err("readers and writers share one secret: omit the prefix"); 2],
             },
         ),
+        (
+            "version",
+            Rule::Both {
+                unnamed: "with_version",
+                named: [Err("readers and writers share their settings: omit the prefix"); 2],
+            },
+        ),
+        (
+            "configure",
+            Rule::Both {
+                unnamed: "configure",
+                named: [Err("readers and writers share their settings: omit the prefix"); 2],
+            },
+        ),
     ],
 };
 
@@ -111,7 +125,24 @@ fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
         };
     }
     let future = future(quote!(Self::#handle));
+    let client = (side == WRITER).then(|| {
+        quote! {
+            #(#cfgs)*
+            #[automatically_derived]
+            impl #impl_generics #facade::collections::client::CollectionClient
+                for #name #type_generics #where_clause
+            {
+                type Collection = #opened_type;
+
+                fn declaration() -> (#facade::collections::StoreId, #facade::collections::CollectionConfig) {
+                    (#id, #config)
+                }
+            }
+        }
+    });
     quote! {
+        #client
+
         #(#cfgs)*
         #[automatically_derived]
         impl #impl_generics #facade::collections::#trait_name

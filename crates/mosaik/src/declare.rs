@@ -117,10 +117,12 @@ macro_rules! function {
 /// ```
 ///
 /// Grammar: `[#[attr]]* vis [reader|writer] Name[<generics>] = Collection, "id" | id_expr
-/// [, [writer] require_ticket: validator]* [, secret: expr]`. Each validator must accept one of a
+/// [, [writer] require_ticket: validator]* [, secret: expr] [, version: n]
+/// [, configure: |config| …]`. `configure` sets anything else, such as a migration. Each validator must accept one of a
 /// node's tickets. With the `writer` prefix, the requirement applies only to writers. The
 /// [secret](crate::collections::CollectionConfig::with_secret) is evaluated whenever a handle is opened.
 ///
+/// With a writer comes [`CollectionClient`](crate::collections::client::CollectionClient).
 /// The type implements [`CollectionReader`](crate::collections::CollectionReader) and
 /// [`CollectionWriter`](crate::collections::CollectionWriter). With `reader` or `writer` before the
 /// name, it implements only the matching trait, so other crates can only read or only write. The

@@ -19,7 +19,9 @@ pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
 const LIBRARY: &str = "crates/mosaik/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 6] = [
+const NOT_METRICS: [&str; 8] = [
+    "mosaik.clients.call",
+    "mosaik.clients.scan",
     "mosaik.collections.places",
     "mosaik.derived",
     "mosaik.group.bond.id",

@@ -62,6 +62,9 @@ pub(crate) struct ServerArgs {
     /// Refuse new collections beyond this number [default: 1000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     max_collections: Option<u32>,
+    /// Refuse writes that add data while all keys and values exceed this many bytes [default: 4294967296]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    max_bytes: Option<u64>,
 }
 
 type Readiness = Result<(), RoleError>;
@@ -97,6 +100,10 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     if let Some(max) = args.max_collections {
         server = server.with_max_collections(max);
     }
+    let server = args
+        .max_bytes
+        .into_iter()
+        .fold(server, Server::with_max_bytes);
     let readiness = watch::Sender::new(Server::check_ready(&network));
     let outcome = tokio::select! {
         biased;

@@ -1,9 +1,14 @@
 //! [`CollectionConfig`]: settings of one collection.
 
 use {
+    super::{
+        Migratable,
+        migration::{Conversion, Migration},
+        site::Site,
+    },
     crate::{
-        groups::{ConsensusConfig, LogReplaySync, StateMachine, secrets::GroupSecret},
-        network::{Network, Preset, Secret},
+        groups::{ConsensusConfig, Groups, LogReplaySync, StateMachine, secrets::GroupSecret},
+        network::{Preset, Secret},
         primitives::Digest,
         tickets::TicketValidator,
         util::impl_debug,
@@ -16,6 +21,9 @@ use {
     },
 };
 
+/// Precedes the version in a description.
+pub(super) const VERSION: &str = ", version ";
+
 /// Settings of a collection. Nodes share a collection only if they open it with the same
 /// settings. Only `without_vote` and some fields of [`ConsensusConfig`] may differ.
 #[derive(Clone, Default)]
@@ -27,6 +35,9 @@ pub struct CollectionConfig {
     pub(super) secret: GroupSecret,
     pub(super) is_without_vote: bool,
     pub(super) is_without_keepers: bool,
+    pub(super) version: u32,
+    pub(super) migration: Option<Arc<dyn Migration>>,
+    pub(super) may_lack_predecessor: bool,
 }
 
 impl CollectionConfig {
@@ -74,9 +85,78 @@ impl CollectionConfig {
         self
     }
 
+    /// Gives the collection a new identity, for a change that would otherwise keep it, such as a new
+    /// required field. The default is 1, and 0 means the same. See [`migrating_from`](Self::migrating_from).
+    #[must_use]
+    pub const fn with_version(mut self, version: u32) -> Self {
+        self.version = version;
+        self
+    }
+
+    /// Appends the version to a collection's description, unless that has one.
+    pub(super) fn versioned(&self, description: &str) -> String {
+        match self.version {
+            version @ 2.. if !description.contains(VERSION) => {
+                format!("{description}{VERSION}{version}")
+            }
+            _ => description.to_owned(),
+        }
+    }
+
+    /// Fills the collection, of the type `New`, from the one that has the same name, the type `Old` and the
+    /// settings `old`. This happens once, however many nodes open the collection, and any of them continues
+    /// after a crash.
+    ///
+    /// ```
+    /// use mosaik::collections::{CollectionConfig, Map};
+    ///
+    /// let config = CollectionConfig::default().migrating_from::<Map<String, u32>, Map<String, u64>>(
+    ///     CollectionConfig::default(),
+    ///     |(name, cents)| Ok((name, u64::from(cents))),
+    /// );
+    /// ```
+    ///
+    /// The new collection comes [online](super::When::online) when it has every entry. The old one is
+    /// sealed, and its writes fail with [`Error::Migrated`](super::Error::Migrated). If `convert` fails or
+    /// panics, or gives two entries one key, the old collection stays in use, and
+    /// [`When::unusable`](super::When::unusable) names the entry. `convert` runs at least twice for each
+    /// entry, on a thread that may block, and must give the same result each time.
+    #[must_use]
+    pub fn migrating_from<Old: Migratable, New: Migratable>(
+        mut self,
+        old: Self,
+        convert: impl Fn(Old::Entry) -> Result<New::Entry, Box<dyn core::error::Error + Send + Sync>>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        self.migration = Some(Arc::new(Conversion::<Old, New> {
+            old,
+            convert: Box::new(convert),
+        }));
+        self
+    }
+
+    /// Lets a [migration](Self::migrating_from) start empty if no node with the old collection is found,
+    /// as in a new installation. Otherwise it waits for one, unless keepers know that there is none.
+    ///
+    /// **If the old collection's nodes are only down or cut off, its content is left behind.**
+    #[must_use]
+    pub const fn allow_missing_predecessor(mut self) -> Self {
+        self.may_lack_predecessor = true;
+        self
+    }
+
+    /// Applies the key `configure` of `collection!`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn configure(self, change: impl FnOnce(Self) -> Self) -> Self {
+        change(self)
+    }
+
     /// Returns whether a zone or keepers make sure that the collection is founded only once.
-    pub(super) fn is_founded_once(&self, network: &Network) -> bool {
-        network.groups().is_guarded() || network.groups().has_role() && !self.is_without_keepers
+    pub(super) fn is_founded_once(&self, groups: &Groups) -> bool {
+        groups.is_guarded() || groups.has_role() && !self.is_without_keepers
     }
 
     /// Admits only nodes that have `secret`, as readers and as writers.
@@ -132,13 +212,13 @@ impl CollectionConfig {
 
     /// Warns, once per process, if names are all that a stranger on the internet needs to write.
     /// A passing client leaves that to the nodes that keep the collection.
-    pub(super) fn warn_if_open_to_internet(&self, network: &Network) {
+    pub(super) fn warn_if_open_to_internet(&self, site: &Site) {
         static WARNED: Once = Once::new();
         let is_protected = self.has_secret()
             || !self.tickets.is_empty()
             || !self.writer_tickets.is_empty()
-            || network.discovery().links().is_restricted();
-        if network.preset() == Preset::Internet && !is_protected && !self.is_without_vote {
+            || site.discovery.links().is_restricted();
+        if site.preset == Preset::Internet && !is_protected && !self.is_without_vote {
             WARNED.call_once(|| {
                 tracing::warn!(
                     target: "mosaik::collections",
@@ -176,6 +256,7 @@ impl_debug! {
         has_secret: .has_secret(),
         is_without_vote,
         is_without_keepers,
+        version,
         ..
     }
 }

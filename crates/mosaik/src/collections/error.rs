@@ -5,9 +5,10 @@ use {
     crate::{
         groups::{CommandError, Halted, QueryError, StateMachine},
         primitives::encoding::EncodeError,
-        util::PeerId,
+        util::{GroupId, PeerId},
     },
     core::fmt,
+    mosaik_primitives::ShortFmtExt,
     std::sync::Arc,
 };
 
@@ -87,6 +88,17 @@ pub enum Error<T> {
     /// collection. The text has the reason and the remedy.
     #[error("The keepers do not keep the collection: {1}")]
     NotKept(T, String),
+    /// The collection is sealed, because its content [moves](super::CollectionConfig::migrating_from)
+    /// or has moved to the group with this id.
+    #[error("The collection is sealed by a migration to group {}: run the version of the program that has the migration", .1.short())]
+    Migrated(T, GroupId),
+    /// The [migration](super::CollectionConfig::migrating_from) into this collection has failed. The text
+    /// has the reason.
+    #[error("The migration has failed: {1}")]
+    MigrationFailed(T, String),
+    /// The servers have reached their [limit](crate::keepers::Server::with_max_bytes) on data.
+    #[error("The servers are full: remove entries, or raise their --max-bytes")]
+    Full(T),
 }
 
 impl<T> fmt::Debug for Error<T> {
@@ -107,6 +119,9 @@ impl<T> fmt::Debug for Error<T> {
             Self::OutdatedMember(..) => "OutdatedMember",
             Self::Invalid(..) => "Invalid",
             Self::NotKept(..) => "NotKept",
+            Self::Migrated(..) => "Migrated",
+            Self::MigrationFailed(..) => "MigrationFailed",
+            Self::Full(_) => "Full",
         };
         write!(f, "{name}({self})")
     }
@@ -129,6 +144,9 @@ impl<T> Error<T> {
             | Self::OutdatedMember(item, _)
             | Self::Invalid(item, _)
             | Self::NotKept(item, _)
+            | Self::Migrated(item, _)
+            | Self::MigrationFailed(item, _)
+            | Self::Full(item)
             | Self::Halted(item, _) => Some(item),
             Self::NetworkDown => None,
         }
@@ -157,6 +175,9 @@ impl<T> Error<T> {
             Self::Fenced(item) => Error::Fenced(of(item)),
             Self::OutdatedMember(item, peer) => Error::OutdatedMember(of(item), peer),
             Self::NotKept(item, reason) => Error::NotKept(of(item), reason),
+            Self::Migrated(item, to) => Error::Migrated(of(item), to),
+            Self::MigrationFailed(item, reason) => Error::MigrationFailed(of(item), reason),
+            Self::Full(item) => Error::Full(of(item)),
             Self::Invalid(item, reason) => Error::Invalid(of(item), reason),
         }
     }
@@ -164,6 +185,13 @@ impl<T> Error<T> {
     /// Returns `true` if the write is guaranteed never to be applied.
     pub const fn is_surely_not_done(&self) -> bool {
         !matches!(self, Self::Unknown(_) | Self::NetworkDown)
+    }
+
+    pub(super) const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Offline(_) | Self::Unknown(_) | Self::Overloaded(_)
+        )
     }
 
     pub(super) fn of_command<M: StateMachine>(error: CommandError<M>, item: T) -> Self {
@@ -200,7 +228,7 @@ impl Error<()> {
 
 /// Another program has opened the collection with incompatible types.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mismatch(Arc<(String, String, String)>);
+pub struct Mismatch(pub(super) Arc<(String, String, String)>);
 
 impl Mismatch {
     pub(super) fn new(ours: &Schema, theirs: &Schema, why: String) -> Self {
@@ -251,6 +279,12 @@ pub(super) enum Refusal {
     NotAllowed,
     Unreadable(Unreadable),
     UnknownFields(String),
+}
+
+impl From<Refusal> for Error<()> {
+    fn from(refusal: Refusal) -> Self {
+        refusal.error(())
+    }
 }
 
 impl Refusal {

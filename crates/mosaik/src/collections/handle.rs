@@ -173,6 +173,15 @@ macro_rules! handle {
 /// Generates the methods shared by `Cell` and `Once`.
 macro_rules! single {
     ($name:ident, $reader:ident, $kind:ident, $what:literal) => {
+        impl<T: Value, const IS_WRITER: bool> Typed for $name<T, IS_WRITER> {
+            type State = Single<$kind>;
+
+            fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Self::State> {
+                let of = (type_names::rough::<T>(), Schema::of::<T>());
+                Blueprint::new(Opening::new(store, config), of, Single::default())
+            }
+        }
+
         impl<T: Value, const IS_WRITER: bool> $name<T, IS_WRITER> {
             fn open(
                 network: &Network,
@@ -181,10 +190,8 @@ macro_rules! single {
                 role: Role,
             ) -> Self {
                 $kind::check_config(network, role, &config);
-                let opening = Opening::new(store, config);
-                let of = (type_names::rough::<T>(), Schema::of::<T>());
                 Self {
-                    shared: Replicated::open(network, role, opening, of, Single::default()),
+                    shared: Self::blueprint(store, config).open(network, role),
                     types: PhantomData,
                 }
             }

@@ -6,7 +6,7 @@ use {
         replicated::Replicated,
         state::{
             CellKind, Keyed, KeyedOperation, Lease, Leases, List, ListOperation, MapKind, OnceKind,
-            Queue, QueueOperation, SetKind, Single, SingleOperation, State,
+            Queue, QueueOperation, SetKind, Single, SingleOperation, State, succession::Transition,
         },
     },
     crate::groups::ManageError,
@@ -68,7 +68,14 @@ impl<S: Delete> Replicated<S> {
 
     pub(super) async fn delete(&self) -> Result<(), ManageError> {
         self.confirm_majority().await?;
+        let is_sealed = self.store.read().succession.seal.is_some();
+        if is_sealed {
+            let discarded = self.transition(Transition::Discard);
+            discarded.await.map_err(|error| manage_error(&error))?;
+        }
         let cleared = match S::deletion() {
+            _ if is_sealed && self.len() > 0 => return Err(ManageError::InUse),
+            _ if is_sealed => None,
             Deletion::Clear(operation) => Some(self.submit((), Ok(operation))),
             Deletion::IfAlone if self.status().members.len() == 1 && !self.group.is_keeper() => {
                 None
@@ -124,8 +131,10 @@ impl<S: Delete> Replicated<S> {
 
     async fn confirm_majority(&self) -> Result<(), ManageError> {
         self.group.await_online().await?;
-        let refreshed = self.refreshed().await;
-        refreshed.map(drop).map_err(|error| manage_error(&error))
+        self.gate
+            .barrier()
+            .await
+            .map_err(|error| manage_error(&error))
     }
 }
 
@@ -163,8 +172,8 @@ macro_rules! lifecycle {
         /// stored copy. Other members keep an empty collection until they leave, and may write to
         /// it again. Needs a majority. A [keeper]($crate::keepers::Role) does not leave.
         ///
-        /// Fails with [`InUse`]($crate::groups::ManageError::InUse) for a lock that is held, and
-        /// for a `Once` that has a value and other members.
+        /// Fails with [`InUse`]($crate::groups::ManageError::InUse) for a lock that is held, for
+        /// a `Once` that has a value and other members, and while the content is being migrated.
         pub async fn delete(&self) -> Result<(), $crate::groups::ManageError> {
             self.shared.delete().await
         }

@@ -1,7 +1,7 @@
 //! [`Machine`]: the replicated state machine behind a collection.
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use {
     super::{
@@ -9,9 +9,9 @@ use {
         metrics::Metrics,
         replicated::ticking::Time,
         state::{
-            Cx, History, Lease, Notes, PREFETCH_BATCH, State, Step,
+            Cx, History, Item, Lease, Notes, PREFETCH_BATCH, State, Step,
             merge::{self, Findings, Journal, Rewriter},
-            snapshot::{Command, Content},
+            snapshot::{Command, Content, SUCCESSION_REVISION},
         },
     },
     crate::{
@@ -83,6 +83,10 @@ pub(crate) struct Store<S> {
     /// Whether anyone has ever subscribed to changes. Set while `content` is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
+    /// Notified when the types, the succession or `failure` change.
+    pub(crate) standing: watch::Sender<()>,
+    /// Why this node's migration into the collection has failed.
+    pub(crate) failure: Mutex<Option<String>>,
     metrics: OnceLock<Metrics>,
     /// Schedules ticks: empty commands that let entries expire while nobody writes. Updated
     /// while `content` is locked.
@@ -109,6 +113,8 @@ impl<S: State> Store<S> {
             history: Mutex::default(),
             is_watched: AtomicBool::new(false),
             applied: watch::Sender::default(),
+            standing: watch::Sender::default(),
+            failure: Mutex::default(),
             metrics: OnceLock::new(),
             time: Time::default(),
             upgrade_deadline: Mutex::default(),
@@ -135,6 +141,11 @@ impl<S: State> Store<S> {
         self.content.read()
     }
 
+    /// Changes a store that belongs to no group, in which a client keeps a collection's types.
+    pub(crate) fn edit(&self, change: impl FnOnce(&mut Content<S>)) {
+        change(&mut self.content.write());
+    }
+
     pub(crate) fn frozen(&self) -> S {
         self.read().state.clone()
     }
@@ -156,12 +167,13 @@ impl<S: State> Store<S> {
         let version = content.version;
         self.history.lock().restart(content.version);
         self.measure_size(content.state.len());
-        self.time.see(content.state.timers());
+        self.time.see(content.running_timers());
         drop(content);
         // Drop the old content outside the lock.
         drop(before);
         *journal = Journal::after(version);
         drop(journal);
+        self.standing.send_replace(());
         self.applied.send_replace(());
     }
 
@@ -172,6 +184,8 @@ impl<S: State> Store<S> {
         let mut notes = Notes::new(is_watched);
         core::mem::swap(&mut notes.findings, findings);
         let mut before = None;
+        let standing = |it: &Content<S>| (it.succession.transitions, it.schemas.iter().len());
+        let stood = standing(&content);
         if command.len() <= LARGE {
             content.apply(command, cx, &mut notes);
         } else {
@@ -188,9 +202,13 @@ impl<S: State> Store<S> {
             self.history.lock().add(cx.index, notes);
         }
         self.measure_size(content.state.len());
-        self.time.see(content.state.timers());
+        self.time.see(content.running_timers());
+        let has_moved = standing(&content) != stood;
         drop(content);
         drop(before);
+        if has_moved {
+            self.standing.send_replace(());
+        }
     }
 
     /// Wakes watchers after a batch of commands.
@@ -209,6 +227,13 @@ impl<S: State> Store<S> {
             history.restart(content.version);
         }
         (self.applied.subscribe(), history.epoch)
+    }
+
+    /// Returns the last item that the command at `index` wrote, if the history still has it.
+    pub(crate) fn written_at(&self, index: u64, epoch: u64) -> Option<Item> {
+        let steps = self.after(Some((index - 1, epoch))).ok()?;
+        let (_, changes) = steps.first().filter(|(at, _)| *at == index)?;
+        changes.last()?.items()[1].cloned()
     }
 
     /// Returns the changes after the `(version, epoch)` that a watcher has seen. If they are not
@@ -299,7 +324,12 @@ impl<S: State> Carrier for Store<S> {
     }
 
     fn is_portable(&self, command: &[u8], revision: u8) -> bool {
+        let is_transition = matches!(
+            postcard::from_bytes(command),
+            Ok(Command::<S::Operation<'_>>::Transition(_))
+        );
         match revision {
+            _ if is_transition => revision >= SUCCESSION_REVISION,
             0 => merge::is_portable::<S>(command),
             1 => !matches!(postcard::from_bytes(command), Ok(Command::<()>::Salt(_))),
             _ => true,

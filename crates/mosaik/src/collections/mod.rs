@@ -27,6 +27,8 @@
 //! replicate, and do not affect the quorum. A node can open a collection several times in either
 //! role. The handles share one replica, and dropping the last one leaves the collection.
 //!
+//! A [`client`] keeps no replica, and asks a writer for each operation.
+//!
 //! If the network has a data directory, nodes persist each write before acknowledging it.
 //!
 //! By default, any node that knows a collection's id can open it. Restrict access with
@@ -68,7 +70,8 @@
 //! # Types
 //! Collections store any type that serde can serialise. A later version of a program can rename a
 //! value's struct and add fields with defaults, because stored values are decoded by field name.
-//! Other changes to the value or key type open a different collection. If two programs' types do
+//! Other changes to the value or key type open a different collection, which
+//! [`CollectionConfig::migrating_from`] fills from the old one. If two programs' types do
 //! not match, [`Error::OtherType`] names both. An encoded value may take up to [`MAX_VALUE_BYTES`],
 //! and an encoded key up to [`MAX_KEY_BYTES`].
 //!
@@ -87,6 +90,7 @@
 //! `delete` may have removed the content without leaving.
 
 mod claims;
+pub mod client;
 mod config;
 mod definition;
 mod displaced;
@@ -97,10 +101,13 @@ mod lifecycle;
 mod locks;
 mod machine;
 mod metrics;
+mod migration;
 mod reading;
 mod replacing;
 mod replicated;
 pub(crate) mod server;
+mod service;
+mod site;
 mod state;
 mod token;
 mod transaction;
@@ -119,6 +126,7 @@ pub use {
     },
     displaced::Displaced,
     error::{Error, Mismatch},
+    migration::Migratable,
     reading::{
         unreadable::Unreadable,
         watch::{Change, Changes, Update},

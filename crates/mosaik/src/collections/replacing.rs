@@ -8,8 +8,7 @@ use {
     super::{
         MAX_VALUE_BYTES, Value,
         error::Refusal,
-        reading::unreadable::Place,
-        replicated::Replicated,
+        reading::{Access, unreadable::Place},
         state::{Fingerprint, Item, State},
         value::Encoded,
     },
@@ -55,7 +54,7 @@ impl Original {
     }
 }
 
-impl<S: State> Replicated<S> {
+impl<S: State> Access<S> {
     /// Encodes the expected value of a compare-exchange, which compares bytes. If `stored` is the
     /// same value in another encoding, returns the stored bytes so that the two still match.
     pub(super) fn expected<V: Value>(
@@ -81,7 +80,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Encodes the condition that `stored` is `value`. If it holds on this replica, also returns
-    /// the original for [`Replicated::replacement`].
+    /// the original for [`Access::replacement`].
     ///
     /// Fails if `stored` is unreadable, because a program that retries could never match it.
     pub(super) fn condition<V: Value>(
@@ -116,6 +115,30 @@ impl<S: State> Replicated<S> {
         let new = new.map(|new| self.replacement(original.as_ref(), new));
         let new = new.transpose()?;
         Ok(Exchange { expected, new })
+    }
+
+    /// Applies `change` to the value of `stored`. Returns the new value, and the exchange that writes it.
+    pub(super) fn changed<V: Value>(
+        &self,
+        place: Place,
+        stored: Option<&Item>,
+        change: impl FnOnce(Option<V>) -> Option<V>,
+    ) -> Result<(Option<V>, Exchange), Refusal> {
+        let (current, original) = match stored {
+            Some(item) => {
+                let current = self.try_value(place, item).map_err(Refusal::Unreadable)?;
+                let original = self.original(place, item, &current)?;
+                (Some(current), original)
+            }
+            None => (None, None),
+        };
+        let new = change(current);
+        let replace = |new: &V| self.replacement(original.as_ref(), new);
+        let exchange = Exchange {
+            expected: stored.map(|item| item.value().to_vec()),
+            new: new.as_ref().map(replace).transpose()?,
+        };
+        Ok((new, exchange))
     }
 
     /// Returns what is needed to keep the unknown fields of `item`, which was decoded as `read`.

@@ -3,15 +3,17 @@
 use {
     super::{
         Error, Key, Value, Version,
+        client::Remote,
         error::Refusal,
-        reading::unreadable::Place,
+        reading::{Access, unreadable::Place},
         replacing::{Original, encode},
         replicated::Replicated,
-        state::{Edit, Entry, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
+        state::{Edit, Entry, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
         value::Encoded,
     },
     crate::util::impl_debug,
     core::{future::Future, time::Duration},
+    futures::future::{Either, try_join_all},
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -49,7 +51,7 @@ use {
 /// [`Unreadable`](super::Unreadable) value fails the commit.
 #[must_use = "a transaction does nothing until it is committed"]
 pub struct Transaction<K: Key, V: Value> {
-    map: Replicated<Keyed<MapKind>>,
+    map: Either<Replicated<Keyed<MapKind>>, Remote>,
     /// Keys and the values they must have.
     expected: Vec<(K, Option<V>)>,
     /// Keys, new values and TTLs in milliseconds.
@@ -65,9 +67,17 @@ impl_debug! {
 }
 
 impl<K: Key, V: Value> Transaction<K, V> {
+    pub(super) const fn remote(remote: Remote) -> Self {
+        Self {
+            map: Either::Right(remote),
+            expected: Vec::new(),
+            changes: Vec::new(),
+        }
+    }
+
     pub(super) const fn new(map: Replicated<Keyed<MapKind>>) -> Self {
         Self {
-            map,
+            map: Either::Left(map),
             expected: Vec::new(),
             changes: Vec::new(),
         }
@@ -103,28 +113,44 @@ impl<K: Key, V: Value> Transaction<K, V> {
         self,
     ) -> impl Future<Output = Result<Version, Error<Self>>> + Send + Sync + 'static + use<K, V>
     {
-        let map = self.map.clone();
-        let encoded = self.encode();
-        let operation = encoded
-            .as_ref()
-            .map(|(expected, changes)| KeyedOperation::Transact {
-                expected: expected.iter().map(raw).collect(),
-                changes: changes
-                    .iter()
-                    .map(|(pair, ttl)| edit(raw(pair), *ttl))
-                    .collect(),
-            });
-        map.submit(self, operation)
+        match self.map.clone() {
+            Either::Left(map) => {
+                let encoded = self.encode(
+                    &map,
+                    self.expected.iter().map(|(key, _)| map.find::<K, K>(key)),
+                );
+                Either::Left(map.submit(self, encoded.as_ref().map(operation)))
+            }
+            Either::Right(remote) => Either::Right(Box::pin(async move {
+                let committed = self.commit_through(&remote).await;
+                committed.map_err(|error| error.map(|()| self))
+            })),
+        }
     }
 
-    fn encode(&self) -> Result<Encodings, Refusal> {
+    async fn commit_through(&self, remote: &Remote) -> Result<Version, Error<()>> {
+        let keys = self
+            .expected
+            .iter()
+            .try_fold(Encoded::default(), |all, (key, _)| all.key(key))?;
+        let reads: Vec<_> = keys.iter().map(|key| remote.get(key)).collect();
+        let stored = try_join_all(reads).await?;
+        let encoded = self.encode(remote, stored.into_iter())?;
+        remote.write(operation(&encoded)).await
+    }
+
+    fn encode(
+        &self,
+        map: &Access<Keyed<MapKind>>,
+        stored: impl Iterator<Item = Option<Item>>,
+    ) -> Result<Encodings, Refusal> {
         let place = Place::key::<K>();
         let mut expected = Vec::with_capacity(self.expected.len());
         // The expected values that may have unknown fields, by encoded key.
         let mut originals = BTreeMap::new();
-        for (key, value) in &self.expected {
-            let (encoded, stored) = (Encoded::default().key(key)?, self.map.find::<K, K>(key));
-            let (bytes, original) = self.map.condition(place, stored.as_ref(), value.as_ref())?;
+        for ((key, value), stored) in self.expected.iter().zip(stored) {
+            let encoded = Encoded::default().key(key)?;
+            let (bytes, original) = map.condition(place, stored.as_ref(), value.as_ref())?;
             if let Some(original) = original {
                 originals.insert(encoded.nth(0).to_vec(), original);
             }
@@ -144,13 +170,12 @@ impl<K: Key, V: Value> Transaction<K, V> {
                 // The old value is removed first, so nothing of it is to be kept.
                 Some(value) if removed.contains(key) => Some(encode(value)?),
                 Some(value) => {
-                    self.map
-                        .check_overwrite::<V>(place, key, |map| map.table.get(key))?;
+                    map.check_overwrite::<V>(place, key, |map| map.table.get(key))?;
                     let original = match originals.get(key) {
                         None if !moved.is_empty() => source(&moved, &encode(value)?)?,
                         original => original,
                     };
-                    Some(self.map.replacement(original, value)?)
+                    Some(map.replacement(original, value)?)
                 }
             };
             changes.push(((encoded, value), *ttl));
@@ -194,6 +219,16 @@ fn source<'o>(moved: &Moved<'o>, value: &[u8]) -> Result<Option<&'o Original>, R
 type Pair = (Encoded, Option<Vec<u8>>);
 /// The encoded conditions, and the changes with their TTLs in milliseconds.
 type Encodings = (Vec<Pair>, Vec<(Pair, Option<u64>)>);
+
+fn operation((expected, changes): &Encodings) -> KeyedOperation<'_> {
+    KeyedOperation::Transact {
+        expected: expected.iter().map(raw).collect(),
+        changes: changes
+            .iter()
+            .map(|(pair, ttl)| edit(raw(pair), *ttl))
+            .collect(),
+    }
+}
 
 fn raw((key, value): &Pair) -> (Raw<'_>, Option<Raw<'_>>) {
     (Raw(key.nth(0)), value.as_deref().map(Raw))

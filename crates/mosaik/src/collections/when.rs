@@ -1,7 +1,7 @@
 //! [`When`]: futures that wait for a condition of a collection.
 
 use {
-    super::Version,
+    super::{Error, Version},
     crate::{
         groups::{self, Index, Stall},
         util::{PeerId, impl_debug},
@@ -10,11 +10,15 @@ use {
     std::sync::Arc,
 };
 
-/// A future that waits for this replica to apply all writes committed so far. It yields
-/// `true` once the replica has done so, or `false` on failure.
-pub(super) type ReadBarrier = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
+pub(super) type Pending<T> = Pin<Box<dyn Future<Output = T> + Send + Sync>>;
 
-const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// The conditions that depend on a collection's content.
+pub(super) trait Conditions: Send + Sync {
+    /// Resolves when the replica has all writes committed so far, and no migration blocks it.
+    fn usable(self: Arc<Self>) -> Pending<()>;
+
+    fn unusable(self: Arc<Self>) -> Pending<Error<()>>;
+}
 
 /// Futures that resolve when a condition of a collection holds on this node.
 ///
@@ -29,7 +33,7 @@ pub struct When {
     /// How long the group must keep refusing this node's tickets before `online` stops waiting. Set
     /// only for writers that vote.
     refusal_grace: Option<Duration>,
-    read_barrier: Arc<dyn Fn() -> ReadBarrier + Send + Sync>,
+    pub(super) content: Arc<dyn Conditions>,
 }
 
 impl_debug! { When(.group) }
@@ -38,12 +42,12 @@ impl When {
     pub(super) fn new(
         group: groups::When,
         refusal_grace: Option<Duration>,
-        read_barrier: impl Fn() -> ReadBarrier + Send + Sync + 'static,
+        content: Arc<dyn Conditions>,
     ) -> Self {
         Self {
             group,
             refusal_grace,
-            read_barrier: Arc::new(read_barrier),
+            content,
         }
     }
 
@@ -57,7 +61,7 @@ impl When {
         let this = self.clone();
         async move {
             tokio::select! {
-                () = this.caught_up() => {}
+                () = Arc::clone(&this.content).usable() => {}
                 () = this.refused_for_long() => {}
             }
         }
@@ -67,6 +71,18 @@ impl When {
     /// [client](crate::keepers::Role::Client). [`online`](Self::online) keeps waiting meanwhile.
     pub fn not_kept(&self) -> impl Future<Output = String> + Send + Sync + 'static + use<> {
         self.group.blocked(|now| now.not_kept.clone())
+    }
+
+    /// Resolves with the error when a program or a setting must change before the collection comes
+    /// [`online`](Self::online): [`Error::NotKept`], [`Error::Migrated`] or [`Error::MigrationFailed`].
+    pub fn unusable(&self) -> impl Future<Output = Error<()>> + Send + Sync + 'static + use<> {
+        let (not_kept, migration) = (self.not_kept(), Arc::clone(&self.content).unusable());
+        async move {
+            tokio::select! {
+                why = not_kept => Error::NotKept((), why),
+                error = migration => error,
+            }
+        }
     }
 
     /// Resolves when the collection cannot continue because too many voters are missing, or this
@@ -92,20 +108,6 @@ impl When {
                 .blocked(|now| now.refused_by.is_none().then_some(()));
             if tokio::time::timeout(grace, admitted).await.is_err() {
                 return;
-            }
-        }
-    }
-
-    fn caught_up(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let this = self.clone();
-        async move {
-            loop {
-                this.group.online().await;
-                // An online replica may still lag, so wait until it has applied all earlier writes.
-                if (this.read_barrier)().await {
-                    return;
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -86,6 +86,11 @@ impl Functions {
         functions
     }
 
+    /// Resolves when the network begins to close, and waits for running calls.
+    pub(crate) async fn closing(&self) {
+        self.0.shutdown.begun.cancelled().await;
+    }
+
     /// Resolves when the network has closed.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let tasks = self.0.links.tasks().clone();

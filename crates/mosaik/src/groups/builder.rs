@@ -9,6 +9,7 @@ use {
         key::GroupKey,
         log_store::{InMemoryLogStore, Storage},
         machine::{NoOp, StateMachine},
+        naming::Naming,
         registry::Groups,
         replica::{MachineFactory, carrier::Carrier},
         secrets::GroupSecret,
@@ -38,6 +39,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     kind: Option<Arc<str>>,
     types: [String; 2],
     custody: Custody,
+    naming: Naming,
 }
 
 impl_debug! { [S, M] GroupBuilder<'_, S, M> { key, consensus, .. } }
@@ -59,6 +61,7 @@ impl<'g> GroupBuilder<'g> {
             kind: None,
             types: Default::default(),
             custody: Custody::default(),
+            naming: Naming::default(),
         }
     }
 
@@ -82,6 +85,7 @@ impl<'g> GroupBuilder<'g> {
             kind: self.kind,
             types: self.types,
             custody: self.custody,
+            naming: self.naming,
         }
     }
 
@@ -137,6 +141,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             kind: self.kind,
             types: self.types,
             custody: self.custody,
+            naming: self.naming,
         }
     }
 }
@@ -179,6 +184,11 @@ impl<S, M> GroupBuilder<'_, S, M> {
     /// and the promises of keepers do not apply. Set this on all members that have a role.
     pub fn without_keepers(self) -> Self {
         self.with_custody(Custody::Exempt)
+    }
+
+    pub(crate) fn with_naming(mut self, naming: Naming) -> Self {
+        self.naming = naming;
+        self
     }
 
     pub(crate) fn with_custody(mut self, custody: Custody) -> Self {
@@ -231,6 +241,7 @@ where
             .with_types(self.types)
             .with_gate(gate);
         config.custody = self.custody;
+        config.naming = self.naming;
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)
     }

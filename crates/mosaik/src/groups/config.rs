@@ -6,6 +6,7 @@ use {
         keeping::Custody,
         key::GroupKey,
         machine::StateMachine,
+        naming::Naming,
         secrets::{self, GroupSecret},
         sync::StateSync,
     },
@@ -110,6 +111,7 @@ pub struct GroupConfig {
     /// The key and value types of a collection, for reports.
     types: [String; 2],
     pub(crate) custody: Custody,
+    pub(crate) naming: Naming,
 }
 
 impl GroupConfig {
@@ -141,12 +143,13 @@ impl GroupConfig {
             kind: "group".into(),
             types: Default::default(),
             custody: Custody::default(),
+            naming: Naming::default(),
         };
         config.id = config.id_with(&config.consensus);
         config
     }
 
-    pub(super) fn with_labels(mut self, name: Option<Arc<str>>, kind: Option<Arc<str>>) -> Self {
+    pub(crate) fn with_labels(mut self, name: Option<Arc<str>>, kind: Option<Arc<str>>) -> Self {
         self.name = name.unwrap_or(self.name);
         self.kind = kind.unwrap_or(self.kind);
         self
@@ -170,6 +173,15 @@ impl GroupConfig {
 
     pub(crate) fn kind(&self) -> &str {
         &self.kind
+    }
+
+    /// Returns the id that this collection would have with another description.
+    pub(crate) fn id_as(&self, kind: &str) -> GroupId {
+        Self {
+            machine: UniqueId::hash(kind.as_bytes()),
+            ..self.clone()
+        }
+        .id_with(&self.consensus)
     }
 
     /// Returns the id that the group would have if its consensus settings were `consensus`.
@@ -216,7 +228,7 @@ impl GroupConfig {
         !matches!(self.secret, GroupSecret::None)
     }
 
-    pub(super) const fn has_empty_secret(&self) -> bool {
+    pub(crate) const fn has_empty_secret(&self) -> bool {
         matches!(self.secret, GroupSecret::Empty)
     }
 

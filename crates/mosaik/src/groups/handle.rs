@@ -133,6 +133,10 @@ impl<M: StateMachine> Group<M> {
         self.0.local
     }
 
+    pub(crate) fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.0.shared)
+    }
+
     /// Returns the group's configuration.
     pub fn config(&self) -> &GroupConfig {
         &self.0.config

@@ -34,6 +34,7 @@ mod log_store;
 mod machine;
 mod manage;
 mod metrics;
+pub(crate) mod naming;
 mod query;
 mod registry;
 mod replica;
@@ -46,12 +47,13 @@ mod watcher;
 mod when;
 
 pub(crate) use {
+    driver::setup::Shared,
     registry::Overview,
     replica::carrier::{Carrier, Handover},
     status::is_forming,
     store::{
         NodeStore,
-        stored::{Stored, stored},
+        stored::{Stored, has_history, stored},
         token_floor::TokenFloor,
     },
 };

@@ -39,6 +39,7 @@ use {
     managed::Managed,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
+    mosaik_storage::DiskStore,
     parking_lot::Mutex,
     std::{
         collections::HashMap,
@@ -133,6 +134,8 @@ struct Inner {
     joined: Mutex<HashMap<GroupId, Joined>>,
     /// Whether this node has ever joined a group. Receivers are notified of each new group.
     joins: watch::Sender<bool>,
+    /// Weak, because handles may outlive the node, and must not keep its directory locked.
+    disk: Weak<Option<DiskStore>>,
 }
 
 /// A joined group, valid while handles to it exist.
@@ -202,6 +205,36 @@ impl Overview {
         }
     }
 
+    /// Asks `leader` to hand over to this node.
+    pub(crate) fn ask_to_lead(&self, leader: PeerId) {
+        self.inbox.notify(Command::Action {
+            slot: self.slot,
+            action: Action::AskToLead(leader),
+        });
+    }
+
+    /// Returns the lineage and term in which this node leads, if a majority confirms that it does.
+    pub(crate) async fn confirmed_term(&self) -> Option<(Digest, super::Term)> {
+        let leading = || {
+            let status = self.shared.status.lock();
+            status
+                .lineage
+                .zip((status.role == super::Role::Leader).then_some(status.term))
+        };
+        let (before, (confirm, confirmed)) = (leading()?, oneshot::channel::<()>());
+        self.inbox
+            .ask(
+                Command::Read {
+                    slot: self.slot,
+                    question: Box::new(confirm),
+                },
+                0,
+            )
+            .ok()?;
+        confirmed.await.ok()?;
+        leading().filter(|now| *now == before)
+    }
+
     /// See [`Group::recover`].
     pub(crate) fn recover(&self) {
         if self.is_guarded {
@@ -256,6 +289,7 @@ impl Groups {
             discovery.start_order(),
             Arc::clone(&inbox),
         ));
+        let held = Arc::new(disk.clone());
         let groups = Self(Arc::new(Inner {
             links: links.clone(),
             discovery: discovery.clone(),
@@ -268,8 +302,13 @@ impl Groups {
             token_floor,
             joined: Mutex::default(),
             joins: watch::Sender::new(false),
+            disk: Arc::downgrade(&held),
         }));
         secrets::start(groups.clone(), discovery.clone(), disk);
+        links.tasks().spawn(async move {
+            let _held = held;
+            core::future::pending::<()>().await;
+        });
         groups
     }
 
@@ -315,6 +354,30 @@ impl Groups {
                 })
                 .proposed,
         )
+    }
+
+    /// Returns whether the node has a readable history of `group` on disk.
+    pub(crate) async fn has_stored(&self, group: GroupId) -> bool {
+        let Some(mut store) = self.0.disk.upgrade().and_then(|disk| (*disk).clone()) else {
+            return false;
+        };
+        let (done, found) = oneshot::channel();
+        let read = tokio::task::spawn_blocking(move || super::has_history(&mut store, group));
+        self.0
+            .links
+            .tasks()
+            .spawn_to_end(async move { drop(done.send(read.await)) });
+        // Opening the group reports any damage.
+        matches!(found.await, Ok(Ok(Ok(true))))
+    }
+
+    /// Records which collections `group` has replaced, so that their data does not count as stranded.
+    pub(crate) fn set_predecessors(&self, group: &Shared, predecessors: &[GroupId]) {
+        if core::mem::replace(&mut *group.predecessors.lock(), predecessors.to_vec())
+            != predecessors
+        {
+            self.0.joins.send_replace(true);
+        }
     }
 
     pub(crate) fn has_role(&self) -> bool {
@@ -441,6 +504,7 @@ impl Groups {
             .role
             .get()
             .and_then(|role| Kept::new(role, &config.custody));
+        shared.predecessors = Mutex::new(config.naming.predecessors.clone());
         let shared = Arc::new(shared);
         let applier = Arc::new(
             Applier::new(

@@ -5,7 +5,10 @@
 //! holds then show which groups differ in nothing else.
 
 use {
-    super::registry::{Groups, Overview},
+    super::{
+        naming::closed_tag,
+        registry::{Groups, Overview},
+    },
     crate::{
         discovery::Discovery,
         util::{
@@ -95,7 +98,12 @@ fn review(
     unused: &mut BTreeSet<GroupId>,
 ) {
     // A program that has both groups open, to copy one into the other, has made no mistake.
-    let own: BTreeSet<_> = joined.iter().map(|it| it.config.group_id()).collect();
+    let mut own: BTreeSet<_> = joined.iter().map(|it| *it.config.group_id()).collect();
+    own.extend(
+        joined
+            .iter()
+            .flat_map(|it| it.shared.predecessors.lock().clone()),
+    );
     unused.retain(|id| !own.contains(id));
     let on_disk: HashMap<_, _> = unused.iter().map(|id| (common_half(id), id)).collect();
     let mut voters: HashMap<&[u8], Option<PeerId>> =
@@ -106,6 +114,7 @@ fn review(
             if let Some(voter) = voters.get_mut(common_half(id))
                 && !own.contains(id)
                 && !peer.observes(id)
+                && !peer.tags().contains(&closed_tag(id))
             {
                 *voter = (*voter).max(Some(*peer.id()));
             }

@@ -30,14 +30,14 @@ use {
         },
         util::NetworkId,
     },
-    core::time::Duration,
+    core::{any::Any, time::Duration},
     iroh::RelayMode,
     mosaik_storage::Sealed,
     std::{
         net::SocketAddr,
         path::{Path, PathBuf},
         sync::{
-            Arc,
+            Arc, OnceLock,
             mpsc::{self, RecvTimeoutError},
         },
         time::Instant,
@@ -74,6 +74,9 @@ pub struct Network {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    /// What the collections share. Its type belongs to their layer.
+    pub(crate) collections: OnceLock<Arc<dyn Any + Send + Sync>>,
+    pub(crate) keepers: Option<Arc<keepers::Client>>,
     set_aside: Option<PathBuf>,
     inherited: Box<Inherited>,
     /// The running subsystems, or `None` once `close` or `drop` has begun to shut them down.
@@ -222,7 +225,7 @@ impl Network {
             groups: groups.clone(),
         });
         tasks.spawn(inspect::gauges::export(Arc::clone(&inspector)));
-        let keeper = keepers::start(&config.keepers, &inspector, stored);
+        let (keeper, client) = keepers::start(&config.keepers, &inspector, stored);
         super::control::start(&links, &inspector, opened, keeper.clone());
         unowned.disarm();
         let running = Running {
@@ -246,6 +249,8 @@ impl Network {
             streams,
             functions,
             groups,
+            collections: OnceLock::new(),
+            keepers: client,
             set_aside,
             inherited: Box::new(Inherited::of(&config)),
             running: Some(Arc::new(running)),

@@ -1,6 +1,9 @@
 //! Roles, servers, and what keepers refuse. The tool's tests kill and partition real servers.
 
+mod backups;
+mod clients;
 mod embedded;
+mod migrations;
 mod refusals;
 mod servers;
 
@@ -46,6 +49,12 @@ impl Site {
     async fn client(&self) -> Network {
         start_node(self.builder().with_role(Role::Client)).await
     }
+}
+
+/// Starts three servers.
+async fn three(site: &Site) -> Vec<Running> {
+    let starts = ["a", "b", "c"].map(|name| Running::start(site.keeper(name, 3), Server::new()));
+    mosaik::futures::future::join_all(starts).await
 }
 
 struct Running {

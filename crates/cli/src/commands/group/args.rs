@@ -44,7 +44,8 @@ shows what is stored there. Only root and the node's user can query a running no
 
 const BACKUP_HELP: &str = "\
 The backup contains everything that the node had acknowledged when the command started. Groups
-continue to work meanwhile. The backup is complete or the command fails.
+continue to work meanwhile. The backup is complete or the command fails. A running node becomes the
+leader of its groups first, which makes the backup one cut through all of them.
 
 A backup is for the loss of a majority of a group, or of all its data. A single member that lost its
 data needs none: started with an empty directory, it gets everything from the others.
@@ -123,6 +124,10 @@ pub(crate) struct RestoreArgs {
     /// The new data directory, which must be empty or not exist yet.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
+    /// The other voters are gone for good: once started, the node recovers all of its groups alone. Use this
+    /// for one node only.
+    #[arg(long)]
+    pub(crate) recover: bool,
 }
 
 #[derive(Debug, Args)]

@@ -79,6 +79,23 @@ async fn back_up(args: &BackupArgs) -> Result<(), Failure> {
     let writing = control::back_up(&args.directory, &args.to, || !is_interrupted());
     let copied = meanwhile(writing, "copying").await?;
     report_copied(&copied, "backed up", &args.to);
+    report_cut(&copied, &args.to)
+}
+
+fn report_cut(copied: &BackUp, backup: &Path) -> Result<(), Failure> {
+    match control::outside_the_cut(backup)? {
+        _ if copied.groups < 2 => {}
+        None => say!(
+            "the node was stopped or ran an earlier release, so the groups in the backup may be from different moments"
+        ),
+        Some(outside) if outside.is_empty() => say!("the backup is one cut through all groups"),
+        Some(outside) => {
+            say!("warning: these groups may be from another moment than the others:");
+            for group in outside {
+                say!("  {}", crate::terminal::text::safe(&group));
+            }
+        }
+    }
     Ok(())
 }
 
@@ -86,6 +103,14 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let writing = control::restore(&args.from, &args.directory, || !is_interrupted());
     let copied = meanwhile(writing, "copying").await?;
     report_copied(&copied, "restored", &args.directory);
+    report_cut(&copied, &args.from)?;
+    if args.recover {
+        control::order_recovery(&args.directory)?;
+        say!(
+            "start the program with this directory. It recovers all of its groups alone; then start the other nodes with empty directories"
+        );
+        return Ok(());
+    }
     say!(
         "start the program with this directory, and make sure that the node runs nowhere else. Its \
          members count as new ones and vote once they are up to date; if all members of a group are \

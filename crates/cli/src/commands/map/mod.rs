@@ -20,7 +20,7 @@ use {
         Network,
         collections::{
             CollectionConfig,
-            dynamic::{CollectionType, DynamicMap, Kind},
+            dynamic::{CollectionType, DynamicMap, DynamicMapClient, Kind},
         },
     },
 };
@@ -255,19 +255,19 @@ impl Collection for DynamicMap {
 impl MapArgs {
     async fn read(
         &self,
-        read: impl AsyncFnOnce(&DynamicMap, &CollectionType) -> Result<(), Failure>,
+        read: impl AsyncFnOnce(&DynamicMapClient, &CollectionType) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let node = Node::start(&self.args, &self.types, Role::Client).await?;
-        node.run(or_unread(fail_on_signal()), read).await
+        node.run_client(or_unread(fail_on_signal()), read).await
     }
 
     /// Unlike a read, a write must go on if nobody reads the command's output.
     async fn write(
         &self,
-        write: impl AsyncFnOnce(&DynamicMap, &CollectionType) -> Result<(), Failure>,
+        write: impl AsyncFnOnce(&DynamicMapClient, &CollectionType) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let node = Node::start(&self.args, &self.types, Role::Client).await?;
-        node.run(fail_on_signal(), write).await
+        node.run_client(fail_on_signal(), write).await
     }
 }
 

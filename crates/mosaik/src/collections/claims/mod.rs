@@ -1,19 +1,26 @@
 //! [`Claim`]: a queue entry leased to one worker.
 
 mod next;
+mod remote;
 mod retry;
 mod search;
 
 pub use retry::RetryPolicy;
-pub(super) use search::Cancelled;
 use {
     super::{
         Error, Key, OrderedKey, Token, Value, Version,
+        client::Remote,
         replicated::{Replicated, release::release_in_background},
         state::{Item, Next, Queue, QueueOperation, State, timers::millis},
     },
     crate::{groups::Role, util::impl_debug},
+    bytes::Bytes,
     core::{future::Future, time::Duration},
+    futures::future::Either,
+};
+pub(super) use {
+    next::{CANDIDATES, first_candidates},
+    search::Cancelled,
 };
 
 /// The delay after a failure while the queue is not upgraded, and so counts no attempts.
@@ -34,24 +41,33 @@ impl Ending {
 /// A claim without its decoded entry.
 #[derive(Clone)]
 struct Grant<P: OrderedKey> {
-    shared: Replicated<Queue<P>>,
+    queue: Source<P>,
     /// The log index of the command that created the claim.
     command: u64,
+    key: Bytes,
     token: Token,
     attempt: u32,
+}
+
+#[derive(Clone)]
+enum Source<P: OrderedKey> {
+    Replica(Replicated<Queue<P>>),
+    Remote(Remote),
 }
 
 impl<P: OrderedKey> Grant<P> {
     /// Returns the claim that the command at `version` created, and its entry. Returns `None` if
     /// the command was refused or the claim has already expired.
     fn of(shared: &Replicated<Queue<P>>, version: Version) -> Option<(Self, Item)> {
+        let id = shared.token_id();
         let (command, state) = (version.as_u64(), &shared.store.read().state);
         let item = state.claimed(command)?.clone();
         let grant = Self {
-            shared: shared.clone(),
+            queue: Source::Replica(shared.clone()),
             command,
+            key: Bytes::copy_from_slice(item.key()),
             token: Token {
-                lock: shared.id().derive(item.key()),
+                lock: id.derive(item.key()),
                 number: state.token(command),
             },
             attempt: state.attempts(item.key()).max(1),
@@ -59,25 +75,52 @@ impl<P: OrderedKey> Grant<P> {
         Some((grant, item))
     }
 
-    /// Returns the claim's id if it still holds the entry for which the token was issued, and
-    /// otherwise 0, which is never a valid claim id. Comparing the entry is necessary because a
-    /// claim id can be reused for another entry after a merge or recovery.
-    fn current(&self) -> u64 {
-        let shared = &self.shared;
-        let item = shared.store.read().state.claimed(self.command).cloned();
-        let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == self.token.lock);
-        if is_same && shared.status().role != Role::Merging {
-            self.command
-        } else {
-            0
+    const fn replica(&self) -> Option<&Replicated<Queue<P>>> {
+        match &self.queue {
+            Source::Replica(shared) => Some(shared),
+            Source::Remote(_) => None,
         }
     }
 
-    /// Returns whether the claim holds, and its entry is still `item`.
+    /// Returns the claim's id if it still holds its entry, and otherwise 0, which is never a valid claim
+    /// id. A claim id can be reused for another entry after a merge or recovery. A server checks that itself.
+    fn current(&self) -> u64 {
+        let holds = self.replica().is_none_or(|shared| {
+            let item = shared.store.read().state.claimed(self.command).cloned();
+            item.is_some_and(|item| item.key() == self.key) && shared.status().role != Role::Merging
+        });
+        if holds { self.command } else { 0 }
+    }
+
+    /// Returns whether the claim holds, and its entry is still `item`, as far as this node knows.
     fn holds(&self, item: &Item) -> bool {
         let claim = self.current();
-        let state = &self.shared.store.read().state;
-        state.claimed(claim).is_some_and(|it| it.is_same(item))
+        self.replica().is_none_or(|shared| {
+            !shared.is_fenced_out()
+                && shared
+                    .store
+                    .read()
+                    .state
+                    .claimed(claim)
+                    .is_some_and(|it| it.is_same(item))
+        })
+    }
+
+    fn submit(
+        &self,
+        operation: QueueOperation<'_>,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
+        match &self.queue {
+            Source::Replica(shared) => Either::Left(shared.submit((), Ok(operation))),
+            Source::Remote(remote) => {
+                let sent = remote.send(
+                    postcard::to_stdvec(&operation),
+                    Some((self.command, self.key.clone())),
+                    false,
+                );
+                Either::Right(async move { Ok(sent.await?.version()) })
+            }
+        }
     }
 
     fn end(
@@ -85,7 +128,9 @@ impl<P: OrderedKey> Grant<P> {
         ending: Ending,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
         let claim = self.current();
-        let is_upgraded = self.shared.store.read().state.is_upgraded();
+        let is_upgraded = self
+            .replica()
+            .is_none_or(|shared| shared.store.read().state.is_upgraded());
         let operation = match ending {
             Ending::Done | Ending::Released => QueueOperation::Settle {
                 claim,
@@ -101,12 +146,16 @@ impl<P: OrderedKey> Grant<P> {
             }
             Ending::Failed(next) => QueueOperation::Fail { claim, next },
         };
-        self.shared.submit((), Ok(operation))
+        self.submit(operation)
     }
 
     fn end_in_background(&self, ending: Ending) {
         let grant = self.clone();
-        release_in_background(&self.shared.tasks, move || grant.end(ending));
+        let tasks = match &self.queue {
+            Source::Replica(shared) => &shared.tasks,
+            Source::Remote(remote) => remote.tasks(),
+        };
+        release_in_background(tasks, move || grant.end(ending));
     }
 }
 
@@ -171,7 +220,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
             claim: self.grant.current(),
             lease: millis(lease),
         };
-        self.grant.shared.submit((), Ok(operation))
+        self.grant.submit(operation)
     }
 
     /// Completes the job and removes its entry. If the claim was lost, this has no effect and
@@ -202,10 +251,12 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
     /// however many attempts it has left. Fails with [`Error::OutdatedMember`] while a member runs
     /// the release `bc0eff1`.
     pub async fn dead_letter(self) -> Result<Version, Error<Self>> {
-        match self.grant.shared.check_upgrade().await {
-            Ok(()) => self.settle(Ending::Failed(Next::Never)).await,
-            Err(error) => Err(error.map(|()| self)),
+        if let Some(shared) = self.grant.replica()
+            && let Err(error) = shared.check_upgrade().await
+        {
+            return Err(error.map(|()| self));
         }
+        self.settle(Ending::Failed(Next::Never)).await
     }
 
     async fn settle(mut self, ending: Ending) -> Result<Version, Error<Self>> {

@@ -17,12 +17,25 @@ use {
     std::sync::Once,
 };
 
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How many jobs a worker names in each successive try of one call. Concurrent workers name the
 /// same jobs, and each gets the first one that is left.
-const CANDIDATES: [usize; 6] = [16, 64, 256, 1_024, 4_096, 4_096];
+pub(in crate::collections) const CANDIDATES: [usize; 6] = [16, 64, 256, 1_024, 4_096, 4_096];
 /// Size of the candidates' keys at which no more are added.
 const CANDIDATE_BYTES: usize = 256 << 10;
+
+/// Returns the first `count` jobs, or as many as fit in a command.
+pub(in crate::collections) fn first_candidates<'a>(
+    jobs: impl Iterator<Item = &'a Item>,
+    count: usize,
+) -> Vec<Item> {
+    let mut bytes = 0;
+    let fitting = jobs.take(count).take_while(|item| {
+        bytes += item.key().len();
+        bytes <= CANDIDATE_BYTES
+    });
+    fitting.cloned().collect()
+}
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
     /// Claims the free entry with the lowest priority for `lease`, if there is one.
@@ -87,22 +100,15 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             policy,
             token,
         };
-        while let Some(search) = Search::<P, K, V>::resume(&self.shared, terms) {
-            match search.await {
-                Ok(Some((claim, item))) if claim.grant.holds(&item) && !self.is_fenced_out() => {
-                    return Ok(Some(claim));
-                }
-                Ok(Some((mut claim, _))) => claim.on_drop = Some(Ending::Released),
-                // These answers may describe the time before this call.
-                Ok(None) | Err(Error::Offline(()) | Error::Overloaded(())) => {}
-                Err(error) => return Err(error),
-            }
-        }
         let queue = self.clone();
-        let search = Search::new(&self.shared, terms, |has_submitted| {
-            Box::pin(async move { queue.search(lease, policy, &has_submitted).await })
-        });
-        Ok(search.await?.map(|(claim, _)| claim))
+        Search::run(
+            (&self.shared.reader.cancelled, &self.shared.tasks),
+            terms,
+            |has_submitted| {
+                Box::pin(async move { queue.search(lease, policy, &has_submitted).await })
+            },
+        )
+        .await
     }
 
     async fn search(
@@ -154,15 +160,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Returns the first `count` free jobs that this program can presumably decode.
     fn candidates(&self, lease: Duration, count: usize) -> Vec<Item> {
         let state = self.searchable();
-        let mut bytes = 0;
         let readable = state
             .claimable(millis(lease))
             .filter(|item| self.seems_readable(item));
-        let fitting = readable.take(count).take_while(|item| {
-            bytes += item.key().len();
-            bytes <= CANDIDATE_BYTES
-        });
-        fitting.cloned().collect()
+        first_candidates(readable, count)
     }
 
     async fn take(&self, lease: Duration, policy: Policy) -> Outcome<P, K, V> {

@@ -8,9 +8,8 @@ use {
     super::{Claim, Ending, RetryPolicy},
     crate::{
         collections::{
-            Error, Key, OrderedKey, Token, Value,
-            replicated::{Replicated, release::release_with_retry},
-            state::{Item, Queue},
+            Error, Key, OrderedKey, Token, Value, replicated::release::release_with_retry,
+            state::Item,
         },
         transport::tasks::{CLEANUP_TIMEOUT, Tasks},
     },
@@ -69,25 +68,45 @@ impl Cancelled {
 
 type Work<P, K, V> = MaybeDone<BoxFuture<'static, Outcome<P, K, V>>>;
 
+/// Where a handle parks its searches, and runs their tasks.
+type Owner<'q> = (&'q Cancelled, &'q Tasks);
+
 /// A search on behalf of a call. Dropping it before it has resolved parks it.
 pub(super) struct Search<'q, P: OrderedKey, K: Key, V: Value> {
-    shared: &'q Replicated<Queue<P>>,
+    owner: Owner<'q>,
     terms: Terms,
     work: Option<SyncWrapper<Box<Work<P, K, V>>>>,
     has_submitted: Arc<AtomicBool>,
 }
 
 impl<'q, P: OrderedKey, K: Key, V: Value> Search<'q, P, K, V> {
-    /// Begins a search. `work` must set the flag that it is given before it submits a claim.
-    pub(super) fn new(
-        shared: &'q Replicated<Queue<P>>,
+    /// Resumes a parked search, or begins one. `work` must set the flag that it is given before it submits a claim.
+    pub(super) async fn run(
+        owner: Owner<'q>,
+        terms: Terms,
+        work: impl FnOnce(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
+    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        while let Some(search) = Self::resume(owner, terms) {
+            match search.await {
+                Ok(Some((claim, item))) if claim.grant.holds(&item) => return Ok(Some(claim)),
+                Ok(Some((mut claim, _))) => claim.on_drop = Some(Ending::Released),
+                // These answers may describe the time before this call.
+                Ok(None) | Err(Error::Offline(()) | Error::Overloaded(())) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Self::new(owner, terms, work).await?.map(|(claim, _)| claim))
+    }
+
+    fn new(
+        owner: Owner<'q>,
         terms: Terms,
         work: impl FnOnce(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
     ) -> Self {
         let has_submitted = Arc::default();
         let work = Box::new(maybe_done(work(Arc::clone(&has_submitted))));
         Self {
-            shared,
+            owner,
             terms,
             work: Some(SyncWrapper::new(work)),
             has_submitted,
@@ -95,15 +114,15 @@ impl<'q, P: OrderedKey, K: Key, V: Value> Search<'q, P, K, V> {
     }
 
     /// Takes over the oldest parked search with these terms.
-    pub(super) fn resume(shared: &'q Replicated<Queue<P>>, terms: Terms) -> Option<Self> {
-        let mut all = shared.reader.cancelled.parked.lock();
+    fn resume(owner: Owner<'q>, terms: Terms) -> Option<Self> {
+        let mut all = owner.0.parked.lock();
         let mut matching = all.extract_if(.., |(theirs, _)| *theirs == terms);
         matching.find_map(|(_, parked)| {
             let parked = parked.upgrade()?.downcast::<Parked<P, K, V>>().ok()?;
             let work = parked.work.lock().take()?;
             parked.resumed.notify_one();
             Some(Self {
-                shared,
+                owner,
                 terms,
                 work: Some(SyncWrapper::new(work)),
                 has_submitted: Arc::clone(&parked.has_submitted),
@@ -136,14 +155,14 @@ impl<P: OrderedKey, K: Key, V: Value> Drop for Search<'_, P, K, V> {
             has_submitted: Arc::clone(&self.has_submitted),
             resumed: Notify::new(),
         });
-        let (cancelled, listed) = (&self.shared.reader.cancelled, Arc::downgrade(&parked));
+        let (cancelled, listed) = (self.owner.0, Arc::downgrade(&parked));
         let mut all = cancelled.parked.lock();
         all.retain(|(_, parked)| parked.strong_count() > 0);
         all.push((self.terms, listed));
         drop(all);
-        let (tasks, lease) = (self.shared.tasks.clone(), self.terms.lease);
+        let (tasks, lease) = (self.owner.1.clone(), self.terms.lease);
         let running = cancelled.tasks.subscribe();
-        self.shared.tasks.spawn_cleanup(async move {
+        self.owner.1.spawn_cleanup(async move {
             tokio::select! {
                 () = parked.resumed.notified() => {}
                 () = parked.expired(&tasks, lease) => {}

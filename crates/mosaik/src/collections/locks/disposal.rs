@@ -54,6 +54,8 @@ impl Disposal {
                 let covers = |floor: &TokenFloor| latest_token(&content) <= floor.get();
                 content.version == last.as_u64()
                     && content.state.len() == 0
+// A seal must outlast its members, and a successor keeps its predecessor's token id.
+&& content.succession.transitions == 0
                     && (is_guarded || floor.as_deref().is_some_and(covers))
             });
         }

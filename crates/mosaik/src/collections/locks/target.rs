@@ -1,80 +1,131 @@
-//! [`Target`]: identifies the lock being acquired or held, either standalone or in a collection.
+//! [`Target`]: identifies the lock being acquired or held, and how it is reached.
 
 use {
     super::{disposal::Disposal, turns::View},
     crate::{
         collections::{
-            Error, Version,
+            Error, Token, Version,
+            client::Remote,
             replicated::Replicated,
-            state::{Lease, LeaseOperation, Leases},
+            service::{
+                Served,
+                wire::{Read, Request},
+            },
+            state::{Lease, LeaseOperation, Leases, timers::millis},
+            when::Pending,
         },
         transport::tasks::Tasks,
+        util::GroupId,
     },
-    futures::future::Either,
-    mosaik_primitives::Digest,
+    bytes::Bytes,
+    core::time::Duration,
 };
 
 #[derive(Clone)]
-pub(crate) enum Target {
+pub(in crate::collections) enum Target {
     /// A standalone lock, replicated by its own consensus group.
     Single(Replicated<Lease>, Option<Disposal>),
-    Named(Replicated<Leases>, Digest),
+    Named(Replicated<Leases>, Bytes),
+    /// Either of these on a server.
+    Remote(Remote, Option<Bytes>),
+}
+
+/// A lock as one attempt to acquire it sees it.
+pub(in crate::collections) struct Sight {
+    pub(in crate::collections) view: View,
+    /// Set if the attempt holds the lock.
+    pub(in crate::collections) token: Option<Token>,
+    /// Whether a recovery may have erased the record of a holder whose lease is still running.
+    pub(in crate::collections) is_waiting_out: bool,
+}
+
+fn look<S: Served>(shared: &Replicated<S>, name: &[u8], attempt: &[u8], lease: Duration) -> Sight {
+    let (view, token) = S::sight(&shared.store.read(), shared.id(), name, attempt);
+    Sight {
+        view,
+        token,
+        is_waiting_out: shared.is_waiting_out(lease),
+    }
+}
+
+async fn changed<S: Served>(shared: &Replicated<S>, seen: u64) -> Result<(), Error<()>> {
+    let updated = shared.when.updated();
+    if shared.version().as_u64() == seen {
+        updated.await;
+    }
+    Ok(())
 }
 
 impl Target {
-    /// Returns the lock's id, as stored in its fencing tokens.
-    pub(crate) fn id(&self) -> Digest {
+    pub(in crate::collections) fn id(&self) -> &GroupId {
         match self {
-            Self::Single(shared, _) => *shared.id(),
-            Self::Named(_, id) => *id,
+            Self::Single(shared, _) => shared.id(),
+            Self::Named(shared, _) => shared.id(),
+            Self::Remote(remote, _) => remote.id(),
         }
     }
 
-    pub(crate) const fn tasks(&self) -> &Tasks {
+    pub(in crate::collections) fn tasks(&self) -> &Tasks {
         match self {
             Self::Single(shared, _) => &shared.tasks,
             Self::Named(shared, _) => &shared.tasks,
+            Self::Remote(remote, _) => remote.tasks(),
         }
     }
 
-    /// Returns the lock as the acquisition attempt with id `attempt` sees it.
-    pub(crate) fn view(&self, attempt: &[u8]) -> View {
-        match self {
-            Self::Single(shared, _) => {
-                let content = shared.store.read();
-                View {
-                    is_free: content.state.held.is_none(),
-                    turn: content.state.turn(attempt),
-                    version: content.version,
+    pub(in crate::collections) async fn look(
+        &self,
+        attempt: &[u8],
+        lease: Duration,
+    ) -> Result<Sight, Error<()>> {
+        Ok(match self {
+            Self::Single(shared, _) => look(shared, &[], attempt, lease),
+            Self::Named(shared, name) => look(shared, name, attempt, lease),
+            Self::Remote(remote, name) => {
+                let (name, attempt) = (
+                    name.clone().unwrap_or_default(),
+                    Bytes::copy_from_slice(attempt),
+                );
+                let answer = remote
+                    .read(Read::Lock {
+                        name,
+                        attempt,
+                        lease: millis(lease),
+                    })
+                    .await?;
+                Sight {
+                    view: answer.view.unwrap_or_default(),
+                    token: answer.token,
+                    is_waiting_out: answer.is_waiting_out,
                 }
             }
-            Self::Named(shared, id) => {
-                let content = shared.store.read();
-                View {
-                    is_free: content.state.holder(id.as_bytes()).is_none(),
-                    turn: content.state.turn(id.as_bytes(), attempt),
-                    version: content.version,
-                }
-            }
-        }
+        })
     }
 
-    /// Returns the fencing token if the acquisition attempt with id `attempt` holds the lock.
-    pub(crate) fn token(&self, attempt: &[u8]) -> Option<u64> {
+    /// Resolves when the lock's version may differ from `seen`.
+    pub(in crate::collections) async fn changed(&self, seen: u64) -> Result<(), Error<()>> {
         match self {
-            Self::Single(shared, _) => shared.store.read().state.token(attempt),
-            Self::Named(shared, id) => shared.store.read().state.token(id.as_bytes(), attempt),
+            Self::Single(shared, _) => changed(shared, seen).await,
+            Self::Named(shared, _) => changed(shared, seen).await,
+            Self::Remote(remote, _) => remote.call(Request::Wait(seen)).await.map(drop),
         }
     }
 
-    pub(crate) fn submit(
+    pub(in crate::collections) fn submit(
         &self,
         operation: LeaseOperation<'_>,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<> {
+    ) -> Pending<Result<Version, Error<()>>> {
+        let key = |name: &[u8]| *self.id().derive(name).as_bytes();
         match self {
-            Self::Single(shared, _) => Either::Left(shared.submit((), Ok(operation))),
-            Self::Named(shared, id) => {
-                Either::Right(shared.submit((), Ok((*id.as_bytes(), operation))))
+            Self::Single(shared, _) => Box::pin(shared.submit((), Ok(operation))),
+            Self::Named(shared, name) => Box::pin(shared.submit((), Ok((key(name), operation)))),
+            Self::Remote(remote, name) => {
+                let encoded = match name {
+                    Some(name) => postcard::to_stdvec(&(key(name), operation)),
+                    None => postcard::to_stdvec(&operation),
+                };
+                let sent = remote.send(encoded, None, false);
+                Box::pin(async move { Ok(sent.await?.version()) })
             }
         }
     }

@@ -11,6 +11,7 @@ use {
         waiters::{AttemptId, REPEAT_INTERVAL},
     },
     core::time::Duration,
+    serde::{Deserialize, Serialize},
     tokio::time::Instant,
 };
 
@@ -21,8 +22,8 @@ const STAGGER: Duration = Duration::from_millis(100);
 /// How long a waiter that found no room waits before it tries again.
 const FULL_DELAY: Duration = Duration::from_secs(1);
 
-/// What a waiter knows about a lock from the local replica.
-#[derive(Clone, Copy, Debug)]
+/// What a waiter knows about a lock from a replica.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct View {
     pub(crate) is_free: bool,
     pub(crate) turn: Turn,

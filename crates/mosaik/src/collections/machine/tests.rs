@@ -6,10 +6,12 @@ use {
         Digest, Network,
         collections::{
             CollectionConfig,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role},
+            service::Served,
             state::{
                 CellKind, Item, KeyHasher, Keyed, LeaseOperation, Leases, List, MapKind, OnceKind,
                 Queue, QueueOperation, Raw, Schema, SetKind, Single, snapshot::encode,
+                succession::Transition,
             },
         },
         groups::ConsensusConfig,
@@ -18,7 +20,7 @@ use {
     core::time::Duration,
 };
 
-async fn nodes(count: usize) -> Vec<Network> {
+pub(in crate::collections) async fn nodes(count: usize) -> Vec<Network> {
     let (id, mut nodes) = (Digest::random(), Vec::<Network>::new());
     for _ in 0..count {
         let node = Network::builder(id).with_preset(Preset::Isolated).build();
@@ -31,7 +33,7 @@ async fn nodes(count: usize) -> Vec<Network> {
     nodes
 }
 
-async fn open<S: State>(node: &Network, role: Role, is_first: bool, empty: &S) -> Replicated<S> {
+async fn open<S: Served>(node: &Network, role: Role, is_first: bool, empty: &S) -> Replicated<S> {
     let config = CollectionConfig::default().with_consensus(ConsensusConfig {
         bootstrap_delay: Duration::from_millis(if is_first { 10 } else { 60_000 }),
         ..ConsensusConfig::default()
@@ -40,12 +42,12 @@ async fn open<S: State>(node: &Network, role: Role, is_first: bool, empty: &S) -
         Opening::new(S::KIND.into(), config),
         (String::new(), Schema::none()),
     );
-    let member = Replicated::open(node, role, opening, of, empty.clone());
+    let member = Blueprint::new(opening, of, empty.clone()).open(node, role);
     member.when.online().await;
     member
 }
 
-async fn write_until<S: State>(writer: &Replicated<S>, condition: impl Fn() -> bool) {
+async fn write_until<S: Served>(writer: &Replicated<S>, condition: impl Fn() -> bool) {
     let tick = Packed(encode::<()>(&Command::Tick).expect("encoded").into());
     while !condition() {
         writer.group.execute(tick.clone()).await.expect("committed");
@@ -53,14 +55,14 @@ async fn write_until<S: State>(writer: &Replicated<S>, condition: impl Fn() -> b
     }
 }
 
-fn accused<S: State>(member: &Replicated<S>) -> Vec<Digest> {
+fn accused<S: Served>(member: &Replicated<S>) -> Vec<Digest> {
     let problems = member.status().problems.into_iter();
     let errors = problems.filter(|it| it.is_error && it.kind == "diverged replica");
     errors.flat_map(|it| it.peers).collect()
 }
 
 /// Damages one of three voters and a reader, and then follows the remedy.
-async fn diverge<S: State>(nodes: &[Network], odd: usize, empty: S) {
+async fn diverge<S: Served>(nodes: &[Network], odd: usize, empty: S) {
     let roles = [Role::Writer, Role::Writer, Role::Writer, Role::Reader];
     let mut members = Vec::new();
     for (node, role) in nodes.iter().zip(roles) {
@@ -105,7 +107,7 @@ async fn all_members_of_every_kind_name_a_diverged_replica_until_it_is_replaced(
         .expect("it ends");
 }
 
-async fn salt<S: State>(nodes: &[Network], empty: S, grant: impl Fn() -> S::Operation<'static>) {
+async fn salt<S: Served>(nodes: &[Network], empty: S, grant: impl Fn() -> S::Operation<'static>) {
     let writer = open(&nodes[0], Role::Writer, true, &empty).await;
     let reader = open(&nodes[1], Role::Reader, false, &empty).await;
     for revision in 0..=2 {
@@ -155,4 +157,22 @@ async fn tokens_are_salted_only_without_older_members_which_then_receive_nothing
     tokio::time::timeout(testkit::seconds(40), all)
         .await
         .expect("it ends");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transition_waits_for_older_members_and_is_withheld_from_them() {
+    let (nodes, empty) = (nodes(2).await, List::default());
+    let writer = open(&nodes[0], Role::Writer, true, &empty).await;
+    let _reader = open(&nodes[1], Role::Reader, false, &empty).await;
+    let command = encode::<()>(&Command::Transition(Transition::Full(true))).unwrap();
+    for revision in 0..=SUCCESSION_REVISION {
+        writer.group.bonds().pretend_revision(revision);
+        let outcome = writer.transition(Transition::Full(true)).await;
+        let seen = [
+            outcome.is_ok(),
+            writer.store.is_portable(&command, revision),
+            writer.store.revision() > 0,
+        ];
+        assert_eq!(seen, [revision == SUCCESSION_REVISION; 3]);
+    }
 }

@@ -6,9 +6,9 @@ pub(super) mod watch;
 
 use {
     super::{
-        Key, Mismatch, Unreadable, Value,
+        Key, Mismatch, Token, Unreadable, Value,
         claims::Cancelled,
-        replicated::Replicated,
+        machine::Store,
         state::{Fingerprint, Item, Schema, State, Tabled},
         types::queue::Skipped,
         value::Encoded,
@@ -17,11 +17,11 @@ use {
     core::{
         borrow::Borrow,
         hash::Hash,
-        sync::atomic::{AtomicUsize, Ordering},
+        sync::atomic::{AtomicU64, Ordering},
     },
     ordered::IndexCache,
     parking_lot::Mutex,
-    std::collections::BTreeMap,
+    std::{collections::BTreeMap, sync::Arc},
     unreadable::{Hidden, Place},
 };
 
@@ -32,9 +32,8 @@ pub(super) struct Reader {
     pub(super) schema: Schema,
     /// Cached conversions for values written with other schemas.
     readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
-    /// The number of value types declared in the collection at the last successful
-    /// compatibility check. The check is skipped until this number changes.
-    checked: AtomicUsize,
+    /// The stamp of the types that were last found compatible.
+    checked: AtomicU64,
     pub(super) hidden: Hidden,
     pub(super) order: IndexCache,
     pub(super) skipped: Skipped,
@@ -48,7 +47,7 @@ impl Reader {
             description,
             schema,
             readings: Mutex::default(),
-            checked: AtomicUsize::new(0),
+            checked: AtomicU64::new(0),
             hidden: Hidden::new(group),
             order: IndexCache::default(),
             skipped: Skipped::default(),
@@ -57,14 +56,53 @@ impl Reader {
     }
 }
 
-impl<S: State> Replicated<S> {
+/// A handle's access to the content, which needs no group. A client's store has only the types.
+#[derive(Clone)]
+pub(super) struct Access<S> {
+    pub(super) store: Arc<Store<S>>,
+    pub(super) reader: Arc<Reader>,
+    /// The fencing token attached to this handle's writes.
+    pub(super) token: Option<Token>,
+    /// Whether this handle's writes may erase what the program cannot read.
+    pub(super) is_lossy: bool,
+}
+
+impl<S: State> Access<S> {
+    pub(super) fn new(store: Arc<Store<S>>, reader: Reader) -> Self {
+        Self {
+            store,
+            reader: Arc::new(reader),
+            token: None,
+            is_lossy: false,
+        }
+    }
+
+    /// Returns a clone whose values are of the type `schema`.
+    pub(super) fn writing_as(&self, schema: Schema) -> Self {
+        let reader = Reader::new(
+            self.reader.description.clone(),
+            schema,
+            self.reader.hidden.group.clone(),
+        );
+        Self {
+            reader: Arc::new(reader),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the mismatch of values, unless the collection is empty and so can forget its types.
+    pub(super) fn lasting_mismatch(&self) -> Option<Mismatch> {
+        self.mismatch_of_values()
+            .filter(|_| self.store.read().state.len() > 0)
+    }
+
     /// Returns the mismatch between the local and stored value types, if any.
     pub(super) fn mismatch_of_values(&self) -> Option<Mismatch> {
         let Reader {
             schema, checked, ..
         } = &*self.reader;
         let content = self.store.read();
-        let declared = content.schemas.iter().len();
+        let declared = content.schemas.stamp();
         if checked.load(Ordering::Relaxed) == declared {
             return None;
         }
@@ -133,6 +171,9 @@ impl<S: State> Replicated<S> {
                 readings.lock().insert(written_as, reading.clone());
                 reading
             }
+            None if self.store.read().has_forgotten(written_as) => {
+                Err("the collection has forgotten its type".to_owned())
+            }
             None => Ok(Reading::default()),
         }
     }
@@ -163,7 +204,7 @@ pub(super) fn try_key<K: Key>(bytes: &[u8]) -> Result<K, Unreadable> {
     })
 }
 
-impl<S: State + Tabled> Replicated<S> {
+impl<S: State + Tabled> Access<S> {
     pub(super) fn find<K, Q>(&self, key: &Q) -> Option<Item>
     where
         K: Key + Borrow<Q>,

@@ -137,7 +137,7 @@ impl core::error::Error for Unreadable {}
 
 /// The unreadable entries that a handle has presented to the program as absent.
 pub(crate) struct Hidden {
-    group: String,
+    pub(super) group: String,
     /// Whether `entries` has any, so that writes need not lock it.
     has_any: AtomicBool,
     /// The hashes of the entries' keys, with their indices.

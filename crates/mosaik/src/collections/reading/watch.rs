@@ -4,7 +4,7 @@ use {
     super::Reader,
     crate::{
         collections::{
-            Unreadable, Version,
+            Error, Unreadable, Version,
             replicated::Replicated,
             state::{Item, ItemChange, State, Step},
         },
@@ -54,6 +54,12 @@ pub enum Update<T> {
         /// The version of the previous update.
         version: Version,
     },
+    /// A [migration](crate::collections::CollectionConfig::migrating_from) has sealed the collection. No
+    /// changes follow, unless the migration is aborted.
+    Migrated {
+        /// The version of the previous update.
+        version: Version,
+    },
 }
 
 impl<T> Update<T> {
@@ -63,12 +69,16 @@ impl<T> Update<T> {
             Self::Content { version, .. }
             | Self::Changed { version, .. }
             | Self::Stalled { version, .. }
+            | Self::Migrated { version }
             | Self::Resumed { version } => *version,
         }
     }
 
     /// Converts the entries, and leaves out those for which `convert` returns `None`.
-    fn filter_map<U>(self, convert: impl Fn(T) -> Option<U>) -> Update<U> {
+    pub(in crate::collections) fn filter_map<U>(
+        self,
+        convert: impl Fn(T) -> Option<U>,
+    ) -> Update<U> {
         match self {
             Self::Content {
                 version,
@@ -85,6 +95,7 @@ impl<T> Update<T> {
                 Update::Changed { version, changes }
             }
             Self::Stalled { version, stall } => Update::Stalled { version, stall },
+            Self::Migrated { version } => Update::Migrated { version },
             Self::Resumed { version } => Update::Resumed { version },
         }
     }
@@ -148,6 +159,8 @@ pub struct Changes<T> {
     when: groups::When,
     /// Yields an item when a stall begins, changes or ends. Set by `with_stalls`.
     stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
+    /// Yields an item whenever the collection is sealed.
+    seals: stream::BoxStream<'static, ()>,
     version: Version,
 }
 
@@ -181,6 +194,7 @@ impl<T> Changes<T> {
             reader: self.reader,
             when: self.when,
             stalls: self.stalls,
+            seals: self.seals,
             version: self.version,
         }
     }
@@ -205,6 +219,20 @@ impl<T> Changes<T> {
     ) -> Self {
         let (when, reader) = (shared.group.when().clone(), Arc::clone(&shared.reader));
         let version = since.unwrap_or_else(|| shared.version());
+        let seals = stream::unfold(
+            (Arc::clone(&shared.when.content), false),
+            async |(content, mut is_closed)| {
+                loop {
+                    if is_closed {
+                        Arc::clone(&content).usable().await;
+                    }
+                    is_closed = true;
+                    if let Error::Migrated(..) = Arc::clone(&content).unusable().await {
+                        return Some(((), (content, is_closed)));
+                    }
+                }
+            },
+        );
         let mut watcher = Watcher::new(shared, since);
         let next = move |cx: &mut Context<'_>| {
             let raw = ready!(watcher.poll(cx));
@@ -216,6 +244,7 @@ impl<T> Changes<T> {
             reader,
             when,
             stalls: None,
+            seals: seals.boxed(),
             version,
         }
     }
@@ -246,6 +275,9 @@ impl<T> Stream for Changes<T> {
             return Poll::Ready(update);
         }
         let version = self.version;
+        if self.seals.poll_next_unpin(cx).is_ready() {
+            return Poll::Ready(Some(Update::Migrated { version }));
+        }
         let Some(stalls) = &mut self.stalls else {
             return Poll::Pending;
         };

@@ -1,5 +1,8 @@
 //! [`Replicated`]: the group and local replica behind every collection handle.
 
+pub(super) mod duties;
+mod gate;
+mod opening;
 mod permit;
 pub(super) mod release;
 pub(super) mod ticking;
@@ -7,114 +10,56 @@ mod upgrade;
 
 use {
     super::{
-        CollectionConfig, Error, Mismatch, StoreId, Token, Version, When,
+        Error, Mismatch, Token, Version, When,
         error::Refusal,
-        machine::{Machine, Packed, Store},
-        reading::Reader,
-        server::Order,
+        machine::{Machine, Packed},
+        reading::Access,
         state::{
-            Schema, State,
+            State,
             merge::Rules,
             snapshot::{Command, encode},
+            succession::Transition,
         },
-        type_names,
     },
     crate::{
-        groups::{
-            Consistency, Group, GroupBuilder, GroupKey, GroupStatus, Index, LeadershipPreference,
-        },
-        network::Network,
-        tickets::TicketValidator,
+        groups::{Group, GroupStatus, Index},
         transport::tasks::Tasks,
     },
-    core::{fmt, future::Future, time::Duration},
+    core::{fmt, ops::Deref, pin::Pin, time::Duration},
+    duties::Duties,
     futures::future::Either,
-    mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape},
+    gate::Gate,
+    mosaik_primitives::{Digest, UniqueId},
     permit::Permit,
     std::sync::Arc,
     ticking::Ticker,
 };
 
+pub(super) use opening::{Blueprint, Opening, Role, Typed};
+
 /// Interval between log messages while a call waits on a stalled collection.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
-    /// Keeps a read-only replica, and does not vote in the collection's consensus group.
-    Reader,
-    /// May write, and votes in the collection's consensus group unless configured not to.
-    Writer,
-}
-
-pub(super) struct Opening {
-    pub(super) config: CollectionConfig,
-    pub(super) secret: Digest,
-    pub(super) store: StoreId,
-    pub(super) name: Option<Arc<str>>,
-    pub(super) types: [String; 2],
-    /// The order of a queue's priorities, if a server can reproduce it.
-    pub(super) order: Option<Order>,
-}
-
-impl Opening {
-    pub(super) fn new(store: StoreId, config: CollectionConfig) -> Self {
-        // Mix the ticket requirements into the group's secret, so that nodes with different
-        // requirements cannot join the same group.
-        let tickets = config.tickets.iter().chain(&config.writer_tickets);
-        let signatures = tickets.map(TicketValidator::signature);
-        let secret = signatures.fold(store, |secret, one| secret.derive(one));
-        Self {
-            config,
-            secret,
-            store,
-            order: None,
-            name: store.name(),
-            types: Default::default(),
-        }
-    }
-
-    /// Lets reports show the key and value types, so that tools can write the first entry.
-    pub(super) fn reporting(mut self, key: Option<&Shape>, value: Option<&Shape>) -> Self {
-        self.types = [key, value].map(|shape| shape.and_then(type_names::full).unwrap_or_default());
-        self
-    }
-
-    /// Like [`Opening::reporting`], for Rust types.
-    pub(super) fn reporting_types<K: Datum, V: Datum>(self) -> Self {
-        self.reporting(Shape::of::<K>().as_deref(), Shape::of::<V>().as_deref())
-    }
-}
-
+#[derive(Clone)]
 pub(super) struct Replicated<S: State> {
-    pub(super) store: Arc<Store<S>>,
+    pub(super) access: Access<S>,
     pub(super) when: When,
     pub(super) group: Group<Machine<S>>,
-    pub(super) reader: Arc<Reader>,
+    pub(super) gate: Arc<Gate<S>>,
     /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
-    /// The fencing token attached to this handle's writes.
-    pub(super) token: Option<Token>,
-    /// Whether this handle's writes may erase what the program cannot read.
-    pub(super) is_lossy: bool,
-    ticker: Option<Arc<Ticker>>,
+    _ticker: Option<Arc<Ticker>>,
+    /// `None` in the clones that the duties themselves use.
+    duties: Option<Arc<Duties>>,
     permit: Arc<Permit>,
     pub(super) tasks: Tasks,
 }
 
-impl<S: State> Clone for Replicated<S> {
-    fn clone(&self) -> Self {
-        Self {
-            store: Arc::clone(&self.store),
-            when: self.when.clone(),
-            group: self.group.clone(),
-            reader: Arc::clone(&self.reader),
-            votes: self.votes,
-            token: self.token,
-            is_lossy: self.is_lossy,
-            ticker: self.ticker.clone(),
-            permit: Arc::clone(&self.permit),
-            tasks: self.tasks.clone(),
-        }
+impl<S: State> Deref for Replicated<S> {
+    type Target = Access<S>;
+
+    fn deref(&self) -> &Access<S> {
+        &self.access
     }
 }
 
@@ -128,106 +73,24 @@ impl<S: State> fmt::Debug for Replicated<S> {
 }
 
 impl<S: State> Replicated<S> {
-    /// Opens a collection. `of` describes its types, and `empty` is its initial state.
-    pub(super) fn open(
-        network: &Network,
-        role: Role,
-        opening: Opening,
-        (of, schema): (String, Schema),
-        empty: S,
-    ) -> Self {
-        let difference = opening.config.sync.difference();
-        let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
-        let description = format!("{} of {of}{difference}", S::KIND);
-        let custody = opening.custody(network, &description);
-        let Opening {
-            config,
-            secret,
-            name,
-            types,
-            ..
-        } = opening;
-        config.warn_if_open_to_internet(network);
-        let store = Arc::new(Store::new(empty));
-        let permit = Permit::new(network, &config.writer_tickets);
-        let votes = role == Role::Writer && !config.is_without_vote;
-        let is_voter = votes && permit.may_vote();
-        if votes && !is_voter {
-            tracing::warn!(
-                collection = %description,
-                "writer opened without a ticket: this node does not vote, and can only read until \
-                 it has one"
-            );
-        }
-        let machine = Machine {
-            store: Arc::clone(&store),
-            signature: UniqueId::hash(description.as_bytes()),
-            preference: if is_voter {
-                LeadershipPreference::Normal
-            } else {
-                LeadershipPreference::Observer
-            },
-            sync: config.sync,
-        };
-        let groups = network.groups();
-        let builder = groups
-            .with_key(GroupKey::new(secret))
-            .with_secret(config.secret)
-            .with_custody(custody)
-            .with_name(name.as_deref().unwrap_or_default())
-            .with_kind(&description, types)
-            .with_state_machine(machine)
-            .with_consensus_config(config.consensus)
-            .with_view(Arc::clone(&store) as _);
-        let builder = config
-            .tickets
-            .into_iter()
-            .fold(builder, GroupBuilder::require_ticket);
-        let builder = config
-            .writer_tickets
-            .into_iter()
-            .fold(builder, GroupBuilder::require_writer_ticket);
-        // Publish the description of the collection's types through discovery's stream names, so
-        // that peers can tell the types of the group as soon as they see it.
-        network.discovery().name_stream(&description);
-        let group = builder.join();
-        // If the collection is already open, share its existing store.
-        let store = group.view().unwrap_or(store);
-        store.measure(network.network_id(), group.id());
-        let described = Arc::downgrade(&store);
-        group.describe_with(move |report| {
-            if let Some(store) = described.upgrade() {
-                store.describe(report);
-            }
-        });
-        let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
-        let ticker = Ticker::of(network, &store, &group);
+    pub(super) fn with(&self, access: Access<S>) -> Self {
         Self {
-            store,
-            when: When::new(group.when().clone(), refusal_grace, {
-                let group = group.clone();
-                move || {
-                    let answer = group.query((), Consistency::Strong);
-                    Box::pin(async move { answer.await.is_ok() })
-                }
-            }),
-            reader: Arc::new(Reader::new(description, schema, group.to_string())),
-            group,
-            votes: is_voter,
-            token: None,
-            is_lossy: false,
-            ticker,
-            permit: Arc::new(permit),
-            tasks: network.discovery().tasks().clone(),
+            access,
+            ..self.clone()
         }
     }
 
     /// Returns a clone whose writes carry `token`.
     pub(super) fn fenced(&self, token: Token) -> Self {
-        Self {
+        self.with(Access {
             token: Some(token),
-            ..self.clone()
-        }
+            ..self.access.clone()
+        })
+    }
+
+    /// Returns the id that this collection's fencing tokens name.
+    pub(super) fn token_id(&self) -> Digest {
+        self.store.read().succession.token_id(self.id())
     }
 
     /// Returns whether this replica has seen a later token than this handle's.
@@ -238,19 +101,10 @@ impl<S: State> Replicated<S> {
 
     /// Returns a clone whose writes may erase what the program cannot read.
     pub(super) fn lossy(&self) -> Self {
-        Self {
+        self.with(Access {
             is_lossy: true,
-            ..self.clone()
-        }
-    }
-
-    /// Returns a clone whose values are of the type `schema`.
-    pub(super) fn writing_as(&self, schema: Schema) -> Self {
-        let description = self.reader.description.clone();
-        Self {
-            reader: Arc::new(Reader::new(description, schema, self.group.to_string())),
-            ..self.clone()
-        }
+            ..self.access.clone()
+        })
     }
 
     pub(super) fn id(&self) -> &UniqueId {
@@ -281,7 +135,7 @@ impl<S: State> Replicated<S> {
             result = call => result,
             () = self.ended() => Err(Error::NetworkDown),
             _ = self.when.refused() => Err(Error::NotAllowed(())),
-            why = self.when.not_kept() => Err(Error::NotKept((), why)),
+            error = self.when.unusable() => Err(error),
             never = remind => never,
         }
     }
@@ -300,7 +154,7 @@ impl<S: State> Replicated<S> {
 
     /// Returns how this handle's types conflict with those that other nodes use, if they do.
     pub(super) fn mismatch(&self) -> Option<Mismatch> {
-        if let Some(mismatch) = self.mismatch_of_values() {
+        if let Some(mismatch) = self.lasting_mismatch() {
             return Some(mismatch);
         }
         let is_alone = self.group.status().lineage.is_none();
@@ -309,8 +163,8 @@ impl<S: State> Replicated<S> {
         Some(Mismatch::of_collections(ours, theirs))
     }
 
-    /// Submits an operation for replication, even if the future is never polled. Only an operation
-    /// that issues a side's first fencing token waits to be polled, as other commands must precede it.
+    /// Submits an operation for replication, even if the future is never polled. An operation waits to be
+    /// polled only if other commands must precede it, see [`Replicated::prepare`].
     pub(super) fn submit<T: Send + Sync + 'static>(
         &self,
         item: T,
@@ -322,20 +176,21 @@ impl<S: State> Replicated<S> {
             .and_then(|operation| self.commands(operation))
             .inspect_err(|refusal| self.group.count_failed_write(refusal.cause()));
         let done = commands.map(|commands| {
-            if !needs_salt {
+            if !needs_salt && !self.gate.is_waiting() && self.mismatch_of_values().is_none() {
                 return Either::Left(self.group.execute_many(commands));
             }
             let this = self.clone();
             Either::Right(Box::pin(async move {
-                this.salt_tokens().await?;
-                Ok::<_, Error<()>>(this.group.execute_many(commands).await)
-            }))
+                this.prepare(needs_salt).await?;
+                Ok(this.group.execute_many(commands).await)
+            })
+                as Pin<Box<dyn Future<Output = Result<_, Error<()>>> + Send + Sync>>)
         });
-        let (store, explain) = (Arc::clone(&self.store), self.explainer());
+        let (store, explain) = (Arc::clone(&self.store), self.gate.explainer());
         async move {
             let done = match done {
                 Ok(Either::Left(done)) => done.await,
-                Ok(Either::Right(salted)) => match salted.await {
+                Ok(Either::Right(prepared)) => match prepared.await {
                     Ok(done) => done,
                     Err(error) => return Err(explain(error.map(|()| item))),
                 },
@@ -345,21 +200,26 @@ impl<S: State> Replicated<S> {
                 Ok(indices) => *indices.end(),
                 Err(error) => return Err(explain(Error::of_command(error, item))),
             };
-            let had_effect = store.read().had_effect(index.as_u64());
-            match had_effect {
-                Some(applied) => Ok(Version::new(index, applied)),
-                None => Err(Error::Unknown(item)),
-            }
+            gate::outcome(&store.read(), index).map_err(|error| error.map(|()| item))
         }
     }
 
-    /// Returns a function that replaces `Offline` with the keepers' refusal, if there is one by then.
-    fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
-        let blocked = self.group.blocked_under_keepers();
-        move |error| match (error, blocked.and_then(|it| it.borrow().not_kept.clone())) {
-            (Error::Offline(item), Some(why)) => Error::NotKept(item, why),
-            (error, _) => error,
+    /// Waits for a migration, replaces the types of an emptied collection, and salts tokens.
+    async fn prepare(&self, needs_salt: bool) -> Result<(), Error<()>> {
+        self.gate.arrived().await?;
+        if self.mismatch_of_values().is_some() {
+            let retyped = self.transition(Transition::Retype(self.reader.schema.declared()));
+            match (retyped.await, self.mismatch_of_values()) {
+                (Ok(()) | Err(Error::OutdatedMember(..)), Some(mismatch)) => {
+                    return Err(Error::OtherType((), mismatch));
+                }
+                (retyped, _) => retyped?,
+            }
         }
+        if needs_salt {
+            self.salt_tokens().await?;
+        }
+        Ok(())
     }
 
     /// Encodes the operation, preceded by the value schema if that is not yet registered.
@@ -367,7 +227,7 @@ impl<S: State> Replicated<S> {
         if !self.permit.is_granted() {
             return Err(Refusal::NotAllowed);
         }
-        if let Some(mismatch) = self.mismatch_of_values() {
+        if let Some(mismatch) = self.lasting_mismatch() {
             return Err(Refusal::OtherType(mismatch));
         }
         let schema = &self.reader.schema;
@@ -411,13 +271,6 @@ impl<S: State> Replicated<S> {
     pub(super) fn refreshed(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<S> {
-        let answer = self.group.query((), Consistency::Strong);
-        let (store, explain) = (Arc::clone(&self.store), self.explainer());
-        async move {
-            answer
-                .await
-                .map_err(|error| explain(Error::of_query(error)))?;
-            Ok(Version::new(Index::from(store.read().version), true))
-        }
+        self.gate.refreshed()
     }
 }

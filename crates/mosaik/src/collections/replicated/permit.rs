@@ -6,7 +6,6 @@
 use {
     crate::{
         discovery::Discovery,
-        network::Network,
         tickets::{Denial, Policy, TicketValidator},
     },
     core::time::Duration,
@@ -25,11 +24,11 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    pub(crate) fn new(network: &Network, validators: &[Arc<dyn TicketValidator>]) -> Self {
+    pub(crate) fn new(discovery: &Discovery, validators: &[Arc<dyn TicketValidator>]) -> Self {
         let whose = "a collection's writers";
         Self {
-            discovery: network.discovery().clone(),
-            policy: Policy::of_writers(network.network_id(), whose, validators),
+            discovery: discovery.clone(),
+            policy: Policy::of_writers(discovery.links().network_id(), whose, validators),
             granted: Mutex::default(),
         }
     }

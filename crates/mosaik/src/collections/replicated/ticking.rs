@@ -20,7 +20,7 @@ use {
             },
         },
         groups::{CommandError, Group, Term},
-        network::Network,
+        transport::tasks::Tasks,
     },
     core::time::Duration,
     parking_lot::Mutex,
@@ -114,7 +114,7 @@ impl<S: State> Replicated<S> {
 /// granted before the recovery to expire starts only with the next command.
 fn begins_epoch<S: State>(store: &Store<S>, term: Term) -> bool {
     let is_new = |timers: &Timers| timers.is_new_epoch(term.as_u64());
-    S::HAS_LEASES && store.read().state.timers().is_some_and(is_new)
+    S::HAS_LEASES && store.read().running_timers().is_some_and(is_new)
 }
 
 /// The tick task, which is aborted when the last handle is dropped.
@@ -126,7 +126,7 @@ pub(crate) struct Ticker {
 impl Ticker {
     /// Returns the collection's ticker, or `None` if its entries never expire.
     pub(crate) fn of<S: State>(
-        network: &Network,
+        tasks: &Tasks,
         store: &Arc<Store<S>>,
         group: &Group<Machine<S>>,
     ) -> Option<Arc<Self>> {
@@ -137,7 +137,7 @@ impl Ticker {
         }
         let ticking = tick(Arc::clone(store), group.clone());
         let ticker = Arc::new(Self {
-            _task: network.discovery().tasks().spawn_owned(ticking),
+            _task: tasks.spawn_owned(ticking),
         });
         *there = Arc::downgrade(&ticker);
         Some(ticker)

@@ -1,4 +1,4 @@
-//! Introduces commands that `bc0eff1` or `e3556a92` cannot apply (ADRs 16 and 27).
+//! Introduces commands that `bc0eff1` or `e3556a92` cannot apply (ADRs 16, 27 and 33).
 
 use {
     super::Replicated,
@@ -8,12 +8,14 @@ use {
             machine::Packed,
             state::{
                 State, Timers,
-                snapshot::{Command, SALTED_REVISION, encode},
+                snapshot::{Command, SALTED_REVISION, SUCCESSION_REVISION, encode},
+                succession::Transition,
             },
         },
         groups::GroupMember,
     },
     core::time::Duration,
+    mosaik_primitives::EncodeError,
     tokio::time::{Instant, sleep, timeout_at},
 };
 
@@ -37,7 +39,7 @@ impl<S: State> Replicated<S> {
             return Ok(());
         }
         // The membership must be current.
-        self.refreshed().await?;
+        self.gate.barrier().await?;
         let bonds = self.group.bonds();
         while !is_upgraded() {
             self.check_connected(revision)?;
@@ -94,7 +96,7 @@ impl<S: State> Replicated<S> {
     /// Makes this side's tokens differ from those of any other, unless a member is too old for that.
     pub(super) async fn salt_tokens(&self) -> Result<(), Error<()>> {
         // This starts the clock of a new collection, and brings the replica up to date.
-        self.commit(&Command::Tick).await?;
+        self.commit(encode::<()>(&Command::Tick)).await?;
         if !self.needs_salt() {
             return Ok(());
         }
@@ -107,11 +109,23 @@ impl<S: State> Replicated<S> {
             checked => checked?,
         }
         let salt = self.own_salt().ok_or(Error::Offline(()))?;
-        self.commit(&Command::Salt(salt)).await
+        self.commit(encode::<()>(&Command::Salt(salt))).await
     }
 
-    async fn commit(&self, command: &Command<'_, ()>) -> Result<(), Error<()>> {
-        let command = encode(command).map_err(|error| Error::Encoding((), error))?;
+    /// Commits a transition. The content then shows whether it had an effect.
+    pub(in crate::collections) fn transition(
+        &self,
+        transition: Transition<'_, S::Operation<'_>>,
+    ) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
+        let (this, command) = (self.clone(), encode(&Command::Transition(transition)));
+        async move {
+            this.check_revision(SUCCESSION_REVISION).await?;
+            this.commit(command).await
+        }
+    }
+
+    async fn commit(&self, command: Result<Vec<u8>, EncodeError>) -> Result<(), Error<()>> {
+        let command = command.map_err(|error| Error::Encoding((), error))?;
         let committed = self.group.execute(Packed(command.into())).await;
         committed
             .map(drop)

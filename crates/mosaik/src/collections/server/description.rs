@@ -1,23 +1,24 @@
 //! [`Description`]: everything that a server needs to open a collection without its Rust types.
 
 use {
+    super::replica::Replica,
     crate::{
         collections::{
             CollectionConfig, StoreId,
             dynamic::{CollectionType, Priority, RawKey},
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Role},
+            service::Served,
             state::{
                 CellKind, KeyHasher, Keyed, Lease, Leases, List, MapKind, OnceKind, Schema,
-                SetKind, Single, State,
+                SetKind, Single,
             },
         },
-        groups::{ConsensusConfig, keeping::Custody, secrets::GroupSecret},
+        groups::{ConsensusConfig, Groups, keeping::Custody, secrets::GroupSecret},
         network::{Network, keepers::Obstacle},
         tickets::TicketValidator,
         util::GroupId,
     },
     core::{any::TypeId, cmp::Reverse},
-    futures::future::BoxFuture,
     mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},
     std::sync::Arc,
@@ -62,33 +63,16 @@ pub(super) struct Description {
     /// The signatures of the validators, which the server must have been given.
     tickets: Vec<Digest>,
     writer_tickets: Vec<Digest>,
-}
-
-/// A server's copy of a collection of any kind.
-pub(super) trait Replica: Send + Sync {
-    fn entries(&self) -> usize;
-
-    /// Waits for all acknowledged writes. Returns `false` if the group has no majority.
-    fn refresh(&self) -> BoxFuture<'static, bool>;
-}
-
-impl<S: State> Replica for Replicated<S> {
-    fn entries(&self) -> usize {
-        self.len()
-    }
-
-    fn refresh(&self) -> BoxFuture<'static, bool> {
-        let refreshed = self.refreshed();
-        Box::pin(async move { refreshed.await.is_ok() })
-    }
+    /// The collections that the client migrates from.
+    pub(super) predecessors: Vec<GroupId>,
 }
 
 pub(super) type Opener = Box<dyn FnOnce(&Network) -> Arc<dyn Replica> + Send>;
 
 impl Opening {
-    pub(in crate::collections) fn custody(&self, network: &Network, of: &str) -> Custody {
+    pub(in crate::collections) fn custody(&self, groups: &Groups, of: &str) -> Custody {
         let config = &self.config;
-        if config.is_without_keepers || !network.groups().has_role() {
+        if config.is_without_keepers || !groups.has_role() {
             return Custody::Exempt;
         }
         let signatures =
@@ -106,6 +90,7 @@ impl Opening {
             },
             tickets: signatures(&config.tickets),
             writer_tickets: signatures(&config.writer_tickets),
+            predecessors: self.predecessors(),
         };
         let bytes = postcard::to_allocvec(&description).expect("numbers and text can be encoded");
         Custody::Described(bytes.into())
@@ -131,6 +116,10 @@ impl Description {
         postcard::from_bytes(bytes).map_err(malformed)
     }
 
+    pub(super) fn name(&self) -> (StoreId, &str) {
+        (self.store, self.kind())
+    }
+
     fn kind(&self) -> &str {
         self.of.split_once(" of ").unwrap_or_default().0
     }
@@ -140,7 +129,7 @@ impl Description {
     }
 
     pub(super) fn has_name_of(&self, other: &Self) -> bool {
-        self.store == other.store && self.kind() == other.kind()
+        self.name() == other.name()
     }
 
     /// Says how this collection differs from `other`, which has the same name.
@@ -194,6 +183,7 @@ impl Description {
     pub(super) fn opener(&self, config: CollectionConfig) -> Result<Opener, Obstacle> {
         let mut opening = Opening::new(self.store, config);
         (opening.name, opening.types) = (Some(self.name.as_str().into()), self.types.clone());
+        opening.is_internal = true;
         let hasher = KeyHasher::of::<RawKey>(&opening.secret);
         Ok(match self.kind() {
             "map" => self.open(opening, Keyed::<MapKind>::new(hasher.untyped())),
@@ -219,17 +209,10 @@ impl Description {
         })
     }
 
-    fn open<S: State>(&self, opening: Opening, empty: S) -> Opener {
+    fn open<S: Served>(&self, opening: Opening, empty: S) -> Opener {
         let types = self.of.split_once(" of ").unwrap_or_default().1.to_owned();
-        Box::new(move |network| {
-            Arc::new(Replicated::open(
-                network,
-                Role::Writer,
-                opening,
-                (types, Schema::none()),
-                empty,
-            ))
-        })
+        let blueprint = Blueprint::new(opening, (types, Schema::none()), empty);
+        Box::new(move |network| Arc::new(blueprint.open(network, Role::Writer)))
     }
 }
 

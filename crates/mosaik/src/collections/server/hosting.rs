@@ -3,9 +3,12 @@
 use {
     super::{
         Server,
-        description::{Description, Opener, Replica},
+        description::{Description, Opener},
+        replica::Replica,
+        review::Open,
     },
     crate::{
+        collections::state::succession::Phase,
         discovery::Discovery,
         network::{
             Network,
@@ -22,7 +25,7 @@ use {
 };
 
 /// A recorded collection, or why it is not open.
-type Held = Result<(Description, Arc<dyn Replica>), Obstacle>;
+type Held = Result<(Arc<Description>, Arc<dyn Replica>), Obstacle>;
 
 pub(super) struct Hosting {
     settings: Server,
@@ -54,12 +57,20 @@ impl Hosting {
             .collect()
     }
 
+    pub(super) fn open(&self) -> Vec<Open> {
+        let held = self.held.lock();
+        let open = held
+            .iter()
+            .filter_map(|(id, held)| held.clone().ok().map(|(it, replica)| (*id, it, replica)));
+        open.collect()
+    }
+
     pub(super) async fn open_recorded(&self, network: &Network) {
         for (group, description) in self.unopened() {
             let opened = async {
                 let description = description?;
                 let open = self.opener(&group, &description).await?;
-                Ok((description, open(network)))
+                Ok((Arc::new(description), open(network)))
             };
             let opened = opened.await;
             self.held.lock().insert(group, opened);
@@ -157,18 +168,35 @@ impl Hosting {
             Some((*id, held.clone()))
         };
         let namesakes: Vec<_> = self.held.lock().iter().filter_map(namesake).collect();
+        let own = self
+            .held
+            .lock()
+            .get(group)
+            .cloned()
+            .and_then(Result::ok)
+            .map(|(_, replica)| replica.succession());
         for (id, (other, replica)) in namesakes {
-            if is_new && self.keeper.exists(&id) && !replica.refresh().await {
+            if is_new && self.keeper.exists(&id) && replica.refresh().await.is_err() {
                 return Err(unavailable());
             }
-            if replica.entries() > 0 {
+            let theirs = replica.succession();
+            // A migration reports on its own collections.
+            let is_related = match &own {
+                Some(own) if own.seal.is_some() || theirs.is_closed() => true,
+                Some(own) if own.has_arrived() => own.ancestors().contains(&id),
+                _ => {
+                    asked.predecessors.contains(&id)
+                        || theirs.seal.is_some_and(|it| it.phase == Phase::Complete)
+                }
+            };
+            if replica.entries() > 0 && !is_related && !theirs.ancestors().contains(group) {
                 return Err(Obstacle::refusal(
                     format!(
                         "stranded data: the servers keep this name {}, and that collection (group {}) is not empty",
                         other.difference(asked),
                         id.short()
                     ),
-                    "Open it with its own types and settings. To change those, copy its content to another name, or empty it first.",
+                    "Open it with its own types and settings. To change those, use `migrating_from`, or empty it first.",
                 ));
             }
         }

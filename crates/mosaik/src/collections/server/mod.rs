@@ -2,6 +2,8 @@
 
 mod description;
 mod hosting;
+mod replica;
+mod review;
 
 use {
     crate::{
@@ -32,6 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Server {
     validators: Validators,
     max_collections: u32,
+    max_bytes: u64,
 }
 
 impl Default for Server {
@@ -39,6 +42,7 @@ impl Default for Server {
         Self {
             validators: Validators::default(),
             max_collections: 1_000,
+            max_bytes: 4 << 30,
         }
     }
 }
@@ -62,10 +66,17 @@ impl Server {
         self
     }
 
+    /// Sets the total size of keys and values beyond which writes that add data fail with
+    /// [`Error::Full`](crate::collections::Error::Full). The size is measured once a second. Default: 4 GiB.
+    pub const fn with_max_bytes(mut self, max: u64) -> Self {
+        self.max_bytes = max;
+        self
+    }
+
     /// Keeps the collections until the future is dropped. Fails if the node is no keeper, or already
     /// runs a server, and when the registry stops on this node. Restart the process then.
     pub async fn run(self, network: &Network) -> Result<Infallible, RoleError> {
-        let keeper = keeper(network)?;
+        let (keeper, max_bytes) = (keeper(network)?, self.max_bytes);
         let hosting = Arc::new(Hosting::new(self, keeper, network));
         {
             let mut host = keeper.host.lock();
@@ -75,10 +86,12 @@ impl Server {
             *host = Some(Arc::downgrade(&(Arc::clone(&hosting) as Arc<dyn Host>)));
         }
         let mut state = keeper.state.clone();
+        let mut review = Box::pin(review::run(&hosting, max_bytes));
         loop {
             hosting.open_recorded(network).await;
             tokio::select! {
                 why = keeper.stopped() => return Err(RoleError(why)),
+                never = &mut review => match never {},
                 Ok(()) = state.changed() => {}
                 () = tokio::time::sleep(RETRY_INTERVAL) => {}
             }

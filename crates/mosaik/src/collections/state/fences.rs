@@ -5,7 +5,7 @@
 
 use {
     crate::collections::Token,
-    imbl::OrdMap,
+    imbl::{OrdMap, OrdSet},
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };
@@ -18,7 +18,7 @@ const MAX_LOCKS: usize = 16_384;
 pub(crate) struct Fences {
     latest: OrdMap<Digest, Latest>,
     /// Lock ids ordered by last use.
-    used: OrdMap<u64, Digest>,
+    used: OrdSet<(u64, Digest)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ struct Latest {
 }
 
 /// A lock's entry in a snapshot.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fence(Digest, Latest);
 
 impl Fences {
@@ -39,8 +39,7 @@ impl Fences {
         known.is_some_and(|latest| latest.token > token.number)
     }
 
-    /// Accepts `token` unless a newer token of the same lock has been seen. `command` is the log
-    /// index, and must increase with each call.
+    /// Accepts `token` unless a newer token of the same lock has been seen. `command` is the log index.
     pub(crate) fn admit(&mut self, token: Token, command: u64) -> bool {
         if self.is_stale(token) {
             return false;
@@ -60,16 +59,23 @@ impl Fences {
         true
     }
 
+    /// Adds the fences of another collection, whose log indices mean nothing here.
+    pub(super) fn inherit(&mut self, fences: Vec<Fence>) {
+        for Fence(lock, Latest { token: number, .. }) in fences {
+            self.admit(Token { lock, number }, 0);
+        }
+    }
+
     fn remove(&mut self, lock: &Digest) {
         if let Some(before) = self.latest.remove(lock) {
-            self.used.remove(&before.used);
+            self.used.remove(&(before.used, *lock));
         }
     }
 
     fn insert(&mut self, Fence(lock, latest): Fence) {
         self.remove(&lock);
         self.latest.insert(lock, latest);
-        self.used.insert(latest.used, lock);
+        self.used.insert((latest.used, lock));
     }
 
     pub(crate) fn saved(&self) -> Vec<Fence> {

@@ -23,14 +23,22 @@ pub(crate) enum ItemChange {
 }
 
 impl ItemChange {
-    fn bytes(&self) -> usize {
+    /// Returns the old and the new item.
+    pub(crate) const fn items(&self) -> [Option<&Item>; 2] {
         match self {
-            Self::Added(_, item) | Self::Removed(_, item) | Self::Expired(_, item) => {
-                item.bytes().len()
-            }
-            Self::Replaced(_, before, after) => before.bytes().len() + after.bytes().len(),
-            Self::Cleared => 0,
+            Self::Added(_, item) => [None, Some(item)],
+            Self::Removed(_, item) | Self::Expired(_, item) => [Some(item), None],
+            Self::Replaced(_, before, after) => [Some(before), Some(after)],
+            Self::Cleared => [None, None],
         }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.items()
+            .iter()
+            .flatten()
+            .map(|item| item.bytes().len())
+            .sum()
     }
 }
 

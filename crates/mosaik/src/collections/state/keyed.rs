@@ -316,6 +316,19 @@ impl<K: Kind> State for Keyed<K> {
         self.table.touch(keys);
     }
 
+    fn grows(operation: &KeyedOperation<'_>) -> bool {
+        match operation {
+            KeyedOperation::Insert(_) | KeyedOperation::Extend(_) | KeyedOperation::Add { .. } => {
+                true
+            }
+            KeyedOperation::Exchange { new, .. } => new.is_some(),
+            KeyedOperation::Transact { changes, .. } => {
+                changes.iter().any(|edit| matches!(edit, Edit::Insert(_)))
+            }
+            _ => false,
+        }
+    }
+
     fn len(&self) -> usize {
         self.table.len()
     }

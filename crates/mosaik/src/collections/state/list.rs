@@ -113,6 +113,16 @@ impl State for List {
         true
     }
 
+    fn grows(operation: &ListOperation<'_>) -> bool {
+        matches!(
+            operation,
+            ListOperation::PushBack(_)
+                | ListOperation::PushFront(_)
+                | ListOperation::Extend(_)
+                | ListOperation::Insert(..)
+        )
+    }
+
     fn len(&self) -> usize {
         self.0.len()
     }

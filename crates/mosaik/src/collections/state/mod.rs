@@ -20,6 +20,7 @@ mod refused;
 mod schema;
 mod single;
 pub(crate) mod snapshot;
+pub(crate) mod succession;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -40,7 +41,7 @@ pub(crate) use {
     lease::{Lease, LeaseOperation},
     leases::Leases,
     list::{List, ListOperation},
-    queue::{End, Next, Policy, Pushed, Queue, QueueOperation, Queued},
+    queue::{End, Failures, Next, Policy, Pushed, Queue, QueueOperation, Queued},
     refused::Refused,
     schema::{Declared, Schema, Schemas},
     single::{CellKind, OnceKind, Single, SingleOperation},
@@ -74,6 +75,11 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
 
     /// Applies an operation atomically and records its changes. Returns `true` if it had an effect.
     fn apply(&mut self, operation: Self::Operation<'_>, cx: Cx, notes: &mut Notes) -> bool;
+
+    /// Returns whether the operation may add data, so that full servers refuse it.
+    fn grows(_operation: &Self::Operation<'_>) -> bool {
+        false
+    }
 
     /// Prefetches the memory that the upcoming operations will modify.
     fn touch(&self, _operations: &[Self::Operation<'_>]) {}

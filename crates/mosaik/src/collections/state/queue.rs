@@ -46,7 +46,7 @@ pub(crate) type Rank<P> = (P, Since);
 /// The fields packed into a queue item's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Queued<'a> {
-    pub(super) since: Since,
+    pub(crate) since: Since,
     pub(crate) priority: &'a [u8],
     pub(crate) value: &'a [u8],
 }
@@ -372,6 +372,18 @@ impl<P: OrderedKey> State for Queue<P> {
                 true
             }
         }
+    }
+
+    fn grows(operation: &QueueOperation<'_>) -> bool {
+        matches!(
+            operation,
+            QueueOperation::Insert(_)
+                | QueueOperation::Extend(_)
+                | QueueOperation::SetValue { .. }
+                | QueueOperation::Exchange { new: Some(_), .. }
+                | QueueOperation::InsertIfAbsent(_)
+                | QueueOperation::InsertEvicting(..)
+        )
     }
 
     fn len(&self) -> usize {

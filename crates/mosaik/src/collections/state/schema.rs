@@ -97,6 +97,15 @@ impl Schema {
         self.shape.as_ref()
     }
 
+    pub(crate) fn from_declared(declared: &Declared<'_>) -> Self {
+        Self {
+            fingerprint: declared.fingerprint,
+            name: declared.name.to_owned(),
+            shape: Shape::from_wire(declared.shape.0).ok().map(Arc::new),
+            wire: declared.shape.0.to_owned(),
+        }
+    }
+
     pub(crate) fn declared(&self) -> Declared<'_> {
         Declared {
             fingerprint: self.fingerprint,
@@ -133,7 +142,18 @@ impl Schemas {
 
     /// Returns whether `schema` is already declared or needs no declaration.
     pub(crate) fn has(&self, schema: &Schema) -> bool {
-        schema.is_undeclared() || self.get(schema.fingerprint).is_some()
+        self.knows(schema.fingerprint)
+    }
+
+    pub(crate) fn knows(&self, fingerprint: Fingerprint) -> bool {
+        fingerprint == NO_VALUES || self.get(fingerprint).is_some()
+    }
+
+    /// Returns a number that changes with the list of types.
+    pub(crate) fn stamp(&self) -> u64 {
+        self.0.iter().fold(0, |stamp: u64, one| {
+            (stamp ^ u64::from(one.fingerprint)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        })
     }
 
     /// Registers a value type, and returns whether it was added. If the description of its
@@ -143,12 +163,7 @@ impl Schemas {
         if is_known || self.0.len() == MAX_SCHEMAS || declared.name.len() > NAME_BYTES {
             return false;
         }
-        self.0.push(Arc::new(Schema {
-            fingerprint: declared.fingerprint,
-            name: declared.name.to_owned(),
-            shape: Shape::from_wire(declared.shape.0).ok().map(Arc::new),
-            wire: declared.shape.0.to_owned(),
-        }));
+        self.0.push(Arc::new(Schema::from_declared(declared)));
         true
     }
 

@@ -105,6 +105,13 @@ impl<K: Kind> State for Single<K> {
         true
     }
 
+    fn grows(operation: &SingleOperation<'_>) -> bool {
+        matches!(
+            operation,
+            SingleOperation::Write(_) | SingleOperation::Exchange { new: Some(_), .. }
+        )
+    }
+
     fn len(&self) -> usize {
         usize::from(self.item.is_some())
     }

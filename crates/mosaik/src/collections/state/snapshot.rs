@@ -3,7 +3,10 @@
 use {
     super::{
         Clock, Cx, Declared, Fence, Fences, Fingerprint, Item, Notes, Refused, Schemas, State,
-        Timers, merge::Reports, timers::Epoch,
+        Timers,
+        merge::Reports,
+        succession::{Succession, Transition},
+        timers::Epoch,
     },
     crate::{
         collections::Token,
@@ -22,6 +25,11 @@ const FORMAT: u8 = 1;
 const UPGRADED_FORMAT: u8 = 2;
 /// The format of a state with salted tokens: the salt, followed by one of the other formats.
 const SALTED_FORMAT: u8 = 3;
+/// The format of a state that has had a [`Transition`]: its [`Succession`], followed by one of the
+/// other formats.
+const SUCCESSION_FORMAT: u8 = 4;
+/// The protocol revision that [`Command::Transition`] needs.
+pub(crate) const SUCCESSION_REVISION: u8 = 3;
 /// The protocol revision that an [upgraded](State::is_upgraded) state needs.
 pub(crate) const UPGRADED_REVISION: u8 = 1;
 /// The protocol revision that [`Command::Salt`] needs.
@@ -40,6 +48,7 @@ pub(crate) struct Content<S> {
     pub(crate) refused: Refused,
     pub(crate) schemas: Schemas,
     pub(crate) fences: Fences,
+    pub(crate) succession: Succession,
     /// Reports of merge conflicts. `digest` omits them, as older mosaik versions do not save them.
     pub(crate) reports: Reports,
 }
@@ -63,6 +72,7 @@ pub(crate) enum Command<'a, O> {
     RaiseTokens(u64),
     /// Makes future fencing tokens depend on this number, which differs between the sides of a fork.
     Salt(u64),
+    Transition(#[serde(borrow)] Transition<'a, O>),
 }
 
 /// Optional header fields that directly follow [`Head`]. Older mosaik versions ignore them.
@@ -113,13 +123,14 @@ impl<S: State> Content<S> {
             refused: Refused::default(),
             schemas: Schemas::default(),
             fences: Fences::default(),
+            succession: Succession::default(),
             reports: Reports::default(),
         }
     }
 
     pub(crate) fn clear(&mut self) {
         self.state.clear();
-        self.reports = Reports::default();
+        (self.reports, self.succession) = Default::default();
         (self.version, self.refused) = (0, Refused::default());
         (self.schemas, self.fences) = (Schemas::default(), Fences::default());
     }
@@ -149,8 +160,18 @@ impl<S: State> Content<S> {
         };
         let is_carried = !trailer.is_empty() || matches!(command, Ok(Command::Displaced(..)));
         self.pass(cx, notes);
-        let before = is_carried.then(|| self.before_carried(trailer));
+        let before =
+            (is_carried && !self.succession.is_closed()).then(|| self.before_carried(trailer));
         let has_effect = match command {
+            Ok(
+                Command::Operate(schema, operation)
+                | Command::Fenced(_, schema, operation)
+                | Command::Guarded(schema, operation),
+            ) if self.blocks(schema, &operation) => {
+                self.succession.last_blocked = cx.index;
+                false
+            }
+            Ok(Command::Transition(transition)) => self.transition(transition, cx, notes).is_some(),
             Ok(Command::Declare(schema)) => self.schemas.declare(&schema),
             Ok(Command::Operate(schema, operation)) => {
                 self.state.apply(operation, Cx { schema, ..cx }, notes)
@@ -204,10 +225,17 @@ impl<S: State> Content<S> {
     /// Returns the protocol revision that a member needs to hold this content.
     pub(crate) fn revision(&self) -> u8 {
         match self.salt() {
+            _ if self.succession.transitions > 0 => SUCCESSION_REVISION,
             Some(_) => SALTED_REVISION,
             None if self.state.is_upgraded() => UPGRADED_REVISION,
             None => 0,
         }
+    }
+
+    fn saved_succession(&self) -> io::Result<Option<Vec<u8>>> {
+        let saved =
+            (self.succession.transitions > 0).then(|| postcard::to_stdvec(&self.succession));
+        saved.transpose().map_err(damaged)
     }
 
     fn head(&self) -> io::Result<Vec<u8>> {
@@ -228,6 +256,10 @@ impl<S: State> Content<S> {
         fn part(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
             out.write_all(&(bytes.len() as u32).to_le_bytes())?;
             out.write_all(bytes)
+        }
+        if let Some(succession) = self.saved_succession()? {
+            out.write_all(&[SUCCESSION_FORMAT])?;
+            part(out, &succession)?;
         }
         if let Some(salt) = self.salt() {
             out.write_all(&[SALTED_FORMAT])?;
@@ -262,6 +294,12 @@ impl<S: State> Content<S> {
     pub(crate) fn restore(mut empty: S, from: &mut dyn Read) -> io::Result<Self> {
         let mut format = [0];
         from.read_exact(&mut format)?;
+        let (mut buffer, mut succession) = (Vec::new(), Succession::default());
+        if format == [SUCCESSION_FORMAT] {
+            read_part(from, &mut buffer)?;
+            succession = postcard::from_bytes(&buffer).map_err(damaged)?;
+            from.read_exact(&mut format)?;
+        }
         if let ([SALTED_FORMAT], Some(timers)) = (format, empty.timers_mut()) {
             let mut salt = [0; 8];
             from.read_exact(&mut salt)?;
@@ -271,13 +309,13 @@ impl<S: State> Content<S> {
         if !matches!(format, [FORMAT | UPGRADED_FORMAT]) {
             return Err(damaged("the state was saved by a later version"));
         }
-        let mut buffer = Vec::new();
         read_part(from, &mut buffer)?;
         let (head, appendix) = postcard::take_from_bytes::<Head<'_>>(&buffer).map_err(damaged)?;
         let appendix = appendix.to_vec();
         let (items, timers) = (head.items, head.timers);
         let mut content = Self::new(empty);
         (content.version, content.refused) = (head.version, head.refused);
+        content.succession = succession;
         content.fences = Fences::restore(head.fences);
         content.restore_clock(head.clock);
         for schema in &head.schemas {
@@ -366,10 +404,13 @@ impl<S: State> Content<S> {
         let end = self.state.is_upgraded().then(Vec::new);
         let salt = self.salt().map(|salt| salt.to_le_bytes().to_vec());
         let parts = timers.chain(self.state.records()).chain(end).chain(salt);
-        let head = parts.fold(Digest::hash(&head), |digest, part| {
-            bytes += part.len();
-            digest.derive(part)
-        });
+        let head =
+            parts
+                .chain(self.saved_succession()?)
+                .fold(Digest::hash(&head), |digest, part| {
+                    bytes += part.len();
+                    digest.derive(part)
+                });
         Ok((head.derive(sum), bytes as u64))
     }
 }

@@ -194,6 +194,29 @@ impl Timers {
         self.clock.begun = self.clock.begun.max(token / step / TOKENS_PER_MS + 1);
     }
 
+    pub(super) fn epoch_age(&self) -> Option<u64> {
+        self.epoch.map(|epoch| epoch.age)
+    }
+
+    /// Starts a successor's clock, above its predecessor's tokens and with its wait for lost leases.
+    pub(super) fn inherit(&mut self, token: u64, epoch_age: Option<u64>, cx: Cx) {
+        (self.clock.seen, self.clock.term) = (cx.at, cx.term);
+        self.raise_tokens(token);
+        self.epoch = epoch_age.map(|age| Epoch {
+            start: cx.index,
+            age,
+        });
+    }
+
+    /// Returns the time until the last deadline.
+    pub(crate) fn longest(&self) -> Duration {
+        Duration::from_millis(
+            self.due
+                .get_max()
+                .map_or(0, |(due, _)| due.saturating_sub(self.clock.now)),
+        )
+    }
+
     /// Returns by how many milliseconds tokens can skip without overtaking the leader's clock, and
     /// with it the tokens that the collection would issue if it were created again.
     pub(crate) const fn slack_ms(&self) -> u64 {
@@ -342,9 +365,18 @@ impl Timers {
 }
 
 impl<S: State> Content<S> {
+    /// Returns the timers, unless the clock stands still.
+    pub(crate) fn running_timers(&self) -> Option<&Timers> {
+        self.state.timers().filter(|_| !self.succession.is_closed())
+    }
+
     /// Advances the clock to a command's time and expires due timers.
     pub(super) fn pass(&mut self, cx: Cx, notes: &mut Notes) {
-        let Some(timers) = self.state.timers_mut() else {
+        let Some(timers) = self
+            .state
+            .timers_mut()
+            .filter(|_| !self.succession.is_closed())
+        else {
             return;
         };
         if S::HAS_LEASES {

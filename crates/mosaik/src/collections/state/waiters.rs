@@ -8,6 +8,7 @@ use {
     super::{Cx, LeaseOperation, lease::ATTEMPT_ID_BYTES, leases::Name},
     core::time::Duration,
     imbl::{OrdMap, OrdSet},
+    serde::{Deserialize, Serialize},
 };
 
 /// Maximum number of waiters that a collection keeps in order. Others wait without a place.
@@ -34,7 +35,7 @@ struct Waiter {
 }
 
 /// Where one attempt stands among the waiters for a lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Turn {
     pub(crate) is_listed: bool,
     /// The waiter whose turn is next, unless that is this attempt or there is none.

@@ -11,7 +11,7 @@ use {
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
             handle::{handle, single},
             reading::unreadable::Place,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
             type_names,
             value::Encoded,

@@ -8,20 +8,21 @@ use {
             lifecycle::lifecycle,
             locks::{
                 disposal::Disposal,
-                target::Target,
-                turns::{Step, View, Waiter},
+                target::{Sight, Target},
+                turns::{Step, Waiter},
             },
             replicated::{
-                Opening, Replicated, Role,
+                Blueprint, Opening, Replicated, Role, Typed,
                 release::{release_in_background, release_with_retry},
             },
-            state::{Lease, LeaseOperation, Raw, Schema, State, timers},
+            state::{Lease, LeaseOperation, Raw, Schema, timers},
+            when::Pending,
         },
         groups::GroupStatus,
         network::Network,
         util::{GroupId, PeerId, impl_debug},
     },
-    core::{future::Future, pin::Pin, time::Duration},
+    core::{future::Future, time::Duration},
     mosaik_primitives::Digest,
     tokio::{sync::watch, time::Instant},
     tokio_util::task::AbortOnDropHandle,
@@ -31,7 +32,7 @@ use {
 pub(in crate::collections) const DESCRIPTION: &str = "one holder";
 pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 /// The minimum lease duration. It is long enough for several renewal attempts.
-pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
+pub(in crate::collections) const MIN_LEASE: Duration = Duration::from_secs(1);
 const RENEWALS_PER_LEASE: u32 = 4;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -70,8 +71,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// gives up its place at once. If the next waiter leaves the lock free for one to two seconds, as
 /// when its node has died, it is passed over. Up to 16,384 waiters have a place; others wait for one.
 ///
-/// **With the default settings, two partitioned nodes can both hold the lock.** Set `min_voters` to
-/// more than half of all nodes that open it, see [`CollectionConfig::with_consensus`]. A group
+/// **With the default settings, two partitioned nodes can both hold the lock.** [Keepers](crate::keepers) prevent
+/// that, as does a `min_voters` of more than half of all nodes that open it. A group
 /// restored from a backup may reissue tokens that it issued after the backup.
 ///
 /// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or
@@ -92,6 +93,15 @@ pub struct Lock {
 
 impl_debug! { Lock { group: .group_id(), holder: .holder(), .. } }
 
+impl Typed for Lock {
+    type State = Lease;
+
+    fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Lease> {
+        let of = (DESCRIPTION.to_owned(), Schema::none());
+        Blueprint::new(Opening::new(store, config), of, Lease::default())
+    }
+}
+
 impl Lock {
     /// Opens a lock.
     pub fn new(network: &Network, store_id: impl Into<StoreId>) -> Self {
@@ -108,12 +118,10 @@ impl Lock {
         let config = config.into();
         warn_if_split_brain_possible(
             &config.consensus,
-            config.is_founded_once(network),
+            config.is_founded_once(network.groups()),
             "two nodes can have the same lock",
         );
-        let opening = Opening::new(store_id.into(), config);
-        let of = (DESCRIPTION.to_owned(), Schema::none());
-        let shared = Replicated::open(network, Role::Writer, opening, of, Lease::default());
+        let shared = Self::blueprint(store_id.into(), config).open(network, Role::Writer);
         Self {
             disposal: Disposal::new(network, &shared),
             shared,
@@ -135,9 +143,7 @@ impl Lock {
     /// up. Dropping the future cancels the attempt. Fails if the network closes, the lock has
     /// stopped on this node, or this node has no ticket.
     pub async fn acquire(&self) -> Result<Guard, Error<()>> {
-        self.shared
-            .wait_for("a lock", self.attempt().wait(&self.shared))
-            .await
+        self.shared.wait_for("a lock", self.attempt().wait()).await
     }
 
     /// Acquires the lock if it is free, even if others are waiting for it.
@@ -185,10 +191,10 @@ pub(in crate::collections) struct Attempt {
     is_pending: bool,
 }
 
-type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
+type Released = Pending<Result<Version, Error<()>>>;
 
 /// The fencing token, and the local time until which the lease is sure to be valid.
-type Held = (u64, Instant);
+type Held = (Token, Instant);
 
 impl Attempt {
     pub(in crate::collections) fn new(target: Target, holder: PeerId, lease: Duration) -> Self {
@@ -201,57 +207,58 @@ impl Attempt {
         }
     }
 
-    /// Waits until the lock is acquired. `shared` is the collection that stores the lock.
-    pub(in crate::collections) async fn wait<S: State>(
-        mut self,
-        shared: &Replicated<S>,
-    ) -> Result<Guard, Error<()>> {
+    /// Waits until the lock is acquired.
+    pub(in crate::collections) async fn wait(mut self) -> Result<Guard, Error<()>> {
         let mut waiter = Waiter::default();
         loop {
-            let updated = shared.when.updated();
-            // An earlier request whose outcome was unknown may have won the lock.
-            let step = match self.target.token(self.name().0) {
-                Some(_) => Step::Acquire,
-                None => waiter.next(self.view(), Instant::now()),
-            };
-            let outcome = match step {
-                Step::Acquire => match self.acquire().await {
-                    Ok(Some(held)) => return Ok(Guard::new(self, held)),
-                    Ok(None) => {
-                        waiter.note_lost();
-                        // The lock looks free, but recovering from a lost majority may have erased
-                        // the record of its holder. Retry until that holder's lease must have expired.
-                        if shared.is_waiting_out(self.lease) {
-                            tokio::time::sleep(RETRY_DELAY).await;
-                        }
-                        Ok(())
-                    }
-                    Err(error) => Err(error),
-                },
-                Step::Wait { place, evict_upto } => {
-                    self.is_pending = true;
-                    let waited = self.target.submit(LeaseOperation::Wait {
-                        attempt: self.name(),
-                        place,
-                        evict_upto,
-                    });
-                    waited.await.map(|version| {
-                        waiter.note_waited(version.as_u64(), self.view(), Instant::now());
-                    })
-                }
-                Step::Sleep(until) => {
-                    // The next step is decided in the same way after a change and after a timeout.
-                    let _ = tokio::time::timeout_at(until, updated).await;
-                    Ok(())
-                }
-            };
-            match outcome {
-                Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                outcome => outcome?,
+            match self.step(&mut waiter).await {
+                Ok(Some(held)) => return Ok(Guard::new(self, held)),
+                Ok(None) => {}
+                Err(error) if error.is_transient() => tokio::time::sleep(RETRY_DELAY).await,
+                Err(error) => return Err(error),
             }
         }
+    }
+
+    async fn step(&mut self, waiter: &mut Waiter) -> Result<Option<Held>, Error<()>> {
+        let sight = self.look().await?;
+        // An earlier request whose outcome was unknown may have won the lock.
+        let step = match sight.token {
+            Some(_) => Step::Acquire,
+            None => waiter.next(sight.view, Instant::now()),
+        };
+        match step {
+            Step::Acquire => {
+                if let Some(held) = self.acquire().await? {
+                    return Ok(Some(held));
+                }
+                waiter.note_lost();
+                // The lock looks free, so retry until a forgotten holder's lease must have expired.
+                if sight.is_waiting_out {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+            Step::Wait { place, evict_upto } => {
+                self.is_pending = true;
+                let waited = self.target.submit(LeaseOperation::Wait {
+                    attempt: self.name(),
+                    place,
+                    evict_upto,
+                });
+                waiter.note_waited(
+                    waited.await?.as_u64(),
+                    self.look().await?.view,
+                    Instant::now(),
+                );
+            }
+            // The next step is decided in the same way after a change and after a timeout.
+            Step::Sleep(until) => {
+                tokio::time::timeout_at(until, self.target.changed(sight.view.version))
+                    .await
+                    .unwrap_or(Ok(()))?;
+            }
+        }
+        Ok(None)
     }
 
     pub(in crate::collections) async fn once(mut self) -> Result<Option<Guard>, Error<()>> {
@@ -260,8 +267,8 @@ impl Attempt {
         Ok(held.map(|held| Guard::new(self, held)))
     }
 
-    fn view(&self) -> View {
-        self.target.view(self.name().0)
+    async fn look(&self) -> Result<Sight, Error<()>> {
+        self.target.look(self.name().0, self.lease).await
     }
 
     fn name(&self) -> Raw<'_> {
@@ -298,9 +305,9 @@ impl Attempt {
         });
         acquired.await?;
         // There is no fencing token if someone else has the lock or our lease already expired.
-        let token = self.target.token(self.name().0);
+        let token = self.look().await?.token;
         if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
-            disposal.cover(token).await;
+            disposal.cover(token.number).await;
         }
         Ok(token.map(|token| (token, self.until(asked))))
     }
@@ -310,7 +317,7 @@ impl Attempt {
         let (target, name) = (self.target.clone(), self.name);
         move || {
             let operation = LeaseOperation::Release(Raw(&name.as_bytes()[..16]));
-            Box::pin(target.submit(operation)) as Released
+            target.submit(operation)
         }
     }
 
@@ -322,9 +329,10 @@ impl Attempt {
         held: watch::Sender<Instant>,
     ) {
         let attempt = &name.as_bytes()[..16];
+        let mut delay = None;
         loop {
             let until = *held.borrow();
-            let next = Instant::now() + lease / RENEWALS_PER_LEASE;
+            let next = Instant::now() + delay.take().unwrap_or(lease / RENEWALS_PER_LEASE);
             tokio::time::sleep_until(next.min(until)).await;
             let asked = Instant::now();
             if asked >= until {
@@ -339,7 +347,10 @@ impl Attempt {
                 // The lock was lost, or the renewal timed out.
                 Ok(Ok(_)) | Err(_) => return,
                 // The lease may still be valid, so retry.
-                Ok(Err(error)) => tracing::debug!(lock = ?target.id(), %error, "renewal failed"),
+                Ok(Err(error)) => {
+                    tracing::debug!(lock = ?target.id(), %error, "renewal failed");
+                    delay = error.is_transient().then_some(RETRY_DELAY);
+                }
             }
         }
     }
@@ -369,15 +380,14 @@ pub struct Guard {
 }
 
 impl Guard {
-    fn new(attempt: Attempt, (number, until): Held) -> Self {
+    fn new(attempt: Attempt, (token, until): Held) -> Self {
         let (keeps, held) = watch::channel(until);
         let keeping =
             Attempt::keep_renewing(attempt.target.clone(), attempt.name, attempt.lease, keeps);
         let keeping = attempt.target.tasks().spawn_owned(keeping);
-        let lock = attempt.target.id();
         Self {
             attempt,
-            token: Token { lock, number },
+            token,
             held,
             _keeping: keeping,
         }

@@ -8,7 +8,7 @@ use {
             config::warn_if_split_brain_possible,
             lifecycle::lifecycle,
             locks::target::Target,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Leases, Schema},
         },
         groups::GroupStatus,
@@ -44,6 +44,15 @@ pub struct Locks {
     lease: Duration,
 }
 
+impl Typed for Locks {
+    type State = Leases;
+
+    fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Leases> {
+        let of = ("one holder per name".to_owned(), Schema::none());
+        Blueprint::new(Opening::new(store, config), of, Leases::default())
+    }
+}
+
 impl Locks {
     /// Opens a set of locks.
     pub fn new(network: &Network, store_id: impl Into<StoreId>) -> Self {
@@ -59,13 +68,11 @@ impl Locks {
         let config = config.into();
         warn_if_split_brain_possible(
             &config.consensus,
-            config.is_founded_once(network),
+            config.is_founded_once(network.groups()),
             "two nodes can have the same lock",
         );
-        let opening = Opening::new(store_id.into(), config);
-        let of = ("one holder per name".to_owned(), Schema::none());
         Self {
-            shared: Replicated::open(network, Role::Writer, opening, of, Leases::default()),
+            shared: Self::blueprint(store_id.into(), config).open(network, Role::Writer),
             local: network.local().id(),
             lease: DEFAULT_LEASE,
         }
@@ -81,9 +88,7 @@ impl Locks {
     /// Waits until this node holds the named lock. See [`Lock::acquire`](crate::collections::Lock::acquire).
     pub async fn acquire(&self, name: impl AsRef<[u8]>) -> Result<Guard, Error<()>> {
         let attempt = Attempt::new(self.target(name), self.local, self.lease);
-        self.shared
-            .wait_for("a lock", attempt.wait(&self.shared))
-            .await
+        self.shared.wait_for("a lock", attempt.wait()).await
     }
 
     /// Takes the named lock if it is free, even if others are waiting for it.
@@ -119,6 +124,6 @@ impl Locks {
     lifecycle!(writer);
 
     fn target(&self, name: impl AsRef<[u8]>) -> Target {
-        Target::Named(self.shared.clone(), self.group_id().derive(name.as_ref()))
+        Target::Named(self.shared.clone(), name.as_ref().to_vec().into())
     }
 }

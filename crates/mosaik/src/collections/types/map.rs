@@ -14,7 +14,7 @@ use {
             handle::handle,
             reading::{try_key, unreadable::Place},
             replacing::Exchange,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{
                 self, Entry, Item, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, Schema,
                 timers::millis,
@@ -90,8 +90,10 @@ pub type MapWriter<K, V> = Map<K, V, WRITER>;
 
 handle!(Map [K: Key, V: Value] [K, V] (K, V));
 
-impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+impl<K: Key, V: Value, const IS_WRITER: bool> Typed for Map<K, V, IS_WRITER> {
+    type State = Keyed<MapKind>;
+
+    fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Self::State> {
         let opening = Opening::new(store, config).reporting_types::<K, V>();
         let empty = Keyed::new(KeyHasher::of::<K>(&opening.secret));
         let of = format!(
@@ -100,8 +102,14 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
             type_names::rough::<V>()
         );
         let of = (of, Schema::of::<V>());
+        Blueprint::new(opening, of, empty)
+    }
+}
+
+impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
+    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
         Self {
-            shared: Replicated::open(network, role, opening, of, empty),
+            shared: Self::blueprint(store, config).open(network, role),
             types: PhantomData,
         }
     }
@@ -369,20 +377,9 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .get(encoded.nth(0))
             .cloned();
         let stored = stored.or_else(|| self.shared.find::<K, K>(key));
-        let (current, original) = match &stored {
-            Some(item) => {
-                let current = self.value(item).map_err(Refusal::Unreadable)?;
-                let original = self.shared.original(Place::key::<K>(), item, &current)?;
-                (Some(current), original)
-            }
-            None => (None, None),
-        };
-        let new = change(current);
-        let replace = |new: &V| self.shared.replacement(original.as_ref(), new);
-        let exchange = Exchange {
-            expected: stored.as_ref().map(|item| item.value().to_vec()),
-            new: new.as_ref().map(replace).transpose()?,
-        };
+        let (new, exchange) = self
+            .shared
+            .changed(Place::key::<K>(), stored.as_ref(), change)?;
         let key = stored.as_ref().map_or(encoded.nth(0), Item::key);
         Ok((new, key.to_vec(), exchange))
     }
@@ -506,7 +503,10 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
     }
 }
 
-fn exchange_at<'a>(key: &'a [u8], exchange: &'a Exchange) -> KeyedOperation<'a> {
+pub(in crate::collections) fn exchange_at<'a>(
+    key: &'a [u8],
+    exchange: &'a Exchange,
+) -> KeyedOperation<'a> {
     KeyedOperation::Exchange {
         key: Raw(key),
         expected: exchange.expected.as_deref().map(Raw),
@@ -515,7 +515,7 @@ fn exchange_at<'a>(key: &'a [u8], exchange: &'a Exchange) -> KeyedOperation<'a> 
 }
 
 /// Returns the `nth` key-value pair in `encoded`.
-fn entry(encoded: &Encoded, nth: usize) -> Entry<'_> {
+pub(in crate::collections) fn entry(encoded: &Encoded, nth: usize) -> Entry<'_> {
     Entry {
         key: Raw(encoded.nth(2 * nth)),
         value: Raw(encoded.nth(2 * nth + 1)),

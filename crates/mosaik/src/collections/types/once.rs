@@ -7,7 +7,7 @@ use {
             config::warn_if_split_brain_possible,
             handle::{handle, single},
             reading::unreadable::Place,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Item, OnceKind, Raw, Schema, Single, SingleOperation},
             type_names,
             value::Encoded,
@@ -59,7 +59,11 @@ impl OnceKind {
     fn check_config(network: &Network, role: Role, config: &CollectionConfig) {
         if role == Role::Writer {
             let what = "a value that is written once can be written twice";
-            warn_if_split_brain_possible(&config.consensus, config.is_founded_once(network), what);
+            warn_if_split_brain_possible(
+                &config.consensus,
+                config.is_founded_once(network.groups()),
+                what,
+            );
         }
     }
 }

@@ -18,7 +18,7 @@ use {
             CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
             handle::handle,
             reading::unreadable::Place,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role, Typed},
             server::Order,
             state::{KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
             type_names,
@@ -85,10 +85,12 @@ pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = WRITER> =
 
 handle!(PriorityQueue [P: OrderedKey, K: Key, V: Value, const CAP: u64] [P, K, V, CAP] (P, K, V));
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
-    PriorityQueue<P, K, V, CAP, IS_WRITER>
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool> Typed
+    for PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+    type State = Queue<P>;
+
+    fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Self::State> {
         let mut opening = Opening::new(store, config).reporting_types::<K, V>();
         opening.order = Order::of::<P>();
         let empty = Queue::new(KeyHasher::of::<K>(&opening.secret), CAP);
@@ -98,8 +100,16 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
             _ => format!(", at most {CAP}"),
         };
         let of = format!("{priority}, {key}, {}{room}", type_names::rough::<V>());
+        Blueprint::new(opening, (of, Schema::of::<V>()), empty)
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
+    PriorityQueue<P, K, V, CAP, IS_WRITER>
+{
+    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
         Self {
-            shared: Replicated::open(network, role, opening, (of, Schema::of::<V>()), empty),
+            shared: Self::blueprint(store, config).open(network, role),
             types: PhantomData,
         }
     }
@@ -409,7 +419,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
-fn pushed(encoded: &Encoded, nth: usize) -> Pushed<'_> {
+pub(in crate::collections) fn pushed(encoded: &Encoded, nth: usize) -> Pushed<'_> {
     Pushed {
         priority: Raw(encoded.nth(3 * nth)),
         key: Raw(encoded.nth(3 * nth + 1)),

@@ -6,7 +6,7 @@ use {
             CollectionConfig, Error, Key, READER, StoreId, Unreadable, Version, WRITER,
             handle::handle,
             reading::try_key,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{
                 Entry, Item, KeyHasher, Keyed, KeyedOperation, Raw, Schema, SetKind, timers::millis,
             },
@@ -45,13 +45,21 @@ pub type SetWriter<T> = Set<T, WRITER>;
 
 handle!(Set [T: Key] [T] T);
 
-impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+impl<T: Key, const IS_WRITER: bool> Typed for Set<T, IS_WRITER> {
+    type State = Keyed<SetKind>;
+
+    fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Self::State> {
         let opening = Opening::new(store, config);
         let empty = Keyed::new(KeyHasher::of::<T>(&opening.secret));
         let of = (type_names::exact::<T>(), Schema::none());
+        Blueprint::new(opening, of, empty)
+    }
+}
+
+impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
+    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
         Self {
-            shared: Replicated::open(network, role, opening, of, empty),
+            shared: Self::blueprint(store, config).open(network, role),
             types: PhantomData,
         }
     }
@@ -234,7 +242,7 @@ impl<T: Key> Set<T, WRITER> {
     }
 }
 
-const fn entry(key: &[u8]) -> Entry<'_> {
+pub(in crate::collections) const fn entry(key: &[u8]) -> Entry<'_> {
     Entry {
         key: Raw(key),
         value: Raw(&[]),

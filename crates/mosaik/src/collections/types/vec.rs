@@ -7,7 +7,7 @@ use {
             error::Refusal,
             handle::handle,
             reading::unreadable::Place,
-            replicated::{Opening, Replicated, Role},
+            replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Item, List, ListOperation, Raw, Schema},
             type_names,
             value::Encoded,
@@ -51,12 +51,20 @@ pub type VecWriter<T> = Vec<T, WRITER>;
 
 handle!(Vec [T: Value] [T] (u64, T));
 
-impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+impl<T: Value, const IS_WRITER: bool> Typed for Vec<T, IS_WRITER> {
+    type State = List;
+
+    fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Self::State> {
         let opening = Opening::new(store, config);
         let of = (type_names::rough::<T>(), Schema::of::<T>());
+        Blueprint::new(opening, of, List::default())
+    }
+}
+
+impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
+    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
         Self {
-            shared: Replicated::open(network, role, opening, of, List::default()),
+            shared: Self::blueprint(store, config).open(network, role),
             types: PhantomData,
         }
     }

@@ -127,6 +127,22 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         decode_unary(self.pool.call_once(&candidate, &encoded_call).await?)
     }
 
+    /// Like [`Caller::call_peer`], for a stream.
+    pub(crate) async fn stream_peer(
+        &self,
+        peer: &PeerId,
+        req: Req,
+    ) -> Result<Answers<Res, E>, CallError<E>> {
+        let call = self.request(req).independent();
+        let (timeout, encoded_call) = (call.timeout, call.encode(true)?);
+        let candidate = self.pool.candidates.borrow().get(peer).cloned();
+        let candidate = candidate.ok_or(CallError::Unavailable)?;
+        Ok(decode_stream(
+            self.pool.call_once(&candidate, &encoded_call).await?,
+            timeout,
+        ))
+    }
+
     pub(crate) fn candidates(&self) -> watch::Receiver<Arc<CandidatesMap>> {
         self.pool.candidates.subscribe()
     }
@@ -226,24 +242,10 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     pub async fn stream(self) -> Result<Answers<Res, E>, CallError<E>> {
         let (caller, timeout) = (self.caller, self.timeout);
         let encoded_call = self.encode(true)?;
-        match caller.pool.call(&encoded_call).await? {
-            Answered::Many {
-                readings,
-                frames,
-                link,
-                distrusted,
-                slot,
-                pending,
-            } => Ok(Answers::new(
-                frames,
-                readings,
-                (link, slot),
-                distrusted,
-                pending,
-                timeout,
-            )),
-            Answered::One(..) => unreachable!("the call requested a stream"),
-        }
+        Ok(decode_stream(
+            caller.pool.call(&encoded_call).await?,
+            timeout,
+        ))
     }
 
     fn encode(self, many: bool) -> Result<EncodedCall, CallError<E>> {
@@ -293,5 +295,19 @@ impl_debug! {
         timeout,
         key,
         ..
+    }
+}
+
+fn decode_stream<Res: Datum, E: Datum>(answered: Answered, timeout: Duration) -> Answers<Res, E> {
+    match answered {
+        Answered::Many {
+            readings,
+            frames,
+            link,
+            distrusted,
+            slot,
+            pending,
+        } => Answers::new(frames, readings, (link, slot), distrusted, pending, timeout),
+        Answered::One(..) => unreachable!("the call requested a stream"),
     }
 }

@@ -17,7 +17,7 @@ use {
 #[derive(Clone, Default)]
 pub(in crate::functions) struct Shutdown {
     /// Cancelled once new calls are refused.
-    pub(super) begun: CancellationToken,
+    pub(in crate::functions) begun: CancellationToken,
     /// Cancelled once running calls must stop.
     pub(super) ended: CancellationToken,
     /// Admitted calls whose answer is not written yet. After shutdown has begun, a call counts

@@ -103,6 +103,8 @@ impl Reply {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Action {
     Transfer(Option<PeerId>),
+    /// Ask this leader to hand over to this member.
+    AskToLead(PeerId),
     /// Recover from a lost majority by continuing the group with this member as the only voter.
     Recover,
     /// Ask the leader to remove a member.

@@ -278,6 +278,12 @@ impl Driver {
                 self.on_probe(peer, &probe);
                 Ok(())
             }
+            Frame::Lead { slot } => {
+                if let Some((member, io)) = self.member_at(slot)? {
+                    member.on_lead(peer, io);
+                }
+                Ok(())
+            }
             Frame::Bye { slot, code } => {
                 if let Some((member, io)) = self.member_at(slot)? {
                     member.on_bye(peer, code, io);

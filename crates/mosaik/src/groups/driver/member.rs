@@ -141,6 +141,7 @@ impl Member {
 
     pub(super) fn on_action(&mut self, action: Action, io: &mut Io) {
         match action {
+            Action::AskToLead(leader) => self.ask_to_lead(leader),
             Action::Transfer(to) => {
                 let member = to.map(|peer| self.member_of(&peer));
                 // `Some(None)` means that the requested peer is not a member, so it cannot lead.

@@ -22,7 +22,7 @@ use {
         },
         transport::close::Cancelled,
         util::{
-            PeerId, impl_debug,
+            GroupId, PeerId, impl_debug,
             inspection::{FailedWrites, report::GroupReport},
         },
     },
@@ -180,6 +180,8 @@ pub(crate) struct Shared {
     pub(crate) writes: FailedWrites,
     /// When this member last gave up its side of a fork, and began to join the other.
     pub(crate) merged_at: Mutex<Option<Instant>>,
+    /// The collections whose content has moved into this one, or is to.
+    pub(crate) predecessors: Mutex<Vec<GroupId>>,
     /// Set if the group is under keepers.
     pub(crate) kept: Option<Kept>,
     /// Set when the group has ended on this node.
@@ -201,6 +203,7 @@ impl Shared {
             describe: OnceLock::new(),
             writes: FailedWrites::default(),
             merged_at: Mutex::default(),
+            predecessors: Mutex::default(),
             kept: None,
             ended: watch::Sender::new(false),
         }

@@ -8,6 +8,7 @@
 //! bye      kind 3 │ slot u32 BE │ code u32 BE
 //! sync     kind 4 │ slot u32 BE │ a message between state synchronisations
 //! probe    kind 5 │ answer u8 │ proof 32 │ consensus 32 │ machine 32 │ sync 32 │ auth 32
+//! lead     kind 6 │ slot u32 BE                    only to peers of revision 3 or later
 //! ```
 //!
 //! A slot is the receiver's own id for a group, announced in its hello. Because the
@@ -25,6 +26,7 @@ const REFUSED: u8 = 2;
 const BYE: u8 = 3;
 const SYNC: u8 = 4;
 const PROBE: u8 = 5;
+const LEAD: u8 = 6;
 
 /// Size of a frame's length and kind fields.
 pub(super) const PREFIX: usize = 5;
@@ -92,6 +94,10 @@ pub(crate) enum Frame {
         message: Bytes,
     },
     Probe(Probe),
+    /// The sender asks the leader to hand over to it.
+    Lead {
+        slot: u32,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -122,6 +128,7 @@ impl Frame {
             CORE | SYNC => return Err(FrameError::Length(len)),
             HELLO => 32 + 4 + 8 + 8 + 32,
             REFUSED => 32 + 8 + 4,
+            LEAD => 4,
             BYE => 4 + 4,
             PROBE => 1 + 5 * 32,
             other => return Err(FrameError::Kind(other)),
@@ -149,6 +156,9 @@ impl Frame {
                 group: digest(&mut body),
                 nonce: body.get_u64(),
                 code: body.get_u32(),
+            },
+            LEAD => Self::Lead {
+                slot: body.get_u32(),
             },
             BYE => Self::Bye {
                 slot: body.get_u32(),
@@ -207,6 +217,10 @@ impl Frame {
                 for digest in [probe.proof, consensus, machine, sync, auth] {
                     bytes.put_slice(digest.as_bytes());
                 }
+                None
+            }
+            Self::Lead { slot } => {
+                put_slotted(&mut bytes, LEAD, slot, 0);
                 None
             }
             Self::Bye { slot, code } => {
@@ -298,6 +312,18 @@ mod tests {
     }
 
     #[test]
+    fn a_request_to_lead_has_exactly_a_slot() {
+        let frame = Frame::Lead { slot: 9 };
+        let encoded = bytes(frame.clone());
+        assert_eq!(encoded[..], [0, 0, 0, 5, 6, 0, 0, 0, 9]);
+        assert_eq!(Frame::decode(encoded.slice(4..)), Ok(frame));
+        assert_eq!(
+            Frame::decode(encoded.slice(4..8)),
+            Err(FrameError::Length(4))
+        );
+    }
+
+    #[test]
     fn frames_round_trip_with_a_length_prefix() {
         for frame in all() {
             let bytes = bytes(frame.clone());
@@ -320,8 +346,8 @@ mod tests {
             assert!(matches!(Frame::decode(short), Err(FrameError::Length(_))));
         }
         assert_eq!(Frame::decode(Bytes::new()), Err(FrameError::Length(0)));
-        let unknown = Bytes::from_static(&[6, 0]);
-        assert_eq!(Frame::decode(unknown), Err(FrameError::Kind(6)));
+        let unknown = Bytes::from_static(&[7, 0]);
+        assert_eq!(Frame::decode(unknown), Err(FrameError::Kind(7)));
     }
 
     proptest! {

@@ -10,7 +10,7 @@ use {
     },
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{Config, Core, GroupKeyId, Outputs},
-    mosaik_storage::{DiskStore, StoreError},
+    mosaik_storage::{DiskStore, LogStore, StoreError},
 };
 
 pub(crate) struct Stored {
@@ -57,4 +57,9 @@ pub(crate) fn stored(store: &mut DiskStore, group: GroupId) -> Result<Stored, St
             ..GroupStatus::default()
         },
     })
+}
+
+/// Returns whether the store has the group, and the group has had a leader. May block.
+pub(crate) fn has_history(store: &mut DiskStore, group: GroupId) -> Result<bool, StoreError> {
+    Ok(store.load(group)?.is_some_and(|state| state.last.index > 1))
 }

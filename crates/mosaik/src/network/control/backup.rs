@@ -11,6 +11,9 @@ use {
     std::path::Path,
 };
 
+/// The files that are copied with the store.
+const BESIDE: [&str; 2] = [crate::util::IDENTITY_FILE, super::names::FILE];
+
 /// A summary of the data that a backup or restore copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackUp {
@@ -31,10 +34,7 @@ pub(super) fn write(
 ) -> Result<BackUp, Refused> {
     // Refuse to copy an identity that a node could not start with.
     identity::check(from).map_err(Refused::new)?;
-    done(
-        store.back_up_while(to, &[crate::util::IDENTITY_FILE], wanted),
-        to,
-    )
+    done(store.back_up_while(to, &BESIDE, wanted), to)
 }
 
 pub(super) fn write_stopped(
@@ -53,7 +53,7 @@ pub(super) fn restore(
 ) -> Result<BackUp, Refused> {
     stopped::expect_directory(from)?;
     identity::check(from).map_err(Refused::new)?;
-    let copied = DiskStore::restore_while(from, directory, &[crate::util::IDENTITY_FILE], wanted);
+    let copied = DiskStore::restore_while(from, directory, &BESIDE, wanted);
     done(copied, directory)
 }
 

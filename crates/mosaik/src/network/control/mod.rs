@@ -8,12 +8,15 @@
 
 mod backup;
 mod client;
+mod cut;
 mod kept;
 mod listed;
 #[cfg(unix)]
 mod local;
 mod message;
+mod names;
 mod overview;
+mod revival;
 #[cfg(unix)]
 mod server;
 mod settings;
@@ -34,8 +37,10 @@ pub use {
     },
     backup::BackUp,
     client::{Target, back_up, recover, restore, running, status},
+    cut::outside_the_cut,
     kept::Kept,
     overview::{GroupOverview, MemberOverview, NodeOverview, StallOverview},
+    revival::order_recovery,
     settings::OtherSettings,
 };
 pub(super) use {
@@ -63,6 +68,12 @@ pub(super) fn start(
 ) {
     let (tasks, groups) = (links.tasks(), &inspector.groups);
     if let Some(disk) = &disk {
+        tasks.spawn(revival::run(
+            disk.directory.clone(),
+            groups.clone(),
+            links.local_id(),
+            tasks.clone(),
+        ));
         tasks.spawn(settings::report_other_settings(
             groups.clone(),
             disk.store.clone(),

@@ -4,7 +4,9 @@ use {
     super::{
         Refused,
         backup::{self, BackUp},
-        blocking, kept,
+        blocking,
+        cut::{self, Cut},
+        kept,
         listed::Listed,
         local,
         message::{self, Arrived, Kind, Request},
@@ -286,17 +288,21 @@ impl Control {
         let Some(disk) = &self.disk else {
             return Err(Refused::new("the node has no data directory"));
         };
-        let (store, from) = (disk.store.clone(), disk.directory.clone());
+        let (mut store, from, target) = (disk.store.clone(), disk.directory.clone(), to.clone());
+        let cut = Cut::begin(&self.groups, self.local).await;
         // The backup runs only while `asked` is alive. Dropping this future (on disconnect or
         // shutdown) drops `asked`, and so cancels the backup.
         let asked = Arc::new(());
         let wanted = Arc::downgrade(&asked);
         let written = blocking(tasks, move || {
-            backup::write(&store, &from, &to, &|| wanted.strong_count() > 0)
+            let written = backup::write(&store, &from, &to, &|| wanted.strong_count() > 0)?;
+            Ok((written, store.groups().map_err(Refused::new)?))
         });
-        let written = written.await;
+        let (written, stored) = written.await?;
         drop(asked);
-        written
+        let outside = cut.end(&self.groups, stored).await;
+        blocking(tasks, move || cut::record(&target, &outside)).await?;
+        Ok(written)
     }
 }
 

@@ -2,10 +2,10 @@
 //!
 //! Settings are hashed into a group's id, so changing one opens a new, empty group. The store
 //! records only ids, so this module tries other consensus settings until the resulting id matches a
-//! stored one. It cannot find a group whose types or ticket validators have changed.
+//! stored one. `names` finds the collections whose types or validators have changed.
 
 use {
-    super::{Refused, blocking},
+    super::{Refused, blocking, names::Names},
     crate::{
         groups::{self, ConsensusConfig, GroupConfig, Groups, Overview, PanicPolicy},
         transport::tasks::Tasks,
@@ -108,15 +108,10 @@ pub(super) fn find(
     }
     for candidate in candidates(config.consensus()) {
         let id = config.id_with(&candidate);
-        // Check that the group still exists, because opening an erased group would recreate it.
-        if !unused.contains(&id) || store.load(id).map_err(Refused::new)?.is_none() {
+        if !unused.contains(&id) {
             continue;
         }
-        let commands = groups::stored(store, id)
-            .map_err(Refused::new)?
-            .status
-            .last
-            .as_u64();
+        let commands = commands(store, id)?;
         if commands > 0 {
             found.push(OtherSettings {
                 id,
@@ -140,40 +135,94 @@ pub(super) async fn report_other_settings(groups: Groups, store: DiskStore, task
 
 async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<(), Refused> {
     let mut reader = store.clone();
-    let stored = blocking(tasks, move || reader.groups().map_err(Refused::new)).await?;
-    let mut unused = BTreeSet::from_iter(stored);
+    let read = move || {
+        let stored = BTreeSet::from_iter(reader.groups().map_err(Refused::new)?);
+        Ok((Names::read(reader.directory(), &stored), stored))
+    };
+    let (mut names, mut unused) = blocking(tasks, read).await?;
     // What was found for each joined group.
-    let mut found: BTreeMap<GroupId, Vec<OtherSettings>> = BTreeMap::new();
+    let mut found: BTreeMap<GroupId, BTreeMap<GroupId, String>> = BTreeMap::new();
     let mut joins = groups.joins();
     joins.mark_changed();
-    while !unused.is_empty() && joins.changed().await.is_ok() {
+    while joins.changed().await.is_ok() {
         let joined = groups.overview();
         let ids: BTreeSet<_> = joined.iter().map(|it| *it.config.group_id()).collect();
         unused.retain(|id| !ids.contains(id));
         found.retain(|id, _| ids.contains(id));
         let mut store = store.clone();
         let check = move || {
+            names.note(&joined);
             for Overview { config, shared, .. } in joined {
-                let others = match found.entry(*config.group_id()) {
+                let id = config.group_id();
+                let others = match found.entry(*id) {
                     Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => new.insert(find(&mut store, &unused, &config)?),
+                    Entry::Vacant(new) => {
+                        new.insert(describe_others(&mut store, &unused, &config, &names)?)
+                    }
                 };
-                others.retain(|other| unused.contains(&other.id));
+                let predecessors = shared.predecessors.lock().clone();
+                let is_stranded = |other: &GroupId| {
+                    unused.contains(other)
+                        && !predecessors.contains(other)
+                        && !names.are_related(id, other)
+                };
+                let others: Vec<_> = others
+                    .iter()
+                    .filter(|(other, _)| is_stranded(other))
+                    .map(|(_, text)| text.as_str())
+                    .collect();
                 if others.is_empty() {
                     shared.withdraw(STRANDED);
                 } else {
-                    shared.raise(stranded(&config, others));
+                    shared.raise(stranded(&config, &others));
                 }
             }
-            Ok((unused, found))
+            Ok((names, unused, found))
         };
-        (unused, found) = blocking(tasks, check).await?;
+        (names, unused, found) = blocking(tasks, check).await?;
     }
     Ok(())
 }
 
-fn stranded(config: &GroupConfig, others: &[OtherSettings]) -> Problem {
-    let others: Vec<_> = others.iter().map(ToString::to_string).collect();
+fn describe_others(
+    store: &mut DiskStore,
+    unused: &BTreeSet<GroupId>,
+    config: &GroupConfig,
+    names: &Names,
+) -> Result<BTreeMap<GroupId, String>, Refused> {
+    let mut others = BTreeMap::new();
+    for (id, difference) in names.namesakes(config, unused) {
+        if let commands @ 1.. = commands(store, id)? {
+            others.insert(
+                id,
+                format!(
+                    "stored as group {}, {difference}, up to command {commands}",
+                    id.short()
+                ),
+            );
+        }
+    }
+    others.extend(
+        find(store, unused, config)?
+            .iter()
+            .map(|other| (other.id, other.to_string())),
+    );
+    Ok(others)
+}
+
+fn commands(store: &mut DiskStore, id: GroupId) -> Result<u64, Refused> {
+    // Check that the group still exists, because opening an erased group would recreate it.
+    if store.load(id).map_err(Refused::new)?.is_none() {
+        return Ok(0);
+    }
+    Ok(groups::stored(store, id)
+        .map_err(Refused::new)?
+        .status
+        .last
+        .as_u64())
+}
+
+fn stranded(config: &GroupConfig, others: &[&str]) -> Problem {
     Problem {
         is_error: true,
         kind: STRANDED.to_owned(),
@@ -183,8 +232,8 @@ fn stranded(config: &GroupConfig, others: &[OtherSettings]) -> Problem {
             "the data directory holds this group or collection with other settings: it is {}",
             others.join(", and ")
         ),
-        remedy: "Other settings open a separate group, without that content. The stored one is \
-                 unchanged: open it with its settings to use or copy it. To erase it, `leave` or \
+        remedy: "Other types or settings open a separate group, without that content. The stored one is \
+                 unchanged: go back to its settings, or move a collection with `migrating_from`. To erase it, `leave` or \
                  `delete` it with those settings and this data directory."
             .to_owned(),
     }

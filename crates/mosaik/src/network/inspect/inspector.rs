@@ -5,7 +5,7 @@ use {
     crate::{
         discovery::Discovery,
         functions::Functions,
-        groups::Groups,
+        groups::{Groups, naming},
         network::NetworkStatus,
         streams::Streams,
         tickets::{Expiration, Jwt, Unproven},
@@ -71,6 +71,8 @@ impl Inspector {
         let internal = [
             super::remote::function(),
             crate::network::keepers::function(),
+            naming::CALL.into(),
+            naming::SCAN.into(),
         ];
         report
             .handlers

@@ -10,10 +10,10 @@ use {
     crate::{
         discovery::Discovery,
         functions::Caller,
-        groups::{Groups, Overview, keeping::Custody},
+        groups::{GroupConfig, Groups, Overview, keeping::Custody},
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
-        util::{GroupId, PeerId},
+        util::{GroupId, PeerId, impl_debug},
     },
     core::time::Duration,
     futures::{
@@ -33,32 +33,39 @@ const STAGGER: Duration = Duration::from_millis(150);
 const REFRESH: Duration = Duration::from_secs(10);
 const CONCURRENT: usize = 32;
 
-struct Client {
+pub(crate) struct Client {
     discovery: Discovery,
     caller: Caller<Request, Reply, ()>,
     keepers: Policy,
 }
 
-pub(super) fn start(node: &Inspector, rules: &[Arc<dyn TicketValidator>], stored: Vec<GroupId>) {
+impl_debug! { Client { .. } }
+
+pub(super) fn start(
+    node: &Inspector,
+    rules: &[Arc<dyn TicketValidator>],
+    stored: Vec<GroupId>,
+) -> Arc<Client> {
     node.groups.take_role(true);
     let caller = node
         .functions
         .caller()
         .with_function_id(function())
         .with_call_timeout(TIMEOUT);
-    let client = Client {
+    let client = Arc::new(Client {
         discovery: node.discovery.clone(),
         caller: caller.online_when(|when| when.minimum_of(0)).build(),
         // With `require_handler_ticket`, the function's id would depend on the rules.
         keepers: Policy::new(&node.network.id, "the keepers", |_| true, rules),
-    };
+    });
     node.discovery
         .tasks()
-        .spawn(client.run(node.groups.clone(), stored));
+        .spawn(Arc::clone(&client).run(node.groups.clone(), stored));
+    client
 }
 
 impl Client {
-    async fn run(self, groups: Groups, mut stored: Vec<GroupId>) {
+    async fn run(self: Arc<Self>, groups: Groups, mut stored: Vec<GroupId>) {
         let (mut joins, mut candidates) = (groups.joins(), self.caller.candidates());
         loop {
             if !stored.is_empty() {
@@ -93,32 +100,13 @@ impl Client {
         else {
             return;
         };
-        let (description, is_withheld) = match &group.config.custody {
-            Custody::Described(_)
-                if group.config.is_protected() && !self.keepers.needs_tickets() =>
-            {
-                (Vec::new(), true)
-            }
-            Custody::Described(description) => (description.to_vec(), false),
-            _ => (Vec::new(), false),
-        };
         let exists = || shared.has_history() || stored.contains(&id);
-        let existing = Vec::from_iter(exists().then_some(id));
-        let reply = self
-            .ask(&Request {
-                existing,
-                group: Some(id),
-                description,
-            })
-            .await;
+        let reply = self.request(&group.config, exists()).await;
         if (1..=MAX_KEEPERS as usize).contains(&reply.keepers.len()) {
             group.keep(&reply.keepers, Founding::Forbidden);
         }
         let has_leader = shared.leadership.borrow().leader.is_some();
         let (refusal, wait) = match reply.obstacle {
-            Some(it) if it.is_refusal && is_withheld => {
-                (Some(Obstacle::unguarded("this client")), None)
-            }
             Some(it) if it.is_refusal => (Some(it), None),
             None if !has_leader => (
                 None,
@@ -142,6 +130,32 @@ impl Client {
         shared.blocked.send_if_modified(|blocked| {
             core::mem::replace(&mut blocked.not_kept, not_kept) != blocked.not_kept
         });
+    }
+
+    /// Asks the keepers to keep a group, which this node knows to have a history if `exists`.
+    pub(crate) async fn request(&self, config: &GroupConfig, exists: bool) -> Reply {
+        let (description, is_withheld) = match &config.custody {
+            Custody::Described(_) if config.is_protected() && !self.keepers.needs_tickets() => {
+                (Vec::new(), true)
+            }
+            Custody::Described(description) => (description.to_vec(), false),
+            _ => (Vec::new(), false),
+        };
+        let id = *config.group_id();
+        let request = Request {
+            existing: Vec::from_iter(exists.then_some(id)),
+            group: Some(id),
+            description,
+        };
+        let mut reply = self.ask(&request).await;
+        if let Some(refusal) = reply
+            .obstacle
+            .as_mut()
+            .filter(|it| it.is_refusal && is_withheld)
+        {
+            *refusal = Obstacle::unguarded("this client");
+        }
+        reply
     }
 
     /// Returns the first success, or else the most telling reply, of the nodes that may be keepers.

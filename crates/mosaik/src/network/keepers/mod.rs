@@ -15,7 +15,7 @@ mod wire;
 use {
     super::{Error, inspect::Inspector, store::Opened},
     crate::{
-        groups::{Groups, Overview},
+        groups::{Groups, Overview, has_history},
         util::GroupId,
     },
     core::time::Duration,
@@ -23,7 +23,7 @@ use {
     std::{io, sync::Arc},
 };
 
-pub(crate) use {keeper::Keeper, requests::Host, wire::Obstacle};
+pub(crate) use {client::Client, keeper::Keeper, requests::Host, wire::Obstacle};
 pub use {
     operator::{KeeperNode, KeepersOverview, KeptGroup},
     role::{Role, RoleError},
@@ -45,7 +45,7 @@ pub(super) async fn stored_groups(
     let read = tokio::task::spawn_blocking(move || {
         let mut stored = Vec::new();
         for group in store.groups()? {
-            if store.load(group)?.is_some_and(|state| state.last.index > 1) {
+            if has_history(&mut store, group)? {
                 stored.push(group);
             }
         }
@@ -60,14 +60,18 @@ pub(super) fn start(
     settings: &Settings,
     node: &Arc<Inspector>,
     stored: Vec<GroupId>,
-) -> Option<Arc<Keeper>> {
-    let role = settings.role?;
+) -> (Option<Arc<Keeper>>, Option<Arc<Client>>) {
+    let Some(role) = settings.role else {
+        return (None, None);
+    };
     node.discovery.add_ticket(role.advert());
     if role == Role::Client {
-        client::start(node, &settings.rules(), stored);
-        return None;
+        return (None, Some(client::start(node, &settings.rules(), stored)));
     }
-    Some(Keeper::start(node, role, &settings.rules(), stored))
+    (
+        Some(Keeper::start(node, role, &settings.rules(), stored)),
+        None,
+    )
 }
 
 /// Returns the running groups that are under keepers.

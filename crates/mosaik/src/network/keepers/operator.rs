@@ -3,7 +3,7 @@
 use {
     super::{Keeper, Obstacle, kept, registry::Command, role::MAX_KEEPERS},
     crate::{
-        groups::Overview,
+        groups::{Overview, naming::UNFINISHED},
         util::inspection::{node, report::Subject},
     },
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -125,7 +125,8 @@ impl Keeper {
             let error = status
                 .problems
                 .iter()
-                .find(|it| it.is_error)
+                // Only a client can end a migration, and a dead one must not hold up a restart of the servers.
+                .find(|it| it.is_error && it.kind != UNFINISHED)
                 .map(|it| it.detail.clone());
             let lags =
                 !is_online || !group.is_observer && !self.live_voters(group).contains(&self.id);

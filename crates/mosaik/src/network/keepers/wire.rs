@@ -24,12 +24,12 @@ pub(super) struct Request {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Reply {
+pub(crate) struct Reply {
     /// Empty if the node that replies does not know the keepers.
-    pub(super) keepers: Vec<Digest>,
+    pub(crate) keepers: Vec<Digest>,
     /// Whether the group has been founded or adopted.
-    pub(super) exists: bool,
-    pub(super) obstacle: Option<Obstacle>,
+    pub(crate) exists: bool,
+    pub(crate) obstacle: Option<Obstacle>,
 }
 
 /// Why a group is not kept as it should be.

@@ -97,7 +97,19 @@ impl<S: State> Rewriter<S> {
             )) => (schema, operation, Trailer::read(trailer)),
             // The winning side keeps its own salt.
             Ok((Command::RaiseTokens(_) | Command::Salt(_), _)) => return self.raise_tokens(past),
-            Ok((Command::Declare(_) | Command::Tick | Command::Displaced(..), _)) | Err(_) => {
+            Ok((Command::Transition(it), _))
+                if !it.is_carried() || self.content.had_effect(index) == Some(false) =>
+            {
+                return Self::pack(&Command::Tick);
+            }
+            Ok((
+                Command::Transition(_)
+                | Command::Declare(_)
+                | Command::Tick
+                | Command::Displaced(..),
+                _,
+            ))
+            | Err(_) => {
                 return command.to_vec();
             }
         };

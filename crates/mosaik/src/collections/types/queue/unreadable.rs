@@ -5,9 +5,9 @@ use {
     crate::collections::{
         Key, OrderedKey, Unreadable, Value,
         error::Refusal,
-        reading::{try_key, unreadable::Place},
+        reading::{Access, try_key, unreadable::Place},
         replicated::Replicated,
-        state::{Item, Queue, Queued},
+        state::{Item, Queue, Queued, State},
         value::Encoded,
     },
     core::{borrow::Borrow, hash::Hash},
@@ -22,6 +22,20 @@ pub(super) fn without_priority(item: &Item) -> Option<Item> {
         item.key(),
         Queued::of(item)?.value,
     ))
+}
+
+impl<S: State> Access<S> {
+    pub(in crate::collections) fn job<P: Key, K: Key, V: Value>(
+        &self,
+        item: &Item,
+    ) -> Result<(P, K, V), Unreadable> {
+        let unreadable = |why| self.unreadable(Place::key::<K>(), item, why);
+        let queued = Queued::of(item).ok_or_else(|| unreadable("it is malformed".to_owned()))?;
+        let priority = P::decode(queued.priority)
+            .map_err(|why| unreadable(format!("its priority cannot be decoded: {why}")))?;
+        let value = self.decode(item.schema(), queued.value);
+        Ok((priority, try_key(item.key())?, value.map_err(unreadable)?))
+    }
 }
 
 /// The entries that a handle has failed to decode, by key. Each is tried only once.
@@ -57,12 +71,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         _: u64,
         item: &Item,
     ) -> Result<(P, K, V), Unreadable> {
-        let unreadable = |why| shared.unreadable(Place::key::<K>(), item, why);
-        let queued = Queued::of(item).ok_or_else(|| unreadable("it is malformed".to_owned()))?;
-        let priority = P::decode(queued.priority)
-            .map_err(|why| unreadable(format!("its priority cannot be decoded: {why}")))?;
-        let value = shared.decode(item.schema(), queued.value);
-        Ok((priority, try_key(item.key())?, value.map_err(unreadable)?))
+        shared.job(item)
     }
 
     pub(in crate::collections) fn job(&self, item: &Item) -> Result<(P, K, V), Unreadable> {

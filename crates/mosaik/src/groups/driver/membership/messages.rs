@@ -4,6 +4,7 @@ use {
     crate::{
         groups::{
             driver::{
+                Action,
                 io::{Io, peer_key},
                 member::Member,
             },
@@ -17,6 +18,9 @@ use {
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{self, Authority, Message},
 };
+
+/// The protocol revision from which peers read [`Frame::Lead`].
+const LEAD_REVISION: u8 = 3;
 
 impl Member {
     /// Queues a message for a peer. The message is dropped if the send queue is full or the
@@ -103,6 +107,26 @@ impl Member {
             }
         }
         authority == Authority::Member
+    }
+
+    pub(crate) fn ask_to_lead(&self, leader: PeerId) {
+        if let Some(up) = self.membership.up(&peer_key(&leader))
+            && up.lane.revision() >= LEAD_REVISION
+            && up.lane.send(Frame::Lead { slot: up.slot }).is_err()
+        {
+            self.shared.metrics.messages_dropped.increment(1);
+        }
+    }
+
+    /// The core ignores the request unless it leads and `peer` votes.
+    pub(crate) fn on_lead(&mut self, peer: PeerId, io: &mut Io) {
+        if self
+            .membership
+            .up(&peer_key(&peer))
+            .is_some_and(|up| up.state.may_write())
+        {
+            self.on_action(Action::Transfer(Some(peer)), io);
+        }
     }
 
     pub(crate) fn on_sync(&self, peer: PeerId, message: Bytes) {

@@ -101,6 +101,17 @@ impl Member {
             // The peer is in the same group, but its discovery entry does not show that yet.
             return;
         }
+        let is_predecessor = |kind| {
+            self.shared
+                .predecessors
+                .lock()
+                .contains(&self.config.id_as(kind))
+        };
+        if self.config.naming.is_internal && !self.shared.is_keeper()
+            || machine.is_some_and(is_predecessor)
+        {
+            return;
+        }
         if differs.contains(&Mismatch::StateMachine)
             && let Some(machine) = machine
         {

@@ -174,7 +174,13 @@ impl Member {
             return;
         };
         match outcome {
-            ReadOutcome::Ready(_) => self.machine.answer(question),
+            ReadOutcome::Ready(_) => {
+                match question.downcast::<tokio::sync::oneshot::Sender<()>>() {
+                    // `Overview::confirmed_term` needs no state machine, and may have been cancelled.
+                    Ok(confirmed) => confirmed.send(()).unwrap_or_default(),
+                    Err(question) => self.machine.answer(question),
+                }
+            }
             other => self.machine.refuse(question, other),
         }
     }

@@ -1,0 +1,117 @@
+//! Claims jobs through a server, which chooses them.
+
+use {
+    super::{
+        Claim, Ending, Grant, RetryPolicy, Source,
+        next::RETRY_DELAY,
+        search::{Outcome, Search, Terms},
+    },
+    crate::collections::{
+        Error, Key, OrderedKey, Value,
+        client::Remote,
+        service::wire::{MAX_SKIPPED, Request, Take},
+        state::timers::millis,
+    },
+    bytes::Bytes,
+    core::{sync::atomic::Ordering, time::Duration},
+    mosaik_primitives::Digest,
+    tokio::sync::oneshot,
+};
+
+/// Receives the version at which no job was free, unless jobs can become free without a new one.
+type Idle = Option<oneshot::Sender<u64>>;
+
+impl Remote {
+    pub(in crate::collections) async fn claim<P: OrderedKey, K: Key, V: Value>(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+        idle: Idle,
+    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        let (remote, terms) = (
+            self.clone(),
+            Terms {
+                lease,
+                policy,
+                token: self.token,
+            },
+        );
+        Search::run(
+            (&self.reader.cancelled, self.tasks()),
+            terms,
+            |has_submitted| {
+                Box::pin(async move {
+                    remote.connected().await?;
+                    has_submitted.store(true, Ordering::Relaxed);
+                    remote.take(terms, idle).await
+                })
+            },
+        )
+        .await
+    }
+
+    async fn take<P: OrderedKey, K: Key, V: Value>(
+        &self,
+        terms: Terms,
+        idle: Idle,
+    ) -> Outcome<P, K, V> {
+        loop {
+            let take = Take {
+                author: self.author(),
+                lease: millis(terms.lease),
+                policy: terms.policy.0,
+                skipped: self.skipped().lock().clone(),
+            };
+            let answer = self.call(Request::Take(take)).await?;
+            let Some((item, token)) = answer.item()?.zip(answer.token) else {
+                if let Some(idle) = idle.filter(|_| !answer.is_waiting_out) {
+                    // The call may have been cancelled.
+                    let _ = idle.send(answer.version);
+                }
+                return Ok(None);
+            };
+            let grant = Grant {
+                queue: Source::Remote(self.clone()),
+                command: answer.version,
+                key: Bytes::copy_from_slice(item.key()),
+                token,
+                attempt: answer.attempts,
+            };
+            let why = match self.job(&item) {
+                Ok(entry) => return Ok(Some((Claim::new(grant, entry), item))),
+                Err(why) => why,
+            };
+            grant.end_in_background(Ending::Released);
+            let mut skipped = self.skipped().lock();
+            if skipped.len() >= MAX_SKIPPED {
+                skipped.clear();
+                return Err(Error::Unreadable((), why));
+            }
+            skipped.push(Digest::hash(item.bytes()));
+            self.hide::<()>(Err(why));
+        }
+    }
+
+    pub(in crate::collections) async fn claim_next<P: OrderedKey, K: Key, V: Value>(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+    ) -> Result<Claim<P, K, V>, Error<()>> {
+        loop {
+            let (idle, mut version) = oneshot::channel();
+            let waited = match (
+                self.claim(lease, policy, Some(idle)).await,
+                version.try_recv(),
+            ) {
+                (Ok(Some(claim)), _) => return Ok(claim),
+                (Ok(None), Ok(version)) => self.call(Request::Wait(version)).await.map(drop),
+                (Ok(None), Err(_)) => Err(Error::Offline(())),
+                (Err(error), _) => Err(error),
+            };
+            match waited {
+                Err(error) if error.is_transient() => tokio::time::sleep(RETRY_DELAY).await,
+                waited => waited?,
+            }
+        }
+    }
+}

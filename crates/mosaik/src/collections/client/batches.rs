@@ -1,0 +1,205 @@
+//! [`Session`]: sends the operations of a handle and its clones in batches.
+//!
+//! One batch of writes is in flight at a time, which keeps their order, and one of reads.
+
+use {
+    super::connection::{Connection, TIMEOUT},
+    crate::collections::{
+        Error,
+        service::wire::{Answer, BATCH_BYTES, Fault, MAX_BATCH, Read, Request, Write},
+    },
+    mosaik_primitives::Digest,
+    parking_lot::Mutex,
+    std::{collections::VecDeque, sync::Arc},
+    tokio::{sync::oneshot, time::Instant},
+    tokio_util::task::AbortOnDropHandle,
+};
+
+const MAX_WAITING: usize = 65_536;
+const MAX_WAITING_BYTES: usize = 64 << 20;
+
+pub(super) struct Session {
+    pub(super) connection: Arc<Connection>,
+    /// The hashes of the jobs that this program cannot decode.
+    pub(super) skipped: Mutex<Vec<Digest>>,
+    reads: Mutex<Lane<Read>>,
+    writes: Mutex<Lane<Write>>,
+    _finding: AbortOnDropHandle<()>,
+}
+
+struct Waiting<T> {
+    operation: T,
+    deadline: Instant,
+    answer: oneshot::Sender<Result<Answer, Fault>>,
+}
+
+pub(super) struct Lane<T> {
+    waiting: VecDeque<Waiting<T>>,
+    bytes: usize,
+    is_sending: bool,
+}
+
+impl<T> Default for Lane<T> {
+    fn default() -> Self {
+        Self {
+            waiting: VecDeque::new(),
+            bytes: 0,
+            is_sending: false,
+        }
+    }
+}
+
+pub(super) trait Operation: Clone + Send + Sync + 'static {
+    const REQUEST: fn(Vec<Self>) -> Request;
+
+    fn lane(session: &Session) -> &Mutex<Lane<Self>>;
+
+    fn bytes(&self) -> usize;
+}
+
+impl Operation for Read {
+    const REQUEST: fn(Vec<Self>) -> Request = Request::Read;
+
+    fn lane(session: &Session) -> &Mutex<Lane<Self>> {
+        &session.reads
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Len => 0,
+            Self::Get(key) | Self::Has(key) | Self::Lock { name: key, .. } => key.len(),
+        }
+    }
+}
+
+impl Operation for Write {
+    const REQUEST: fn(Vec<Self>) -> Request = Request::Write;
+
+    fn lane(session: &Session) -> &Mutex<Lane<Self>> {
+        &session.writes
+    }
+
+    fn bytes(&self) -> usize {
+        self.operation.len()
+            + self
+                .author
+                .declared
+                .as_ref()
+                .map_or(0, |it| it.declared().shape.0.len())
+    }
+}
+
+impl<T: Operation> Lane<T> {
+    /// Takes the next batch. If that is empty, the sending task must end.
+    fn take(&mut self) -> Vec<Waiting<T>> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while batch.len() < MAX_BATCH
+            && bytes < BATCH_BYTES
+            && let Some(next) = self.waiting.pop_front()
+        {
+            bytes += next.operation.bytes();
+            batch.push(next);
+        }
+        self.bytes -= bytes;
+        self.is_sending = !batch.is_empty();
+        batch
+    }
+}
+
+impl Session {
+    pub(super) fn new(connection: Arc<Connection>, finding: AbortOnDropHandle<()>) -> Self {
+        Self {
+            connection,
+            skipped: Mutex::default(),
+            reads: Mutex::default(),
+            writes: Mutex::default(),
+            _finding: finding,
+        }
+    }
+
+    /// Sends `operation`, even if the future is never polled.
+    pub(super) fn send<T: Operation>(
+        self: &Arc<Self>,
+        operation: T,
+    ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<T> {
+        let (answer, answered) = oneshot::channel();
+        let mut lane = T::lane(self).lock();
+        let has_room = lane.waiting.len() < MAX_WAITING && lane.bytes < MAX_WAITING_BYTES;
+        if has_room {
+            lane.bytes += operation.bytes();
+            lane.waiting.push_back(Waiting {
+                operation,
+                deadline: Instant::now() + TIMEOUT,
+                answer,
+            });
+        }
+        let is_sending = core::mem::replace(&mut lane.is_sending, true);
+        drop(lane);
+        if !is_sending {
+            // A closing node waits briefly for this task, so that releases still arrive.
+            let sender = Sender::<T> {
+                session: Arc::clone(self),
+                lane: Some(T::lane),
+            };
+            self.connection
+                .site
+                .discovery
+                .tasks()
+                .spawn_cleanup(sender.run());
+        }
+        async move {
+            match answered.await {
+                Ok(answer) => Ok(answer?),
+                Err(_) if has_room => Err(Error::NetworkDown),
+                Err(_) => Err(Error::Overloaded(())),
+            }
+        }
+    }
+}
+
+type LaneOf<T> = fn(&Session) -> &Mutex<Lane<T>>;
+
+/// The task that empties a lane. If the node's end cancels the task, the waiting operations fail.
+struct Sender<T> {
+    session: Arc<Session>,
+    /// `None` once the lane was found empty, and may have another task.
+    lane: Option<LaneOf<T>>,
+}
+
+impl<T> Drop for Sender<T> {
+    fn drop(&mut self) {
+        if let Some(lane) = self.lane {
+            *lane(&self.session).lock() = Lane::default();
+        }
+    }
+}
+
+impl<T: Operation> Sender<T> {
+    async fn run(mut self) {
+        loop {
+            // Callers that have just been answered get to join the batch.
+            tokio::task::yield_now().await;
+            let mut batch = T::lane(&self.session).lock().take();
+            if batch.is_empty() {
+                self.lane = None;
+                return;
+            }
+            while let Some(last) = batch.last() {
+                let request = T::REQUEST(batch.iter().map(|it| it.operation.clone()).collect());
+                let answers = self
+                    .session
+                    .connection
+                    .exchange(&request, last.deadline)
+                    .await;
+                let mut answers = answers.unwrap_or_else(|fault| vec![Err(fault); batch.len()]);
+                if request.is_write() || answers.len() > batch.len() {
+                    answers.resize(batch.len(), Err(Fault::Unknown));
+                }
+                for (waiting, answer) in batch.drain(..answers.len()).zip(answers) {
+                    // The caller may have been cancelled.
+                    let _ = waiting.answer.send(answer);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Handles without a replica, for short-lived processes and large collections.
+//!
+//! A client asks a voting writer, such as a `mosaik server`, for each operation. It holds no content and is
+//! no member of the group, so it starts at once and any number of clients can run.
+//!
+//! ```
+#![doc = crate::util::example!(two_nodes)]
+//! use mosaik::collections::Map;
+//!
+//! # let _kept = Map::<String, u64>::writer(other, "prices");
+//! let prices = Map::<String, u64>::client(network, "prices");
+//! prices.online().await?;
+//! prices.insert("tea".to_owned(), 250).await?;
+//! assert_eq!(prices.get("tea").await?, Some(250));
+//! # Ok(()) }
+//! ```
+//!
+//! Reads are linearizable. An operation that finds no server for 10 s fails with [`Error::Offline`]. A
+//! write is sent to another server only if it certainly did not run, and otherwise fails with
+//! [`Error::Unknown`]. [`dynamic`](super::dynamic) has the untyped forms.
+//!
+//! # Cancel safety
+//! Nothing is sent until a future is polled. Reads, claims and streams are cancel safe. A cancelled write
+//! may still be committed.
+
+mod batches;
+mod cell;
+mod connection;
+mod finding;
+mod lock;
+mod map;
+mod queue;
+mod remote;
+mod set;
+mod streams;
+
+use {
+    super::{
+        CollectionConfig, Error, Key, StoreId, Unreadable,
+        state::{Keyed, MapKind},
+        value::Encoded,
+    },
+    crate::network::Network,
+};
+
+pub use {
+    cell::CellClient,
+    lock::{LockClient, LocksClient},
+    map::MapClient,
+    queue::QueueClient,
+    set::SetClient,
+    streams::{Listing, Watch},
+};
+pub(super) use {connection::Calls, remote::Remote};
+
+/// The state of a client's store, whatever the collection's kind. It holds at most one key.
+pub(super) type Excerpt = Keyed<MapKind>;
+
+pub(super) const fn unreadable(why: Unreadable) -> Error<()> {
+    Error::Unreadable((), why)
+}
+
+fn encode_key<K: Key, Q: ToOwned<Owned = K> + ?Sized>(key: &Q) -> Result<Encoded, Error<()>> {
+    Ok(Encoded::default().key(&key.to_owned())?)
+}
+
+/// Generates what clients share. A client has the field `remote`. The `open` form adds the constructors to the
+/// collection's type, and the `content` form the methods that locks lack.
+macro_rules! client {
+    (open [$($generics:tt)*] $collection:ty => $client:ty) => {
+        impl<$($generics)*> $collection {
+            /// Opens the collection [without a replica](crate::collections::client).
+            pub fn client(network: &$crate::Network, store_id: impl Into<$crate::StoreId>) -> $client {
+                Self::client_with_config(network, store_id, $crate::CollectionConfig::default())
+            }
+
+            /// Opens the collection without a replica, with settings.
+            pub fn client_with_config(
+                network: &$crate::Network,
+                store_id: impl Into<$crate::StoreId>,
+                config: impl Into<$crate::CollectionConfig>,
+            ) -> $client {
+                use $crate::collections::replicated::Typed;
+                <$client>::of(Remote::open(network, Self::blueprint(store_id.into(), config.into())))
+            }
+        }
+
+        impl<$($generics)*> $crate::collections::client::HasClient for $collection {
+            type Client = $client;
+
+            fn open_client(network: &$crate::Network, store_id: $crate::StoreId, config: $crate::CollectionConfig) -> $client {
+                Self::client_with_config(network, store_id, config)
+            }
+        }
+    };
+    (content [$($generics:tt)*] $client:ty) => {
+        client!([$($generics)*] $client);
+
+        impl<$($generics)*> $client {
+            /// Returns the number of entries.
+            pub async fn len(&self) -> Result<usize, Error<()>> {
+                let read = $crate::collections::service::wire::Read::Len;
+                Ok(self.remote.read(read).await?.len as usize)
+            }
+
+            /// Returns `true` if there is no entry.
+            pub async fn is_empty(&self) -> Result<bool, Error<()>> {
+                Ok(self.len().await? == 0)
+            }
+
+            /// Returns a handle whose writes carry a fencing [`Token`]($crate::collections::Token).
+            #[must_use = "writes of other handles do not carry the token"]
+            pub fn fenced(&self, token: $crate::collections::Token) -> Self {
+                Self { remote: self.remote.fenced(token), ..self.clone() }
+            }
+        }
+    };
+    ([$($generics:tt)*] $client:ty) => {
+        impl<$($generics)*> $client {
+            /// Waits, without a timeout, until a server answers. Fails if a program or a setting must
+            /// change first, as with [`Error::NotKept`] or [`Error::MigrationFailed`].
+            pub async fn online(&self) -> Result<(), Error<()>> {
+                self.remote.online().await
+            }
+
+            /// Returns the id of the group that replicates the collection.
+            pub fn group_id(&self) -> &$crate::GroupId {
+                self.remote.id()
+            }
+        }
+
+        impl<$($generics)*> core::fmt::Debug for $client {
+            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+                f.debug_struct(stringify!($client))
+                    .field("group", self.group_id())
+                    .finish_non_exhaustive()
+            }
+        }
+    };
+}
+
+pub(super) use client;
+
+/// A collection that can be opened without a replica. Only [`CollectionClient`] needs this.
+#[doc(hidden)]
+pub trait HasClient {
+    type Client;
+
+    fn open_client(network: &Network, store_id: StoreId, config: CollectionConfig) -> Self::Client;
+}
+
+/// Opens a collection that [`collection!`](crate::collection) declares without a replica.
+pub trait CollectionClient {
+    #[doc(hidden)]
+    type Collection;
+
+    #[doc(hidden)]
+    fn declaration() -> (StoreId, CollectionConfig);
+
+    /// Opens the collection with its declared name and settings.
+    fn client(network: &Network) -> <Self::Collection as HasClient>::Client
+    where
+        Self::Collection: HasClient,
+    {
+        let (store_id, config) = Self::declaration();
+        Self::Collection::open_client(network, store_id, config)
+    }
+}

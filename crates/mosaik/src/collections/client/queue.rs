@@ -1,0 +1,176 @@
+//! [`QueueClient`]: a priority queue without a replica.
+
+use {
+    super::{Listing, Remote, Watch, client, encode_key, unreadable},
+    crate::collections::{
+        Claim, Error, Key, OrderedKey, PriorityQueue, RetryPolicy, Value, Version,
+        service::wire::Selection,
+        state::{QueueOperation, Raw},
+        types::queue::pushed,
+        value::Encoded,
+    },
+    core::{marker::PhantomData, time::Duration},
+};
+
+/// A [`PriorityQueue`] without a replica. See [the module](super).
+#[derive(Clone)]
+pub struct QueueClient<P: OrderedKey, K: Key, V: Value> {
+    remote: Remote,
+    types: PhantomData<fn(P, K, V)>,
+}
+
+client!(open [P: OrderedKey, K: Key, V: Value, const CAP: u64] PriorityQueue<P, K, V, CAP> => QueueClient<P, K, V>);
+client!(content [P: OrderedKey, K: Key, V: Value] QueueClient<P, K, V>);
+
+impl<P: OrderedKey, K: Key, V: Value> QueueClient<P, K, V> {
+    const fn of(remote: Remote) -> Self {
+        Self {
+            remote,
+            types: PhantomData,
+        }
+    }
+
+    /// Returns the value of the job with this key.
+    pub async fn get<Q: ToOwned<Owned = K> + ?Sized>(
+        &self,
+        key: &Q,
+    ) -> Result<Option<V>, Error<()>> {
+        let item = self.remote.get(encode_key(key)?.last()).await?;
+        let job = item
+            .map(|item| self.remote.job::<P, K, V>(&item))
+            .transpose();
+        Ok(job.map_err(unreadable)?.map(|(_, _, value)| value))
+    }
+
+    /// Returns how often a job has been tried, or `None` if there is no such job.
+    pub async fn attempts<Q: ToOwned<Owned = K> + ?Sized>(
+        &self,
+        key: &Q,
+    ) -> Result<Option<u32>, Error<()>> {
+        let answer = self.remote.has(encode_key(key)?.last()).await?;
+        Ok(answer.applied.then_some(answer.attempts))
+    }
+
+    /// Lists the jobs, the lowest priority first.
+    pub fn entries(&self) -> Listing<(P, K, V)> {
+        self.remote
+            .list(Selection::All, |remote, item| remote.job(item))
+    }
+
+    /// Lists the jobs that have run out of attempts.
+    pub fn dead_letters(&self) -> Listing<(P, K, V)> {
+        self.remote
+            .list(Selection::DeadLetters, |remote, item| remote.job(item))
+    }
+
+    /// Returns a stream of the current content followed by every change.
+    pub fn changes(&self) -> Watch<(P, K, V)> {
+        self.remote
+            .watch(Selection::All, |remote, item| remote.job(item))
+    }
+
+    /// Adds or replaces a job, see [`PriorityQueue::insert`].
+    pub async fn insert(&self, priority: P, key: K, value: V) -> Result<Version, Error<()>> {
+        self.extend([(priority, key, value)]).await
+    }
+
+    /// Adds a job unless its key is in the queue, see [`PriorityQueue::insert_if_absent`].
+    pub async fn insert_if_absent(
+        &self,
+        priority: P,
+        key: K,
+        value: V,
+    ) -> Result<Version, Error<()>> {
+        let encoded = Encoded::default()
+            .key(&priority)?
+            .key(&key)?
+            .value(&value)?;
+        self.remote
+            .write(QueueOperation::InsertIfAbsent(pushed(&encoded, 0)))
+            .await
+    }
+
+    /// Adds several jobs atomically. Has no effect unless all fit, see [`Version::applied`].
+    pub async fn extend(
+        &self,
+        jobs: impl IntoIterator<Item = (P, K, V)>,
+    ) -> Result<Version, Error<()>> {
+        let encoded = jobs
+            .into_iter()
+            .try_fold(Encoded::default(), |all, (priority, key, value)| {
+                all.key(&priority)?.key(&key)?.value(&value)
+            })?;
+        let jobs = (0..encoded.iter().count() / 3)
+            .map(|nth| pushed(&encoded, nth))
+            .collect();
+        self.remote.write(QueueOperation::Extend(jobs)).await
+    }
+
+    /// Changes a job's priority. [`Version::applied`] tells whether the job existed.
+    pub async fn update_priority<Q: ToOwned<Owned = K> + ?Sized>(
+        &self,
+        key: &Q,
+        priority: P,
+    ) -> Result<Version, Error<()>> {
+        let encoded = encode_key(key)?.key(&priority)?;
+        self.remote
+            .write(QueueOperation::SetPriority {
+                key: Raw(encoded.nth(0)),
+                priority: Raw(encoded.nth(1)),
+            })
+            .await
+    }
+
+    /// Removes a job. [`Version::applied`] tells whether it existed.
+    pub async fn remove<Q: ToOwned<Owned = K> + ?Sized>(
+        &self,
+        key: &Q,
+    ) -> Result<Version, Error<()>> {
+        self.remote
+            .write(QueueOperation::Remove(Raw(encode_key(key)?.last())))
+            .await
+    }
+
+    /// Lets a dead letter be claimed again, see [`PriorityQueue::requeue`].
+    pub async fn requeue<Q: ToOwned<Owned = K> + ?Sized>(
+        &self,
+        key: &Q,
+    ) -> Result<Version, Error<()>> {
+        self.remote
+            .write(QueueOperation::Requeue(Raw(encode_key(key)?.last())))
+            .await
+    }
+
+    /// Removes all jobs.
+    pub async fn clear(&self) -> Result<Version, Error<()>> {
+        self.remote.write(QueueOperation::Clear).await
+    }
+
+    /// Claims the free job with the lowest priority, if there is one. See [`PriorityQueue::claim`].
+    pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        self.claim_with(lease, RetryPolicy::default()).await
+    }
+
+    /// Like [`claim`](Self::claim), but `policy` decides what happens if the attempt fails.
+    pub async fn claim_with(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        self.remote.claim(lease, policy, None).await
+    }
+
+    /// Like [`claim`](Self::claim), but waits for a free job, and for a server.
+    pub async fn claim_next(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
+        self.claim_next_with(lease, RetryPolicy::default()).await
+    }
+
+    /// Like [`claim_next`](Self::claim_next), but `policy` decides what happens if the attempt fails.
+    pub async fn claim_next_with(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+    ) -> Result<Claim<P, K, V>, Error<()>> {
+        self.remote.claim_next(lease, policy).await
+    }
+}

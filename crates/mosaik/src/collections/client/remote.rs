@@ -1,0 +1,256 @@
+//! [`Remote`]: what is behind every handle without a replica.
+
+use {
+    super::{
+        Excerpt,
+        batches::Session,
+        connection::{Calls, Connection, RETRY_DELAY, TIMEOUT},
+        finding::{self, Migrating},
+    },
+    crate::{
+        collections::{
+            Error, Token, Version,
+            dynamic::RawKey,
+            machine::Store,
+            reading::{Access, Reader},
+            replicated::{Blueprint, Role},
+            service::{
+                Served,
+                wire::{Answer, Author, Fault, Read, Request, Type, Write},
+            },
+            site::Site,
+            state::{Item, KeyHasher},
+        },
+        network::Network,
+        tickets::Policy,
+        transport::tasks::Tasks,
+        util::{GroupId, PeerId},
+    },
+    bytes::Bytes,
+    core::ops::Deref,
+    mosaik_primitives::Digest,
+    parking_lot::Mutex,
+    serde::Serialize,
+    std::sync::Arc,
+    sync_wrapper::SyncFuture,
+    tokio::{
+        sync::{Notify, watch},
+        time::Instant,
+    },
+};
+
+/// The limit of a group's proposals. Checking it here keeps a batch within a frame.
+const MAX_OPERATION_BYTES: usize = 16 << 20;
+
+#[derive(Clone)]
+pub(in crate::collections) struct Remote {
+    pub(in crate::collections) access: Access<Excerpt>,
+    pub(super) session: Arc<Session>,
+}
+
+impl Deref for Remote {
+    type Target = Access<Excerpt>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.access
+    }
+}
+
+async fn migrate<S: Served>(site: Arc<Site>, mut blueprint: Blueprint<S>) -> Result<(), Fault> {
+    blueprint.opening.config.is_without_vote = true;
+    let replica = blueprint.open_at(&site, Role::Writer);
+    let has_ended = || replica.store.read().succession.is_confirmed();
+    tokio::select! {
+        () = replica.store.until(has_ended) => Ok(()),
+        error = replica.when.unusable() => Err(error.into()),
+    }
+}
+
+impl Remote {
+    pub(in crate::collections) fn open<S: Served>(
+        network: &Network,
+        blueprint: Blueprint<S>,
+    ) -> Self {
+        let (site, opening, description) = (
+            Site::of(network),
+            &blueprint.opening,
+            &blueprint.description,
+        );
+        let mut config = blueprint.group_config().with_labels(
+            Some(opening.name.clone().unwrap_or_default()),
+            Some(description.as_str().into()),
+        );
+        config.custody = opening.custody(&site.groups, description);
+        let is_unusable = config.has_empty_secret();
+        let store = Store::new(Excerpt::new(KeyHasher::of::<RawKey>(&Digest::zero())));
+        let access = Access::new(
+            Arc::new(store),
+            Reader::new(
+                description.clone(),
+                blueprint.schema.clone(),
+                config.group_id().to_string(),
+            ),
+        );
+        let connection = Arc::new(Connection {
+            calls: Calls::of(&site),
+            servers: Policy::new(
+                network.network_id(),
+                "a collection's servers",
+                |_| true,
+                &[config.auth(), config.writers()].concat(),
+            ),
+            site: Arc::clone(&site),
+            config,
+            access: access.clone(),
+            server: watch::Sender::new(Err(if is_unusable {
+                Fault::Invalid("the collection's secret is empty".to_owned())
+            } else {
+                Fault::Offline
+            })),
+            doubt: Notify::new(),
+            absence: Mutex::default(),
+            successor: Mutex::default(),
+        });
+        site.discovery.links().probes().add(&connection);
+        let migration = opening
+            .config
+            .migration
+            .is_some()
+            .then(|| Box::pin(migrate(site, blueprint)) as Migrating);
+        let finding = finding::run(Arc::clone(&connection), migration);
+        let finding = network.discovery().tasks().spawn_owned(async move {
+            if !is_unusable {
+                finding.await;
+            }
+        });
+        Self {
+            access,
+            session: Arc::new(Session::new(connection, finding)),
+        }
+    }
+
+    pub(in crate::collections) fn with(&self, access: Access<Excerpt>) -> Self {
+        Self {
+            access,
+            session: Arc::clone(&self.session),
+        }
+    }
+
+    pub(in crate::collections) fn fenced(&self, token: Token) -> Self {
+        self.with(Access {
+            token: Some(token),
+            ..self.access.clone()
+        })
+    }
+
+    pub(in crate::collections) fn id(&self) -> &GroupId {
+        self.session.connection.config.group_id()
+    }
+
+    pub(in crate::collections) fn local(&self) -> PeerId {
+        self.session.connection.local()
+    }
+
+    pub(in crate::collections) fn tasks(&self) -> &Tasks {
+        self.session.connection.site.discovery.tasks()
+    }
+
+    pub(in crate::collections) fn skipped(&self) -> &Mutex<Vec<Digest>> {
+        &self.session.skipped
+    }
+
+    pub(super) async fn unless_closed<T>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Error<()>> {
+        tokio::select! {
+            biased;
+            () = self.tasks().cancelled() => Err(Error::NetworkDown),
+            outcome = work => Ok(outcome?),
+        }
+    }
+
+    /// Resolves when a server is known, and with it the collection's types.
+    pub(in crate::collections) async fn connected(&self) -> Result<(), Error<()>> {
+        self.unless_closed(self.session.connection.chosen(Instant::now() + TIMEOUT))
+            .await
+            .map(drop)
+    }
+
+    pub(in crate::collections) async fn online(&self) -> Result<(), Error<()>> {
+        loop {
+            match self.call(Request::Read(vec![Read::Len])).await {
+                Err(error) if error.is_transient() => tokio::time::sleep(RETRY_DELAY).await,
+                outcome => return outcome.map(drop),
+            }
+        }
+    }
+
+    /// Sends a request that is not batched, because it may take long.
+    pub(in crate::collections) async fn call(&self, request: Request) -> Result<Answer, Error<()>> {
+        let answers = self
+            .session
+            .connection
+            .exchange(&request, Instant::now() + TIMEOUT);
+        Ok(SyncFuture::new(Box::pin(self.unless_closed(answers)))
+            .await?
+            .swap_remove(0)?)
+    }
+
+    pub(in crate::collections) async fn read(&self, read: Read) -> Result<Answer, Error<()>> {
+        self.session.send(read).await
+    }
+
+    pub(in crate::collections) async fn get(&self, key: &[u8]) -> Result<Option<Item>, Error<()>> {
+        self.read(Read::Get(Bytes::copy_from_slice(key)))
+            .await?
+            .item()
+    }
+
+    pub(in crate::collections) async fn has(&self, key: &[u8]) -> Result<Answer, Error<()>> {
+        self.read(Read::Has(Bytes::copy_from_slice(key))).await
+    }
+
+    pub(in crate::collections) fn author(&self) -> Author {
+        let schema = &self.reader.schema;
+        Author {
+            schema: schema.fingerprint,
+            declared: (!self.store.read().schemas.has(schema)).then(|| Type::of(schema)),
+            token: self.token,
+        }
+    }
+
+    /// Sends an operation, even if the future is never polled. See [`Write`] for the other arguments.
+    pub(in crate::collections) fn send(
+        &self,
+        operation: postcard::Result<Vec<u8>>,
+        claim: Option<(u64, Bytes)>,
+        wants_item: bool,
+    ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<> {
+        let sent = match operation {
+            Ok(it) if it.len() > MAX_OPERATION_BYTES => Err(Error::TooLarge {
+                item: (),
+                bytes: it.len(),
+                max: MAX_OPERATION_BYTES,
+            }),
+            Ok(it) => Ok(self.session.send(Write {
+                author: self.author(),
+                operation: it.into(),
+                claim,
+                wants_item,
+            })),
+            Err(error) => Err(Error::Encoding((), error)),
+        };
+        async move { sent?.await }
+    }
+
+    pub(in crate::collections) async fn write(
+        &self,
+        operation: impl Serialize,
+    ) -> Result<Version, Error<()>> {
+        Ok(self
+            .send(postcard::to_stdvec(&operation), None, false)
+            .await?
+            .version())
+    }
+}

@@ -1,0 +1,212 @@
+//! [`Listing`] and [`Watch`]: the content and the changes of a collection, as a server sends them.
+
+use {
+    super::{
+        Remote,
+        connection::{RETRY_DELAY, TIMEOUT},
+    },
+    crate::{
+        collections::{
+            Change, Error, Unreadable, Update, Version,
+            service::{
+                Pages,
+                wire::{Edit, Fault, Page, Part, Scan, Selection, unpack},
+            },
+            state::Item,
+        },
+        util::PeerId,
+    },
+    bytes::Bytes,
+    core::cell::RefCell,
+    futures::{
+        StreamExt,
+        stream::{self, BoxStream},
+    },
+    tokio::time::{Instant, sleep},
+};
+
+/// The entries of one snapshot of a collection. They arrive in pages, as fast as they are taken.
+///
+/// [`Error::Unreadable`] stands for one entry. Any other error ends the stream, and the listing is then
+/// incomplete. That includes `Overloaded`, after the stream was not polled for a minute.
+pub type Listing<T> = BoxStream<'static, Result<T, Error<()>>>;
+
+/// The content of a collection, followed by every change. After a change of server, or if the watcher
+/// lags, the stream continues with [`Update::Content`].
+///
+/// The stream yields [`Error::Offline`] about every 10 s while there is no server, and [`Error::Unreadable`]
+/// for each entry that the next update leaves out. Any other error ends it.
+pub type Watch<T> = BoxStream<'static, Result<Update<T>, Error<()>>>;
+
+struct Reading {
+    remote: Remote,
+    scan: Scan,
+    source: Option<(PeerId, Pages)>,
+    /// Whether a listing has yielded entries, and so cannot start again.
+    has_begun: bool,
+    /// The pages of a watch's content so far.
+    content: Vec<Bytes>,
+}
+
+impl Reading {
+    fn new(remote: &Remote, selection: Selection, is_watch: bool) -> Self {
+        Self {
+            remote: remote.clone(),
+            scan: Scan {
+                selection,
+                is_watch,
+            },
+            source: None,
+            has_begun: false,
+            content: Vec::new(),
+        }
+    }
+
+    async fn page(&mut self) -> Result<Page, Error<()>> {
+        let (remote, deadline) = (self.remote.clone(), Instant::now() + TIMEOUT);
+        let connection = &remote.session.connection;
+        let page = async {
+            loop {
+                let (server, pages) = match self.source.take() {
+                    Some((server, pages)) => (server, Some(pages)),
+                    None => (connection.chosen(deadline).await?, None),
+                };
+                let scan = &self.scan;
+                let next = async {
+                    let mut pages = match pages {
+                        Some(pages) => pages,
+                        None => connection.scan(server, scan.clone()).await?,
+                    };
+                    Ok((pages.next().await.ok_or(Fault::Offline)??, pages))
+                };
+                let outcome = tokio::select! {
+                    biased;
+                    outcome = next => outcome,
+                    () = connection.replaced(server) => Err(Fault::Offline),
+                };
+                match outcome {
+                    Ok((mut page, pages)) => {
+                        connection.learn(page.types.take());
+                        self.source = Some((server, pages));
+                        return Ok(page);
+                    }
+                    Err(Fault::Offline | Fault::Unknown) => connection.distrust(server),
+                    Err(Fault::Overloaded) if self.scan.is_watch => {}
+                    Err(fault) => return Err(fault),
+                }
+                self.content.clear();
+                if self.has_begun && !self.scan.is_watch || Instant::now() >= deadline {
+                    return Err(Fault::Offline);
+                }
+                sleep(RETRY_DELAY).await;
+            }
+        };
+        remote.unless_closed(Box::pin(page)).await
+    }
+
+    async fn update(&mut self) -> Result<Update<Bytes>, Error<()>> {
+        loop {
+            let page = self.page().await?;
+            let version = Version::new(page.version.into(), true);
+            match page.part {
+                Part::Heartbeat => {}
+                Part::Changed(edits) => {
+                    return Ok(Update::Changed {
+                        version,
+                        changes: edits.into_iter().map(change).collect(),
+                    });
+                }
+                Part::Content { items, is_last } => {
+                    self.content.extend(items);
+                    if is_last {
+                        let has_missed = core::mem::replace(&mut self.has_begun, true);
+                        return Ok(Update::Content {
+                            version,
+                            entries: core::mem::take(&mut self.content),
+                            has_missed,
+                        });
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn change(edit: Edit) -> Change<Bytes> {
+    match (edit.before, edit.after) {
+        (Some(before), Some(after)) => Change::Replaced { before, after },
+        (None, Some(added)) => Change::Added(added),
+        (Some(expired), None) if edit.is_expiry => Change::Expired(expired),
+        (Some(removed), None) => Change::Removed(removed),
+        (None, None) => Change::Cleared,
+    }
+}
+
+impl Remote {
+    fn decoder<T, F: Fn(&Self, &Item) -> Result<T, Unreadable>>(
+        &self,
+        read: F,
+    ) -> impl Fn(Bytes) -> Result<T, Error<()>> + use<T, F> {
+        let remote = self.clone();
+        move |bytes| read(&remote, &unpack(&bytes)?).map_err(super::unreadable)
+    }
+
+    pub(in crate::collections) fn list<T: Send + 'static>(
+        &self,
+        selection: Selection,
+        read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
+    ) -> Listing<T> {
+        let pages = stream::unfold(
+            Some(Reading::new(self, selection, false)),
+            |reading| async {
+                let mut reading = reading?;
+                Some(match reading.page().await.map(|page| page.part) {
+                    Ok(Part::Content { items, is_last }) => {
+                        reading.has_begun = true;
+                        (
+                            items.into_iter().map(Ok).collect(),
+                            (!is_last).then_some(reading),
+                        )
+                    }
+                    Ok(_) => (Vec::new(), Some(reading)),
+                    Err(error) => (vec![Err(error)], None),
+                })
+            },
+        );
+        let decode = self.decoder(read);
+        pages
+            .flat_map(stream::iter)
+            .map(move |item| decode(item?))
+            .fuse()
+            .boxed()
+    }
+
+    pub(in crate::collections) fn watch<T: Send + 'static>(
+        &self,
+        selection: Selection,
+        read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
+    ) -> Watch<T> {
+        let updates = stream::unfold(Some(Reading::new(self, selection, true)), |reading| async {
+            let mut reading = reading?;
+            let update = reading.update().await;
+            let goes_on = matches!(update, Ok(_) | Err(Error::Offline(())));
+            Some((update, goes_on.then_some(reading)))
+        });
+        let decode = self.decoder(read);
+        let decoded = updates.flat_map(move |update| {
+            let all = RefCell::new(Vec::new());
+            let update = update.map(|it| {
+                it.filter_map(|bytes| {
+                    decode(bytes)
+                        .map_err(|error| all.borrow_mut().push(Err(error)))
+                        .ok()
+                })
+            });
+            if !matches!(&update, Ok(Update::Changed { changes, .. }) if changes.is_empty()) {
+                all.borrow_mut().push(update);
+            }
+            stream::iter(all.into_inner())
+        });
+        decoded.fuse().boxed()
+    }
+}

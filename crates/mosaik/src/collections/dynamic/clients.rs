@@ -1,0 +1,411 @@
+//! Untyped handles without a replica.
+
+use {
+    super::{
+        CollectionType, DynamicClaim, Kind,
+        codec::{Codec, invalid},
+        edits::{Edits, Writer, entry},
+        queue::{self, encode_priority, pushed},
+    },
+    crate::{
+        collections::{
+            CollectionConfig, Error, RetryPolicy, StoreId, Version,
+            client::{Listing, Remote, Watch, client},
+            service::wire::Selection,
+            state::{
+                CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, SetKind,
+                Single, SingleOperation,
+            },
+        },
+        dynamic::Value,
+        network::Network,
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    futures::{StreamExt, stream},
+    std::sync::Arc,
+};
+
+macro_rules! dynamic_client {
+    ($name:ident, $what:literal, $blueprint:expr) => {
+        #[doc = concat!("Any ", $what, ", [without a replica](crate::collections::client), as [`Value`]s.")]
+        ///
+        /// A key or value that does not fit the types fails with [`Error::Invalid`], which names the field.
+        #[derive(Clone)]
+        pub struct $name {
+            remote: Remote,
+            codec: Arc<Codec>,
+        }
+
+        client!(content [] $name);
+
+        impl $name {
+            #[doc = concat!("Opens the collection of the type `of`. Fails if that is no ", $what, ".")]
+            pub fn open(
+                network: &Network,
+                store_id: impl Into<StoreId>,
+                of: &CollectionType,
+                config: CollectionConfig,
+            ) -> Result<Self, Error<()>> {
+                let blueprint: fn(_, &CollectionType, _) -> _ = $blueprint;
+                Ok(Self {
+                    remote: Remote::open(network, blueprint(store_id.into(), of, config.without_vote())?),
+                    codec: Arc::new(Codec::new(of)),
+                })
+            }
+        }
+    };
+}
+
+/// Generates the methods for keys, and for those of their kinds that have values too.
+macro_rules! keyed {
+    () => {
+        async fn key(&self, key: &Value) -> Result<Bytes, Error<()>> {
+            self.remote.connected().await?;
+            self.codec.encode_key(&self.remote, key)
+        }
+
+        /// Checks that `key` fits the key type.
+        pub fn check_key(&self, key: &Value) -> Result<(), Error<()>> {
+            self.codec.encode_key(&self.remote, key).map(drop)
+        }
+
+        /// Returns `true` if there is an entry with this key.
+        pub async fn contains_key(&self, key: &Value) -> Result<bool, Error<()>> {
+            Ok(self.remote.has(&self.key(key).await?).await?.applied)
+        }
+
+        /// Lists the keys that begin with `prefix`. Only text keys can have one that is not empty.
+        pub fn keys(&self, prefix: &str) -> Listing<Value> {
+            selecting(&self.codec, prefix, |selection, codec| {
+                self.remote
+                    .list(selection, move |_, item| codec.decode_key(item.key()))
+            })
+        }
+    };
+    (values) => {
+        keyed!();
+
+        /// Checks that `value` fits the value type, which is known once the handle is online.
+        pub fn check_value(&self, value: &Value) -> Result<(), Error<()>> {
+            self.codec.encode_values(&self.remote, &[value]).map(drop)
+        }
+    };
+}
+
+fn selecting<T: Send + 'static>(
+    codec: &Arc<Codec>,
+    prefix: &str,
+    scan: impl FnOnce(Selection, Arc<Codec>) -> Listing<T>,
+) -> Listing<T> {
+    match (prefix, codec.of.key_outline()) {
+        ("", _) => scan(Selection::All, Arc::clone(codec)),
+        (_, "text") => scan(Selection::Prefix(prefix.to_owned()), Arc::clone(codec)),
+        (_, other) => stream::iter([Err(invalid(format_args!(
+            "keys of the type {other} have no prefix"
+        )))])
+        .boxed(),
+    }
+}
+
+dynamic_client!(DynamicMapClient, "map", |store, of, config| of.blueprint(
+    Kind::Map,
+    store,
+    config,
+    Keyed::<MapKind>::new
+));
+
+/// The writes are those of [`DynamicMap`](super::DynamicMap). On a `fenced` handle whose token is out of date,
+/// they fail with [`Error::Fenced`].
+impl DynamicMapClient {
+    keyed!(values);
+
+    /// Returns the value of `key`.
+    pub async fn get(&self, key: &Value) -> Result<Option<Value>, Error<()>> {
+        let item = self.remote.get(&self.key(key).await?).await?;
+        self.codec.decode_value(&self.remote, item.as_ref())
+    }
+
+    /// Lists the entries whose keys begin with `prefix`, in no particular order. See [`keys`](Self::keys).
+    pub fn entries(&self, prefix: &str) -> Listing<(Value, Value)> {
+        selecting(&self.codec, prefix, |selection, codec| {
+            self.remote.list(selection, move |remote, item| {
+                codec.decode_entry(remote, item)
+            })
+        })
+    }
+
+    /// Watches the entries whose keys begin with `prefix`.
+    pub fn changes(&self, prefix: &str) -> Watch<(Value, Value)> {
+        selecting(&self.codec, prefix, |selection, codec| {
+            self.remote.watch(selection, move |remote, item| {
+                codec.decode_entry(remote, item)
+            })
+        })
+    }
+
+    /// Inserts an entry, or replaces the whole of its value.
+    pub async fn insert(
+        &self,
+        key: &Value,
+        value: &Value,
+        ttl: Option<Duration>,
+    ) -> Result<Version, Error<()>> {
+        self.refresh().await?;
+        self.put(key, value, ttl).await
+    }
+
+    /// Inserts several entries atomically.
+    pub async fn extend(
+        &self,
+        entries: &[(Value, Value)],
+        ttl: Option<Duration>,
+    ) -> Result<Version, Error<()>> {
+        self.refresh().await?;
+        self.put_all(entries, ttl).await
+    }
+
+    /// Removes these keys atomically.
+    pub async fn remove(&self, keys: &[Value]) -> Result<Version, Error<()>> {
+        self.refresh().await?;
+        self.remove_all(keys).await
+    }
+
+    /// Sets or removes the value of `key` if it equals `expected`. Returns `Ok(Err(current))` otherwise.
+    pub async fn compare_exchange(
+        &self,
+        key: &Value,
+        expected: Option<&Value>,
+        new: Option<&Value>,
+        ttl: Option<Duration>,
+    ) -> Result<Result<Version, Option<Value>>, Error<()>> {
+        self.refresh().await?;
+        self.exchange(key, expected, new, ttl).await
+    }
+
+    /// Atomically adds the number `delta` to the value of `key`, and returns the sum.
+    pub async fn add(
+        &self,
+        key: &Value,
+        delta: &Value,
+        ttl: Option<Duration>,
+    ) -> Result<Value, Error<()>> {
+        self.refresh().await?;
+        self.increase(key, delta, ttl).await
+    }
+
+    async fn send(
+        &self,
+        writer: Writer,
+        operation: KeyedOperation<'_>,
+        wants_item: bool,
+    ) -> Result<(Version, Option<Item>), Error<()>> {
+        let answer = self
+            .remote
+            .with(writer)
+            .send(postcard::to_stdvec(&operation), None, wants_item)
+            .await?;
+        if answer.is_fenced_out && !answer.applied {
+            return Err(Error::Fenced(()));
+        }
+        Ok((answer.version(), answer.item()?))
+    }
+}
+
+impl Edits for DynamicMapClient {
+    fn access(&self) -> &Writer {
+        &self.remote
+    }
+
+    fn codec(&self) -> &Codec {
+        &self.codec
+    }
+
+    async fn refresh(&self) -> Result<(), Error<()>> {
+        self.remote.connected().await
+    }
+
+    async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>> {
+        self.remote.get(key).await
+    }
+
+    async fn commit(
+        &self,
+        writer: Writer,
+        operation: KeyedOperation<'_>,
+    ) -> Result<Version, Error<()>> {
+        Ok(self.send(writer, operation, false).await?.0)
+    }
+
+    async fn commit_and_get(
+        &self,
+        writer: Writer,
+        operation: KeyedOperation<'_>,
+    ) -> Result<(Version, Option<Item>), Error<()>> {
+        self.send(writer, operation, true).await
+    }
+}
+
+dynamic_client!(DynamicSetClient, "set", |store, of, config| of.blueprint(
+    Kind::Set,
+    store,
+    config,
+    Keyed::<SetKind>::new
+));
+
+impl DynamicSetClient {
+    keyed!();
+
+    /// Watches the keys that begin with `prefix`. See [`keys`](Self::keys).
+    pub fn changes(&self, prefix: &str) -> Watch<Value> {
+        selecting(&self.codec, prefix, |selection, codec| {
+            self.remote
+                .watch(selection, move |_, item| codec.decode_key(item.key()))
+        })
+    }
+
+    /// Adds a key. [`Version::applied`] tells whether it was new.
+    pub async fn insert(&self, key: &Value, ttl: Option<Duration>) -> Result<Version, Error<()>> {
+        self.remote
+            .write(KeyedOperation::Insert(entry(
+                &self.key(key).await?,
+                &[],
+                ttl,
+            )))
+            .await
+    }
+
+    /// Removes a key. [`Version::applied`] tells whether it existed.
+    pub async fn remove(&self, key: &Value) -> Result<Version, Error<()>> {
+        self.remote
+            .write(KeyedOperation::Remove(Raw(&self.key(key).await?)))
+            .await
+    }
+}
+
+dynamic_client!(DynamicCellClient, "cell", |store, of, config| of.blueprint(
+    Kind::Cell,
+    store,
+    config,
+    |_| Single::<CellKind>::default()
+));
+
+impl DynamicCellClient {
+    /// Returns the value, if there is one.
+    pub async fn get(&self) -> Result<Option<Value>, Error<()>> {
+        let item = self.remote.get(&[]).await?;
+        self.codec.decode_value(&self.remote, item.as_ref())
+    }
+
+    /// Returns a stream of the current value followed by every change.
+    pub fn changes(&self) -> Watch<Value> {
+        let place = self.codec.place();
+        self.remote.watch(Selection::All, move |remote, item| {
+            remote.try_value(place, item)
+        })
+    }
+
+    /// Replaces the value as a whole.
+    pub async fn set(&self, value: &Value) -> Result<Version, Error<()>> {
+        self.remote.connected().await?;
+        let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
+        self.remote
+            .with(writer)
+            .write(SingleOperation::Write(Raw(&value[0])))
+            .await
+    }
+
+    /// Removes the value.
+    pub async fn clear(&self) -> Result<Version, Error<()>> {
+        self.remote.write(SingleOperation::Clear).await
+    }
+}
+
+dynamic_client!(
+    DynamicQueueClient,
+    "queue whose priorities are integers",
+    queue::blueprint
+);
+
+/// The methods are those of [`DynamicQueue`](super::DynamicQueue).
+impl DynamicQueueClient {
+    keyed!(values);
+
+    fn priority(&self, priority: i128) -> Result<Bytes, Error<()>> {
+        encode_priority(
+            &self.codec.of.outlines().priority.parse().map_err(invalid)?,
+            priority,
+        )
+    }
+
+    /// Adds jobs, given as keys and values, atomically. Has no effect unless all fit.
+    pub async fn extend(
+        &self,
+        priority: i128,
+        jobs: &[(Value, Value)],
+    ) -> Result<Version, Error<()>> {
+        let priority = self.priority(priority)?;
+        self.remote.connected().await?;
+        let (writer, jobs) = self.codec.encode_entries(&self.remote, jobs)?;
+        let jobs = jobs
+            .iter()
+            .map(|[key, value]| pushed(&priority, key, value))
+            .collect();
+        self.remote
+            .with(writer)
+            .write(QueueOperation::Extend(jobs))
+            .await
+    }
+
+    /// Adds a job unless its key is in the queue.
+    pub async fn insert_if_absent(
+        &self,
+        priority: i128,
+        key: &Value,
+        value: &Value,
+    ) -> Result<Version, Error<()>> {
+        let (priority, key) = (self.priority(priority)?, self.key(key).await?);
+        let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
+        self.remote
+            .with(writer)
+            .write(QueueOperation::InsertIfAbsent(pushed(
+                &priority, &key, &value[0],
+            )))
+            .await
+    }
+
+    /// Removes a job. [`Version::applied`] tells whether it existed.
+    pub async fn remove(&self, key: &Value) -> Result<Version, Error<()>> {
+        self.remote
+            .write(QueueOperation::Remove(Raw(&self.key(key).await?)))
+            .await
+    }
+
+    /// Lets a dead letter be claimed again.
+    pub async fn requeue(&self, key: &Value) -> Result<Version, Error<()>> {
+        self.remote
+            .write(QueueOperation::Requeue(Raw(&self.key(key).await?)))
+            .await
+    }
+
+    /// Claims the free job with the lowest priority, if there is one.
+    pub async fn claim(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+    ) -> Result<Option<DynamicClaim>, Error<()>> {
+        match self.remote.claim(lease, policy, None).await? {
+            Some(claim) => DynamicClaim::new(claim, &self.codec).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Like [`claim`](Self::claim), but waits for a free job, and for a server.
+    pub async fn claim_next(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
+    ) -> Result<DynamicClaim, Error<()>> {
+        DynamicClaim::new(self.remote.claim_next(lease, policy).await?, &self.codec).await
+    }
+}

@@ -1,0 +1,262 @@
+//! [`Edits`]: the writes of an untyped map, with or without a replica.
+
+use {
+    super::{
+        CollectionType,
+        codec::{Codec, invalid},
+    },
+    crate::{
+        collections::{
+            Error, Version,
+            reading::Access,
+            state::{
+                Edit, Entry, Integer, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis,
+            },
+            types::map::Conflicts,
+        },
+        dynamic::Value,
+    },
+    core::time::Duration,
+};
+
+pub(super) type Writer = Access<Keyed<MapKind>>;
+
+/// Returns the values' type, if the replicated state can add to it.
+fn integer(of: &CollectionType) -> Option<Integer> {
+    match of.value_outline().split_at_checked(1) {
+        Some((sign @ ("i" | "u"), bits @ ("8" | "16" | "32" | "64"))) => {
+            let is_signed = sign == "i";
+            bits.parse().ok().map(|bits| Integer { is_signed, bits })
+        }
+        _ => None,
+    }
+}
+
+pub(super) trait Edits {
+    fn access(&self) -> &Writer;
+
+    fn codec(&self) -> &Codec;
+
+    /// Makes the following `stored` linearizable.
+    async fn refresh(&self) -> Result<(), Error<()>>;
+
+    async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>>;
+
+    /// Fails with [`Error::Fenced`] if the handle's token is out of date, so that no retry is futile.
+    async fn commit(
+        &self,
+        writer: Writer,
+        operation: KeyedOperation<'_>,
+    ) -> Result<Version, Error<()>>;
+
+    /// Also returns the item that the operation wrote, if that is known.
+    async fn commit_and_get(
+        &self,
+        writer: Writer,
+        operation: KeyedOperation<'_>,
+    ) -> Result<(Version, Option<Item>), Error<()>>;
+
+    async fn put(
+        &self,
+        key: &Value,
+        value: &Value,
+        ttl: Option<Duration>,
+    ) -> Result<Version, Error<()>> {
+        let key = self.codec().encode_key(self.access(), key)?;
+        let (writer, value) = self.codec().encode_values(self.access(), &[value])?;
+        let operation = KeyedOperation::Insert(entry(&key, &value[0], ttl));
+        self.commit(writer, operation).await
+    }
+
+    async fn put_all(
+        &self,
+        entries: &[(Value, Value)],
+        ttl: Option<Duration>,
+    ) -> Result<Version, Error<()>> {
+        let (writer, entries) = self.codec().encode_entries(self.access(), entries)?;
+        let entries = entries
+            .iter()
+            .map(|[key, value]| entry(key, value, ttl))
+            .collect();
+        self.commit(writer, KeyedOperation::Extend(entries)).await
+    }
+
+    async fn remove_all(&self, keys: &[Value]) -> Result<Version, Error<()>> {
+        let encode = |key| self.codec().encode_key(self.access(), key);
+        let keys = keys.iter().map(encode).collect::<Result<Vec<_>, _>>()?;
+        let operation = match &keys[..] {
+            [key] => KeyedOperation::Remove(Raw(key)),
+            keys => KeyedOperation::RemoveMany(keys.iter().map(|key| Raw(key)).collect()),
+        };
+        self.commit(self.access().clone(), operation).await
+    }
+
+    async fn exchange(
+        &self,
+        key: &Value,
+        expected: Option<&Value>,
+        new: Option<&Value>,
+        ttl: Option<Duration>,
+    ) -> Result<Result<Version, Option<Value>>, Error<()>> {
+        let key = self.codec().encode_key(self.access(), key)?;
+        self.refresh().await?;
+        let mut conflicts = Conflicts::default();
+        loop {
+            let stored = self.stored(&key).await?;
+            let current = self.codec().decode_value(self.access(), stored.as_ref())?;
+            let holds = match (stored.as_ref().zip(current.as_ref()), expected) {
+                (Some((item, current)), Some(expected)) => self.is_same(item, current, expected),
+                (current, expected) => current.is_none() && expected.is_none(),
+            };
+            if !holds {
+                // A malformed value is a mistake that no retry corrects, so report it first.
+                for value in expected.into_iter().chain(new) {
+                    self.codec().encode_values(self.access(), &[value])?;
+                }
+                return Ok(Err(current));
+            }
+            let version = self.replace(&key, stored.as_ref(), new, ttl).await?;
+            if version.applied() {
+                return Ok(Ok(version));
+            }
+            conflicts.pause().await;
+        }
+    }
+
+    /// Returns whether `expected` means `current`, which is the value of `item`.
+    fn is_same(&self, item: &Item, current: &Value, expected: &Value) -> bool {
+        let json = |value: &Value| serde_json::to_value(value).ok();
+        // JSON objects compare without regard to the order of their members.
+        let is_equal =
+            |it: &Value| it == current || json(it).is_some_and(|it| json(current) == Some(it));
+        let writer = self
+            .access()
+            .store
+            .read()
+            .schemas
+            .get(item.schema())
+            .cloned();
+        let as_stored = || {
+            let shape = writer.as_ref()?.shape()?;
+            shape.decode(&shape.encode_value(expected).ok()?).ok()
+        };
+        is_equal(expected) || as_stored().is_some_and(|expected| is_equal(&expected))
+    }
+
+    /// Writes `new` if the entry is still `stored`.
+    async fn replace(
+        &self,
+        key: &[u8],
+        stored: Option<&Item>,
+        new: Option<&Value>,
+        ttl: Option<Duration>,
+    ) -> Result<Version, Error<()>> {
+        let expected = stored.map(|item| Raw(item.value()));
+        let (writer, new) = match new {
+            Some(new) => self.codec().encode_values(self.access(), &[new])?,
+            None => (self.access().clone(), Vec::new()),
+        };
+        let operation = match (new.first(), ttl) {
+            (Some(new), Some(_)) => KeyedOperation::Transact {
+                expected: vec![(Raw(key), expected)],
+                changes: vec![Edit::Insert(entry(key, new, ttl))],
+            },
+            (new, _) => KeyedOperation::Exchange {
+                key: Raw(key),
+                expected,
+                new: new.map(|new| Raw(new)),
+            },
+        };
+        self.commit(writer, operation).await
+    }
+
+    async fn increase(
+        &self,
+        key: &Value,
+        delta: &Value,
+        ttl: Option<Duration>,
+    ) -> Result<Value, Error<()>> {
+        let key = self.codec().encode_key(self.access(), key)?;
+        let delta = delta.to_json();
+        if let (Some(of), Ok(delta), None) = (integer(&self.codec().of), delta.parse(), ttl) {
+            return self.add_in_state(&key, delta, of).await;
+        }
+        self.refresh().await?;
+        let mut conflicts = Conflicts::default();
+        loop {
+            let stored = self.stored(&key).await?;
+            let current = self.codec().decode_value(self.access(), stored.as_ref())?;
+            let current = current.map_or_else(|| "0".to_owned(), |value| value.to_json());
+            let sum = sum(&current, &delta, self.codec().is_json())?;
+            let ttl = ttl.filter(|_| stored.is_none());
+            let replaced = self.replace(&key, stored.as_ref(), Some(&sum), ttl);
+            if replaced.await?.applied() {
+                return Ok(sum);
+            }
+            conflicts.pause().await;
+        }
+    }
+
+    /// Adds with the command of `Map::add`, which a busy program cannot starve.
+    async fn add_in_state(&self, key: &[u8], delta: i64, of: Integer) -> Result<Value, Error<()>> {
+        let zero = Value::from_json("0").map_err(invalid)?;
+        let (writer, _) = self.codec().encode_values(self.access(), &[&zero])?;
+        let (added, sum) = self
+            .commit_and_get(
+                writer,
+                KeyedOperation::Add {
+                    key: Raw(key),
+                    delta,
+                    of,
+                },
+            )
+            .await?;
+        if !added.applied() {
+            let (sign, bits) = (if of.is_signed { 'i' } else { 'u' }, of.bits);
+            return Err(invalid(format_args!("the sum overflows {sign}{bits}")));
+        }
+        // A replica that has installed a snapshot does not know the sum.
+        self.codec()
+            .decode_value(self.access(), sum.as_ref())?
+            .ok_or(Error::Unknown(()))
+    }
+}
+
+pub(super) fn entry<'a>(key: &'a [u8], value: &'a [u8], ttl: Option<Duration>) -> Entry<'a> {
+    Entry {
+        key: Raw(key),
+        value: Raw(value),
+        ttl: ttl.map(millis),
+    }
+}
+
+/// Adds two numbers that are written as JSON. The sum of integers is exact, and if `is_json`, within
+/// the range that `serde_json::Value` keeps exactly.
+fn sum(one: &str, other: &str, is_json: bool) -> Result<Value, Error<()>> {
+    let overflow = || invalid(format_args!("the sum of {one} and {other} overflows"));
+    let float = |text: &str| {
+        let start: String = text.chars().take(64).collect();
+        let number = text.parse::<f64>();
+        number.map_err(|_| invalid(format_args!("{start} is not a number")))
+    };
+    let approximate = float(one)? + float(other)?;
+    let is_integer = |text: &str| !text.contains(['.', 'e', 'E']);
+    let text = if is_integer(one) && is_integer(other) {
+        let integers = one.parse::<i128>().ok().zip(other.parse().ok());
+        let range = i128::from(i64::MIN)..=i128::from(u64::MAX);
+        let sum = integers.and_then(|(one, other)| one.checked_add(other));
+        let sum = sum.filter(|sum| !is_json || range.contains(sum));
+        sum.ok_or_else(overflow)?.to_string()
+    } else {
+        for integer in [one, other].into_iter().filter(|text| is_integer(text)) {
+            if format!("{:.0}", float(integer)?) != integer {
+                return Err(invalid(format_args!(
+                    "adding a float would round {integer}"
+                )));
+            }
+        }
+        let sum = serde_json::Number::from_f64(approximate);
+        sum.ok_or_else(overflow)?.to_string()
+    };
+    Value::from_json(&text).map_err(invalid)
+}

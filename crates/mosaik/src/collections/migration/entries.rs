@@ -1,0 +1,305 @@
+//! Converts the entries of each kind of collection, and packs them into operations.
+
+use {
+    super::{Conversion, Migratable},
+    crate::collections::{
+        self, Cell, Error, Key, Lock, Locks, Map, Once, OrderedKey, PriorityQueue, Set, Unreadable,
+        Value,
+        error::Refusal,
+        reading::{Access, try_key, unreadable::Place},
+        replicated::Typed,
+        state::{
+            Entry, Failures, Item, KeyedOperation, ListOperation, Pushed, QueueOperation, Queued,
+            Raw, SingleOperation, State,
+        },
+        value::Encoded,
+    },
+    core::panic::AssertUnwindSafe,
+    mosaik_primitives::Digest,
+    std::{collections::HashMap, panic::catch_unwind},
+};
+
+/// A converted entry.
+pub(in crate::collections) struct Moved {
+    item: Item,
+    priority: Box<[u8]>,
+    ttl: Option<u64>,
+    failures: Option<Failures>,
+}
+
+impl Moved {
+    fn new(priority: &[u8], key: &[u8], value: &[u8]) -> Self {
+        Self {
+            item: Item::new(0, key, value),
+            priority: priority.into(),
+            ttl: None,
+            failures: None,
+        }
+    }
+
+    /// Returns an upper bound on the entry's share of a command.
+    pub(super) fn bytes(&self) -> usize {
+        self.item.bytes().len()
+            + self.priority.len()
+            + 16
+            + self.failures.map_or(0, |_| self.item.key().len() + 64)
+    }
+}
+
+type Operations<'a, T> = Vec<<<T as Typed>::State as State>::Operation<'a>>;
+
+/// How a collection's entries, of the type `E`, leave it and enter it.
+pub(in crate::collections) trait Entries<E>: Typed {
+    const CAPACITY: u64 = u64::MAX;
+
+    fn place(index: usize) -> Place;
+
+    /// Returns the items in an order that is the same on every node.
+    fn in_order(state: &Self::State) -> Vec<&Item> {
+        let mut items: Vec<_> = state.items().collect();
+        if !Self::State::IS_ORDERED {
+            items.sort_unstable_by_key(|item| item.key());
+        }
+        items
+    }
+
+    fn failures(_state: &Self::State, _key: &[u8]) -> Option<Failures> {
+        None
+    }
+
+    fn read(access: &Access<Self::State>, place: Place, item: &Item) -> Result<E, Unreadable>;
+
+    fn write(entry: &E) -> Result<Moved, Refusal>;
+
+    fn operations(batch: &[Moved]) -> Operations<'_, Self>;
+}
+
+impl<Old: Migratable, New: Migratable> Conversion<Old, New> {
+    /// Converts all entries of `state`. Blocks.
+    pub(super) fn convert_all(
+        &self,
+        access: &Access<Old::State>,
+        state: &Old::State,
+    ) -> Result<Vec<Moved>, String> {
+        let items = Old::in_order(state);
+        if items.len() as u64 > New::CAPACITY {
+            return Err(format!(
+                "there are {} entries, but the new capacity is {}",
+                items.len(),
+                New::CAPACITY
+            ));
+        }
+        let subject = |at: usize| Old::place(at).subject(items[at].key());
+        let convert = |at: usize| {
+            let (item, key) = (items[at], items[at].key());
+            let entry = Old::read(access, Old::place(at), item).map_err(|why| why.to_string())?;
+            let entry = (self.convert)(entry)
+                .map_err(|why| format!("cannot convert {}: {why}", subject(at)))?;
+            let moved = New::write(&entry)
+                .map_err(|why| format!("cannot store {}: {}", subject(at), Error::from(why)))?;
+            Ok(Moved {
+                ttl: state.timers().and_then(|timers| timers.left(key)),
+                failures: Old::failures(state, key),
+                ..moved
+            })
+        };
+        let moved = (0..items.len()).map(|at| {
+            catch_unwind(AssertUnwindSafe(|| convert(at)))
+                .unwrap_or_else(|_| Err(format!("the conversion panicked on {}", subject(at))))
+        });
+        let moved = moved.collect::<Result<Vec<_>, String>>()?;
+        if !New::State::IS_ORDERED {
+            let mut keys = HashMap::with_capacity(moved.len());
+            for (at, one) in moved.iter().enumerate() {
+                if let Some(first) = keys.insert(one.item.key(), at) {
+                    return Err(format!(
+                        "the conversion gives the same key to {} and {}",
+                        subject(first),
+                        subject(at)
+                    ));
+                }
+            }
+        }
+        Ok(moved)
+    }
+}
+
+fn keyed(batch: &[Moved]) -> Vec<KeyedOperation<'_>> {
+    let entries = batch.iter().map(|it| Entry {
+        key: Raw(it.item.key()),
+        value: Raw(it.item.value()),
+        ttl: it.ttl,
+    });
+    vec![KeyedOperation::Extend(entries.collect())]
+}
+
+impl<K: Key, V: Value> Migratable for Map<K, V> {
+    type Entry = (K, V);
+}
+
+impl<K: Key, V: Value> Entries<(K, V)> for Map<K, V> {
+    fn place(_: usize) -> Place {
+        Place::key::<K>()
+    }
+
+    fn read(access: &Access<Self::State>, place: Place, item: &Item) -> Result<(K, V), Unreadable> {
+        Ok((try_key(item.key())?, access.try_value(place, item)?))
+    }
+
+    fn write((key, value): &(K, V)) -> Result<Moved, Refusal> {
+        let encoded = Encoded::default().key(key)?.value(value)?;
+        Ok(Moved::new(&[], encoded.nth(0), encoded.nth(1)))
+    }
+
+    fn operations(batch: &[Moved]) -> Operations<'_, Self> {
+        keyed(batch)
+    }
+}
+
+impl<T: Key> Migratable for Set<T> {
+    type Entry = T;
+}
+
+impl<T: Key> Entries<T> for Set<T> {
+    fn place(_: usize) -> Place {
+        Place::key::<T>()
+    }
+
+    fn read(_: &Access<Self::State>, _: Place, item: &Item) -> Result<T, Unreadable> {
+        try_key(item.key())
+    }
+
+    fn write(value: &T) -> Result<Moved, Refusal> {
+        Ok(Moved::new(&[], Encoded::default().key(value)?.last(), &[]))
+    }
+
+    fn operations(batch: &[Moved]) -> Operations<'_, Self> {
+        keyed(batch)
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Migratable for PriorityQueue<P, K, V, CAP> {
+    type Entry = (P, K, V);
+}
+
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Entries<(P, K, V)>
+    for PriorityQueue<P, K, V, CAP>
+{
+    const CAPACITY: u64 = CAP;
+
+    fn place(_: usize) -> Place {
+        Place::key::<K>()
+    }
+
+    /// Jobs of equal priority must stay in the order of their arrival.
+    fn in_order(state: &Self::State) -> Vec<&Item> {
+        let mut items: Vec<_> = state.items().collect();
+        items.sort_unstable_by_key(|item| (Queued::of(item).map(|it| it.since), item.key()));
+        items
+    }
+
+    /// A claimed job waits for the rest of its lease. Its worker cannot report, so the attempt does not count.
+    fn failures(state: &Self::State, key: &[u8]) -> Option<Failures> {
+        if !state.is_claimed(key) {
+            return state.failures(key);
+        }
+        Some(Failures {
+            attempts: state.attempts(key).saturating_sub(1),
+            delay: state.timers()?.left(key),
+        })
+    }
+
+    fn read(access: &Access<Self::State>, _: Place, item: &Item) -> Result<(P, K, V), Unreadable> {
+        access.job(item)
+    }
+
+    fn write((priority, key, value): &(P, K, V)) -> Result<Moved, Refusal> {
+        let encoded = Encoded::default().key(priority)?.key(key)?.value(value)?;
+        Ok(Moved::new(encoded.nth(0), encoded.nth(1), encoded.nth(2)))
+    }
+
+    fn operations(batch: &[Moved]) -> Operations<'_, Self> {
+        let jobs = batch.iter().map(|it| Pushed {
+            priority: Raw(&it.priority),
+            key: Raw(it.item.key()),
+            value: Raw(it.item.value()),
+        });
+        let tried = batch.iter().filter_map(|it| {
+            Some(QueueOperation::Adopt {
+                failures: it.failures?,
+                key: Raw(it.item.key()),
+                value: Digest::hash(it.item.value()),
+                token: 0,
+            })
+        });
+        [QueueOperation::Extend(jobs.collect())]
+            .into_iter()
+            .chain(tried)
+            .collect()
+    }
+}
+
+macro_rules! values {
+    ($($handle:ty: $operation:path, $index:pat => $place:expr;)*) => {$(
+        impl<T: Value> Migratable for $handle {
+            type Entry = T;
+        }
+
+        impl<T: Value> Entries<T> for $handle {
+            fn place($index: usize) -> Place {
+                $place
+            }
+
+            fn read(access: &Access<Self::State>, place: Place, item: &Item) -> Result<T, Unreadable> {
+                access.try_value(place, item)
+            }
+
+            fn write(value: &T) -> Result<Moved, Refusal> {
+                Ok(Moved::new(&[], &[], Encoded::default().value(value)?.last()))
+            }
+
+            fn operations(batch: &[Moved]) -> Operations<'_, Self> {
+                batch.iter().map(|it| $operation(Raw(it.item.value()))).collect()
+            }
+        }
+    )*};
+}
+
+values! {
+    collections::Vec<T>: ListOperation::PushBack, index => Place::Index(index as u64);
+    Cell<T>: SingleOperation::Write, _ => Place::Only;
+    Once<T>: SingleOperation::Write, _ => Place::Only;
+}
+
+/// Holders are not copied. The migrator waits until their leases have ended.
+macro_rules! locks {
+    ($($handle:ty),*) => {$(
+        impl Migratable for $handle {
+            type Entry = ();
+        }
+
+        impl Entries<()> for $handle {
+            fn place(_: usize) -> Place {
+                Place::Only
+            }
+
+            fn in_order(_: &Self::State) -> Vec<&Item> {
+                Vec::new()
+            }
+
+            fn read(_: &Access<Self::State>, _: Place, _: &Item) -> Result<(), Unreadable> {
+                Ok(())
+            }
+
+            fn write((): &()) -> Result<Moved, Refusal> {
+                Ok(Moved::new(&[], &[], &[]))
+            }
+
+            fn operations(_: &[Moved]) -> Operations<'_, Self> {
+                Vec::new()
+            }
+        }
+    )*};
+}
+
+locks!(Lock, Locks);

@@ -1,0 +1,293 @@
+//! [`Migrator`]: commits the steps of a migration until it is complete or has failed.
+
+use {
+    super::{
+        Conversion, Migratable,
+        entries::Moved,
+        plan::{self, Step},
+    },
+    crate::{
+        collections::{
+            Error,
+            replicated::{Blueprint, Opening, Replicated, Role},
+            service::Served,
+            site::Site,
+            state::{
+                State,
+                snapshot::{Content, SUCCESSION_REVISION},
+                succession::{Attempt, Phase, Seal, Transition},
+            },
+        },
+        util::GroupId,
+    },
+    core::{
+        any::{Any, type_name},
+        time::Duration,
+    },
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::sync::Arc,
+    tokio::time::{Instant, sleep},
+};
+
+/// The size at which a batch takes no more entries.
+const BATCH_BYTES: usize = 1 << 20;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How long a migration waits before it logs why, and how often it repeats that.
+const QUIET: Duration = Duration::from_secs(4);
+const REMINDER: Duration = Duration::from_secs(30);
+
+enum Setback {
+    Passing(String),
+    Final(String),
+}
+
+impl From<Error<()>> for Setback {
+    fn from(error: Error<()>) -> Self {
+        match error {
+            Error::MigrationFailed((), why) => Self::Final(why),
+            Error::Offline(()) => Self::Passing("the collection has no leader".to_owned()),
+            error => Self::Passing(error.to_string()),
+        }
+    }
+}
+
+struct Migrator<Old: Migratable, New: Migratable> {
+    conversion: Arc<Conversion<Old, New>>,
+    site: Arc<Site>,
+    new: Replicated<New::State>,
+    blueprint: Blueprint<Old::State>,
+    from: GroupId,
+    /// Opened only if it is needed, because that copies its content.
+    old: Option<Replicated<Old::State>>,
+    /// The content under a seal.
+    converted: Option<(Digest, Vec<Moved>)>,
+    /// Why the sealed content cannot be copied. Reported once the seal is lifted.
+    failure: Option<String>,
+}
+
+pub(super) async fn run<Old: Migratable, New: Migratable>(
+    conversion: Arc<Conversion<Old, New>>,
+    site: Arc<Site>,
+    opening: Opening,
+    new: Box<dyn Any + Send>,
+) -> Result<(), String> {
+    let expected = New::blueprint(opening.store, opening.config.clone());
+    let new = new.downcast::<Replicated<New::State>>().ok();
+    let new = new.filter(|new| {
+        new.reader.description == expected.description
+            && new.schema() == expected.schema.fingerprint
+    });
+    let new = *new.ok_or_else(|| {
+        format!(
+            "it leads to a {}, which is not the handle's type",
+            type_name::<New>()
+        )
+    })?;
+    let mut blueprint = Old::blueprint(opening.store, conversion.old.clone());
+    let from = *blueprint.group_config().group_id();
+    if Old::State::KIND != New::State::KIND {
+        return Err(format!(
+            "a {} cannot become a {}",
+            Old::State::KIND,
+            New::State::KIND
+        ));
+    }
+    if from == *new.id() {
+        return Err(
+            "the old and the new collection are the same; give the new one a higher `with_version`"
+                .to_owned(),
+        );
+    }
+    // A voter could found the old collection again, empty. Keepers do that only if there is none.
+    let (old, may_lack) = (&mut blueprint.opening, opening.config.may_lack_predecessor);
+    let may_vote =
+        may_lack || old.config.is_founded_once(&site.groups) || site.groups.has_stored(from).await;
+    // In a chain of migrations, the first one decides whether there is any content.
+    old.config.is_without_vote =
+        opening.config.is_without_vote || !may_vote && old.config.migration.is_none();
+    old.config.may_lack_predecessor |= may_lack;
+    (old.is_internal, old.name) = (true, opening.name);
+    let mut migrator = Migrator {
+        conversion,
+        site,
+        new: new.clone(),
+        blueprint,
+        from,
+        old: None,
+        converted: None,
+        failure: None,
+    };
+    tokio::select! {
+        outcome = migrator.run() => outcome,
+        () = new.store.until(|| new.store.read().succession.is_confirmed()) => Ok(()),
+        () = new.ended() => Ok(()),
+    }
+}
+
+impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
+    async fn run(&mut self) -> Result<(), String> {
+        let mut warn_at = Instant::now() + QUIET;
+        loop {
+            match self.step().await {
+                Ok(Step::Done) => return Ok(()),
+                Ok(_) => warn_at = Instant::now() + QUIET,
+                Err(Setback::Final(why)) => return Err(why),
+                Err(Setback::Passing(why)) => {
+                    if Instant::now() >= warn_at {
+                        warn_at = Instant::now() + REMINDER;
+                        tracing::warn!(collection = %self.new.group, "the migration waits: {why}");
+                    }
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    fn old(&mut self) -> Replicated<Old::State> {
+        self.old
+            .get_or_insert_with(|| self.blueprint.clone().open_at(&self.site, Role::Writer))
+            .clone()
+    }
+
+    async fn read_old(&mut self) -> Result<Content<Old::State>, Setback> {
+        let old = self.old();
+        let subject = format!(
+            "the old collection, a {} (group {})",
+            old.reader.description,
+            self.from.short()
+        );
+        match old.refreshed().await {
+            Ok(_) | Err(Error::Migrated(..)) => Ok(old.store.read().clone()),
+            Err(Error::Offline(())) => Err(Setback::Passing(format!(
+                "{subject}, is unavailable. Start its nodes, and check the old types and settings. If there has never been one, \
+                 use `allow_missing_predecessor`"
+            ))),
+            Err(error @ (Error::MigrationFailed(..) | Error::NotKept(..))) => {
+                Err(Setback::Final(format!("{subject}: {error}")))
+            }
+            Err(error) => Err(Setback::Passing(format!("{subject}: {error}"))),
+        }
+    }
+
+    async fn step(&mut self) -> Result<Step, Setback> {
+        self.new.group.when().online().await;
+        self.new.gate.barrier().await?;
+        let (new, is_empty) = {
+            let content = self.new.store.read();
+            (content.succession.clone(), content.state.len() == 0)
+        };
+        let step = if let Some(step) = plan::begin(&new, is_empty, &self.from) {
+            step
+        } else {
+            let old = self.read_old().await?;
+            let step = plan::next(&new, self.new.id(), &old.succession);
+            match step {
+                Step::Seal(after, phase) => self.seal(old, after, phase).await?,
+                Step::Copy(attempt, offset) => self.copy(old, attempt, offset).await?,
+                _ => {}
+            }
+            step
+        };
+        match step {
+            Step::Prepare => self.new.transition(Transition::Prepare(self.from)).await?,
+            Step::Abort(attempt) => self.new.transition(Transition::Abort(attempt)).await?,
+            Step::Resolve(seal, phase) => {
+                self.old()
+                    .transition(Transition::Resolve(seal, phase))
+                    .await?;
+            }
+            Step::Confirm => self.new.transition(Transition::Confirm).await?,
+            Step::Wait(why) => return Err(Setback::Passing(why.to_owned())),
+            Step::Fail(why) => return Err(Setback::Final(why.to_owned())),
+            Step::Seal(..) | Step::Copy(..) | Step::Done => {}
+        }
+        Ok(step)
+    }
+
+    async fn convert(&mut self, state: Old::State) -> Result<Vec<Moved>, String> {
+        let (conversion, access) = (Arc::clone(&self.conversion), self.old().access);
+        let converted =
+            tokio::task::spawn_blocking(move || conversion.convert_all(&access, &state));
+        converted.await.map_err(|why| why.to_string())?
+    }
+
+    async fn seal(
+        &mut self,
+        content: Content<Old::State>,
+        after: u64,
+        phase: Phase,
+    ) -> Result<(), Setback> {
+        let old = self.old();
+        if phase == Phase::Pending {
+            if let Some(why) = self.failure.take() {
+                return Err(Setback::Final(why));
+            }
+            // The dry run must not be repeated while a member waits for its upgrade.
+            old.check_revision(SUCCESSION_REVISION).await?;
+            self.convert(content.state).await.map_err(Setback::Final)?;
+        }
+        let seal = Seal {
+            id: Digest::random(),
+            successor: *self.new.id(),
+            phase,
+        };
+        Ok(old.transition(Transition::Seal { after, seal }).await?)
+    }
+
+    async fn abort(&mut self, attempt: Attempt, why: String) -> Result<(), Error<()>> {
+        self.failure = Some(why);
+        self.new.transition(Transition::Abort(attempt)).await
+    }
+
+    async fn copy(
+        &mut self,
+        old: Content<Old::State>,
+        attempt: Attempt,
+        offset: u64,
+    ) -> Result<(), Error<()>> {
+        if self
+            .converted
+            .as_ref()
+            .is_none_or(|(seal, _)| *seal != attempt.seal)
+        {
+            match self.convert(old.state.clone()).await {
+                Ok(moved) => self.converted = Some((attempt.seal, moved)),
+                Err(why) => return self.abort(attempt, why).await,
+            }
+            if let Some(timers) = old.state.timers().filter(|_| Old::State::IS_LOCK) {
+                sleep(timers.longest()).await;
+            }
+        }
+        let moved = self.converted.as_ref().map_or(&[][..], |(_, moved)| moved);
+        let (rest, mut bytes) = (moved.get(offset as usize..).unwrap_or_default(), 0);
+        let fits = |one: &&Moved| {
+            let has_room = bytes < BATCH_BYTES;
+            bytes += one.bytes();
+            has_room
+        };
+        let batch = &rest[..rest.iter().take_while(fits).count()];
+        if !batch.is_empty() {
+            let copied = self.new.transition(Transition::Copy {
+                attempt,
+                offset,
+                count: batch.len() as u64,
+                schema: self.new.reader.schema.declared(),
+                operations: New::operations(batch),
+            });
+            return copied.await;
+        }
+        let entries = moved.len() as u64;
+        self.new
+            .transition(Transition::Open(attempt, old.legacy(self.from, entries)))
+            .await?;
+        if self.new.store.read().succession.has_arrived() {
+            tracing::info!(collection = %self.new.group, entries, "the migration is complete");
+            return Ok(());
+        }
+        self.abort(
+            attempt,
+            "the copy is incomplete, because another node has a different conversion".to_owned(),
+        )
+        .await
+    }
+}

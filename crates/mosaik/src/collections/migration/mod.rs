@@ -1,0 +1,67 @@
+//! Moves a collection's content to a successor with other types or settings (ADR 33).
+//!
+//! `plan` decides each step from the replicated state of the two collections, `migrator` commits it,
+//! and `entries` converts each kind's content.
+
+mod entries;
+mod migrator;
+mod plan;
+#[cfg(test)]
+mod simulation;
+
+use {
+    super::{CollectionConfig, StoreId, replicated::Opening, site::Site},
+    crate::util::GroupId,
+    core::any::Any,
+    entries::Entries,
+    futures::future::BoxFuture,
+    std::sync::Arc,
+};
+
+/// A collection whose content can be [migrated](CollectionConfig::migrating_from). Every kind implements this.
+#[expect(private_bounds, reason = "the bound seals the trait")]
+pub trait Migratable: Entries<<Self as Migratable>::Entry> {
+    /// What a conversion takes or returns: `(K, V)` for a map, `(P, K, V)` for a queue, `()` for locks, and
+    /// otherwise the value.
+    type Entry;
+}
+
+type Convert<A, B> =
+    dyn Fn(A) -> Result<B, Box<dyn core::error::Error + Send + Sync>> + Send + Sync;
+
+pub(super) struct Conversion<Old: Migratable, New: Migratable> {
+    pub(super) old: CollectionConfig,
+    pub(super) convert: Box<Convert<Old::Entry, New::Entry>>,
+}
+
+/// A [`Conversion`] without its types.
+pub(super) trait Migration: Send + Sync {
+    /// Returns the ids of the old collection, and of those that it migrates from in turn.
+    fn predecessors(&self, store: StoreId) -> Vec<GroupId>;
+
+    /// Migrates into `new`, the `Replicated` that was opened with `opening`.
+    fn run(
+        self: Arc<Self>,
+        site: Arc<Site>,
+        opening: Opening,
+        new: Box<dyn Any + Send>,
+    ) -> BoxFuture<'static, Result<(), String>>;
+}
+
+impl<Old: Migratable, New: Migratable> Migration for Conversion<Old, New> {
+    fn predecessors(&self, store: StoreId) -> Vec<GroupId> {
+        let old = Old::blueprint(store, self.old.clone());
+        let mut all = old.opening.predecessors();
+        all.push(*old.group_config().group_id());
+        all
+    }
+
+    fn run(
+        self: Arc<Self>,
+        site: Arc<Site>,
+        opening: Opening,
+        new: Box<dyn Any + Send>,
+    ) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(migrator::run(self, site, opening, new))
+    }
+}

@@ -1,0 +1,91 @@
+//! Decides the next step of a migration. Nothing else is remembered, so any migrator can take it.
+
+use {
+    crate::{
+        collections::state::succession::{Attempt, Phase, Succession, planted},
+        util::GroupId,
+    },
+    mosaik_primitives::Digest,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Prepare,
+    /// Make a dry run, and seal the old collection if it has still had this many transitions.
+    Seal(u64, Phase),
+    /// Copy the entries from this offset, or open the successor if there are no more.
+    Copy(Attempt, u64),
+    Abort(Attempt),
+    Resolve(Digest, Option<Phase>),
+    Confirm,
+    Done,
+    Wait(&'static str),
+    Fail(&'static str),
+}
+
+/// Returns the next step, if the successor alone decides it.
+pub(super) fn begin(new: &Succession, is_empty: bool, old: &GroupId) -> Option<Step> {
+    match &new.arrival {
+        Some(it) if it.is_confirmed || it.from != *old && new.has_arrived() => Some(Step::Done),
+        Some(it) if it.from == *old => None,
+        Some(it) if it.source.is_some() => {
+            Some(Step::Wait("a migration from another collection has begun"))
+        }
+        _ if new.seal.is_some() => Some(Step::Fail(
+            "the new collection has itself been migrated; use a higher `with_version`",
+        )),
+        _ if is_empty => Some(Step::Prepare),
+        _ => Some(Step::Fail(
+            "the new collection already has content of its own; empty it, or use a higher `with_version`",
+        )),
+    }
+}
+
+/// Returns the next step after [`begin`] has returned `None`. **Read `new` before `old`**: a seal that was
+/// lifted in between could otherwise be taken for the current one.
+pub(super) fn next(new: &Succession, id: &GroupId, old: &Succession) -> Step {
+    let Some(arrival) = &new.arrival else {
+        return Step::Prepare;
+    };
+    let attempt = |seal| Attempt {
+        round: arrival.round,
+        seal,
+    };
+    if new.has_arrived() {
+        return match old.seal {
+            None if !old.is_arriving() => Step::Seal(old.transitions, Phase::Stray),
+            Some(seal) if seal.phase == Phase::Pending && seal.successor == *id => {
+                let is_source = arrival.source == Some(seal.id);
+                Step::Resolve(
+                    seal.id,
+                    Some(if is_source {
+                        Phase::Complete
+                    } else {
+                        Phase::Stray
+                    }),
+                )
+            }
+            _ => Step::Confirm,
+        };
+    }
+    match (old.seal, arrival.source) {
+        _ if old.is_arriving() => {
+            Step::Wait("the old collection is itself waiting for a migration")
+        }
+        (Some(seal), _) if seal.successor != *id => {
+            Step::Fail("the old collection has another successor; migrate from that one")
+        }
+        (Some(seal), _) if seal.phase != Phase::Pending => {
+            Step::Wait("the content has moved already, but the nodes that have it are missing")
+        }
+        (Some(seal), _) if arrival.aborted == Some(seal.id) && !planted("copies-after-abort") => {
+            Step::Resolve(seal.id, None)
+        }
+        // The old collection has been restored or recovered without its seal.
+        (seal, Some(source)) if seal.is_none_or(|it| it.id != source) => {
+            Step::Abort(attempt(source))
+        }
+        (Some(seal), _) => Step::Copy(attempt(seal.id), arrival.copied),
+        (None, _) => Step::Seal(old.transitions, Phase::Pending),
+    }
+}

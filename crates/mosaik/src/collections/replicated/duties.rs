@@ -1,0 +1,224 @@
+//! [`Duties`]: what a node does while a handle is open: reporting problems, migrating, and serving clients.
+
+use {
+    super::{Opening, Replicated, Role},
+    crate::{
+        collections::{
+            reading::Access,
+            service::{Registration, Served},
+            site::Site,
+            state::{State, succession::Phase},
+        },
+        groups::{self, Shared},
+        util::{
+            GroupId,
+            inspection::report::{Problem, Subject},
+        },
+    },
+    core::time::Duration,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::sync::Arc,
+    tokio::time::{Instant, sleep},
+    tokio_util::task::AbortOnDropHandle,
+};
+
+/// How long a migration may make no progress before that is a problem.
+const GRACE: Duration = Duration::from_secs(15);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A problem's kind, detail and remedy.
+pub(in crate::collections) type Finding = (&'static str, String, &'static str);
+
+pub(super) struct Duties {
+    _steward: AbortOnDropHandle<()>,
+    _migration: Option<AbortOnDropHandle<()>>,
+    _service: Option<Registration>,
+}
+
+impl Duties {
+    pub(super) fn start<S: Served>(
+        site: &Arc<Site>,
+        replica: &Replicated<S>,
+        role: Role,
+        opening: &Opening,
+    ) -> Self {
+        let steward = Steward {
+            site: Arc::clone(site),
+            access: replica.access.clone(),
+            group: replica.group.shared(),
+            subject: replica.group.config().subject(),
+            is_internal: opening.is_internal,
+            expects_migration: opening.config.migration.is_some(),
+            raised: None,
+            has_tag: false,
+        };
+        let is_writer = role == Role::Writer;
+        let migration = opening.config.migration.clone().filter(|_| is_writer);
+        Self {
+            _steward: replica
+                .tasks
+                .spawn_owned(steward.run(replica.group.when().clone())),
+            _migration: migration.map(|migration| {
+                let store = Arc::clone(&replica.store);
+                *store.failure.lock() = None;
+                let group = *replica.id();
+                let running =
+                    migration.run(Arc::clone(site), opening.clone(), Box::new(replica.clone()));
+                replica.tasks.spawn_owned(async move {
+                    if let Err(why) = running.await {
+                        tracing::error!(?group, "the migration has failed: {why}");
+                        *store.failure.lock() = Some(why);
+                        store.standing.send_replace(());
+                    }
+                })
+            }),
+            _service: is_writer.then(|| Registration::new(site, replica)),
+        }
+    }
+}
+
+pub(in crate::collections) fn error(subject: &Subject, (kind, detail, remedy): Finding) -> Problem {
+    Problem {
+        is_error: true,
+        kind: kind.to_owned(),
+        subject: subject.clone(),
+        peers: Vec::new(),
+        detail,
+        remedy: remedy.to_owned(),
+    }
+}
+
+pub(in crate::collections) fn migrated(to: &GroupId) -> Finding {
+    (
+        "migrated collection",
+        format!(
+            "this program uses a collection that is sealed by a migration to group {}",
+            to.short()
+        ),
+        "Run the version of the program that has the migration.",
+    )
+}
+
+/// The reason is left out, because it quotes the program's data.
+pub(in crate::collections) fn failed_migration() -> Finding {
+    (
+        "failed migration",
+        "the collection has not received its predecessor's content; this node's log has the reason"
+            .to_owned(),
+        "Correct the conversion or the entry, and restart the program. The old collection is unchanged.",
+    )
+}
+
+pub(in crate::collections) fn other_type(mismatch: &impl ToString) -> Finding {
+    (
+        "incompatible values",
+        mismatch.to_string(),
+        "Give new fields a default, or migrate with `with_version` and `migrating_from`.",
+    )
+}
+
+/// Shows the state of a collection's types and migrations to the node's other parts. It holds no
+/// `Group`, so the node leaves as soon as the last handle is dropped.
+struct Steward<S: State> {
+    site: Arc<Site>,
+    access: Access<S>,
+    group: Arc<Shared>,
+    subject: Subject,
+    is_internal: bool,
+    expects_migration: bool,
+    raised: Option<&'static str>,
+    has_tag: bool,
+}
+
+impl<S: State> Steward<S> {
+    async fn run(mut self, when: groups::When) {
+        let (mut standing, mut since) = (self.access.store.standing.subscribe(), Instant::now());
+        // A replica that replays its log passes through problems that are over.
+        let _ = tokio::time::timeout(GRACE, when.online()).await;
+        loop {
+            let succession = self.access.store.read().succession.clone();
+            if succession.has_arrived() {
+                self.site
+                    .groups
+                    .set_predecessors(&self.group, succession.ancestors());
+            }
+            self.show(self.finding(since.elapsed()), succession.is_closed());
+            let may_change = succession.is_closed()
+                || self.expects_migration && !succession.has_arrived()
+                || !self.is_internal && self.access.mismatch_of_values().is_some();
+            tokio::select! {
+                _ = standing.changed() => since = Instant::now(),
+                () = sleep(INTERVAL), if may_change => {}
+            }
+        }
+    }
+
+    fn finding(&self, unchanged: Duration) -> Option<Finding> {
+        let store = &self.access.store;
+        let succession = store.read().succession.clone();
+        if let Some(seal) = succession.seal {
+            let successor = seal.successor.short();
+            return match seal.phase {
+                Phase::Stray if store.read().state.len() > 0 => Some((
+                    "stray predecessor",
+                    format!(
+                        "group {successor} was migrated from another state of this collection, and may lack its writes"
+                    ),
+                    "Compare the two, copy what is missing, and `delete` the old collection.",
+                )),
+                _ if !self.is_internal => Some(migrated(&seal.successor)),
+                Phase::Pending if unchanged >= GRACE => Some((
+                    groups::naming::UNFINISHED,
+                    format!(
+                        "the collection is sealed, but its migration to group {successor} has not ended"
+                    ),
+                    "Unless the migration is only slow, start the program that has it, which continues it.",
+                )),
+                _ => None,
+            };
+        }
+        if self.is_internal {
+            return None;
+        }
+        if succession.has_arrived() || !succession.is_arriving() && !self.expects_migration {
+            return self.access.lasting_mismatch().as_ref().map(other_type);
+        }
+        if store.failure.lock().is_some() {
+            return Some(failed_migration());
+        }
+        (unchanged >= GRACE).then(|| (
+            groups::naming::UNFINISHED,
+            "the collection waits for its predecessor's content".to_owned(),
+            "Unless the migration is only slow, start a writer that has it, and the nodes that have the old collection; the writer's log says what is missing.",
+        ))
+    }
+
+    fn show(&mut self, finding: Option<Finding>, is_closed: bool) {
+        let kind = finding.as_ref().map(|(kind, ..)| *kind);
+        if let Some(before) =
+            core::mem::replace(&mut self.raised, kind).filter(|it| Some(*it) != kind)
+        {
+            self.group.withdraw(before);
+        }
+        if let Some(finding) = finding {
+            self.group.raise(error(&self.subject, finding));
+        }
+        let (discovery, tag): (_, Digest) = (
+            &self.site.discovery,
+            groups::naming::closed_tag(&self.subject.id),
+        );
+        // Another handle's steward may have removed the tag when it ended.
+        if is_closed && !discovery.my_info().tags().contains(&tag) {
+            discovery.add_tags(tag);
+        } else if !is_closed && self.has_tag {
+            discovery.remove_tags(tag);
+        }
+        self.has_tag = is_closed;
+    }
+}
+
+impl<S: State> Drop for Steward<S> {
+    fn drop(&mut self) {
+        self.show(None, false);
+    }
+}

@@ -1,0 +1,174 @@
+//! [`Gate`]: keeps a handle from taking a sealed or half-copied collection for a current one.
+
+use {
+    crate::{
+        collections::{
+            Error, Version,
+            machine::{Machine, Store},
+            state::{State, snapshot::Content, succession::Phase},
+            when::{Conditions, Pending},
+        },
+        groups::{Consistency, Group, Index},
+    },
+    core::time::Duration,
+    std::sync::Arc,
+    tokio::time::{sleep, timeout},
+};
+
+/// How long a call waits for a migration before it fails with `Offline`.
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+pub(in crate::collections) struct Gate<S: State> {
+    pub(super) store: Arc<Store<S>>,
+    pub(super) group: Group<Machine<S>>,
+    /// Whether the handle has a migration, and so must not use the collection before that has begun.
+    pub(super) expects_migration: bool,
+}
+
+/// Returns the result of the operation at `index`.
+pub(super) fn outcome<S: State>(content: &Content<S>, index: Index) -> Result<Version, Error<()>> {
+    let succession = &content.succession;
+    match content.had_effect(index.as_u64()) {
+        // This includes earlier operations that merely had no effect, which are just as safe to repeat.
+        Some(false) if index.as_u64() <= succession.last_blocked => Err(match succession.seal {
+            Some(seal) => Error::Migrated((), seal.successor),
+            None if succession.is_full => Error::Full(()),
+            None => Error::Offline(()),
+        }),
+        Some(applied) => Ok(Version::new(index, applied)),
+        None => Err(Error::Unknown(())),
+    }
+}
+
+impl<S: State> Store<S> {
+    fn is_waiting(&self, expects_migration: bool) -> bool {
+        let succession = &self.read().succession;
+        succession.is_arriving() || expects_migration && !succession.has_arrived()
+    }
+
+    /// Resolves when `condition` holds, which may depend on whatever `standing` announces.
+    pub(in crate::collections) async fn until(&self, condition: impl Fn() -> bool) {
+        let mut standing = self.standing.subscribe();
+        while !condition() {
+            // `self` keeps the channel open.
+            let _ = standing.changed().await;
+        }
+    }
+
+    /// Returns why waiting does not make the collection usable.
+    fn objection(&self, expects_migration: bool) -> Option<Error<()>> {
+        let seal = self.read().succession.seal;
+        seal.map(|seal| Error::Migrated((), seal.successor))
+            .or_else(|| {
+                let failure = self
+                    .is_waiting(expects_migration)
+                    .then(|| self.failure.lock().clone())?;
+                Some(Error::MigrationFailed((), failure?))
+            })
+    }
+
+    async fn arrived(&self, expects_migration: bool) -> Result<(), Error<()>> {
+        let is_decided = || !self.is_waiting(expects_migration) || self.failure.lock().is_some();
+        if !is_decided() {
+            Box::pin(timeout(MIGRATION_TIMEOUT, self.until(is_decided)))
+                .await
+                .map_err(|_| Error::Offline(()))?;
+        }
+        self.objection(expects_migration).map_or(Ok(()), Err)
+    }
+}
+
+impl<S: State> Gate<S> {
+    pub(in crate::collections) fn is_waiting(&self) -> bool {
+        self.store.is_waiting(self.expects_migration)
+    }
+
+    pub(in crate::collections) fn objection(&self) -> Option<Error<()>> {
+        self.store.objection(self.expects_migration)
+    }
+
+    pub(super) async fn arrived(&self) -> Result<(), Error<()>> {
+        self.store.arrived(self.expects_migration).await
+    }
+
+    /// Returns a function that replaces `Offline` with the keepers' refusal, if there is one by then.
+    pub(super) fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
+        let blocked = self.group.blocked_under_keepers();
+        move |error| match (error, blocked.and_then(|it| it.borrow().not_kept.clone())) {
+            (Error::Offline(item), Some(why)) => Error::NotKept(item, why),
+            (error, _) => error,
+        }
+    }
+
+    /// Resolves when the replica has every command committed before the call, even if it is sealed.
+    pub(in crate::collections) fn barrier(
+        &self,
+    ) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
+        let (answer, explain) = (self.group.query((), Consistency::Strong), self.explainer());
+        async move {
+            answer
+                .await
+                .map(drop)
+                .map_err(|error| explain(Error::of_query(error)))
+        }
+    }
+
+    pub(super) fn refreshed(
+        &self,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + use<S> {
+        let (barrier, store, expects_migration) = (
+            self.barrier(),
+            Arc::clone(&self.store),
+            self.expects_migration,
+        );
+        async move {
+            barrier.await?;
+            store.arrived(expects_migration).await?;
+            Ok(Version::new(Index::from(store.read().version), true))
+        }
+    }
+
+    /// Resolves with the result of `check` on a replica that has caught up. A replica that replays its log
+    /// may pass through a seal that has been lifted since.
+    async fn confirmed<T>(&self, check: impl Fn() -> Option<T>) -> T {
+        loop {
+            self.store.until(|| check().is_some()).await;
+            self.group.when().online().await;
+            if self.barrier().await.is_ok()
+                && let Some(found) = check()
+            {
+                return found;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+impl<S: State> Conditions for Gate<S> {
+    fn usable(self: Arc<Self>) -> Pending<()> {
+        Box::pin(async move {
+            self.confirmed(|| (!self.is_waiting() && self.objection().is_none()).then_some(()))
+                .await;
+        })
+    }
+
+    fn unusable(self: Arc<Self>) -> Pending<Error<()>> {
+        Box::pin(async move {
+            // The voters of a migrated collection stop, so a final seal must not need a majority.
+            let is_final = || {
+                self.store
+                    .read()
+                    .succession
+                    .seal
+                    .is_some_and(|it| it.phase != Phase::Pending)
+            };
+            loop {
+                tokio::select! {
+                    error = self.confirmed(|| self.objection()) => return error,
+                    () = self.store.until(is_final) => if let Some(error) = self.objection() { return error; },
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,252 @@
+//! [`Blueprint`]: what identifies a collection, and how a replica of it is opened.
+
+use {
+    super::{Gate, Replicated, duties::Duties, permit::Permit, ticking::Ticker},
+    crate::{
+        collections::{
+            CollectionConfig, StoreId, When,
+            config::VERSION,
+            dynamic::CollectionType,
+            machine::{Machine, Store},
+            reading::{Access, Reader},
+            server::Order,
+            service::Served,
+            site::Site,
+            state::{Schema, State},
+            type_names,
+        },
+        groups::{GroupBuilder, GroupConfig, GroupKey, LeadershipPreference, naming::Naming},
+        network::Network,
+        tickets::TicketValidator,
+        util::GroupId,
+    },
+    mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape},
+    std::sync::Arc,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::collections) enum Role {
+    /// Keeps a read-only replica, and does not vote in the collection's consensus group.
+    Reader,
+    /// May write, and votes in the collection's consensus group unless configured not to.
+    Writer,
+}
+
+#[derive(Clone)]
+pub(in crate::collections) struct Opening {
+    pub(in crate::collections) config: CollectionConfig,
+    pub(in crate::collections) secret: Digest,
+    pub(in crate::collections) store: StoreId,
+    pub(in crate::collections) name: Option<Arc<str>>,
+    pub(in crate::collections) types: [String; 2],
+    /// The order of a queue's priorities, if a server can reproduce it.
+    pub(in crate::collections) order: Option<Order>,
+    /// Whether a server or a migration opens the collection, as opposed to a program that uses it.
+    pub(in crate::collections) is_internal: bool,
+}
+
+impl Opening {
+    pub(in crate::collections) fn new(store: StoreId, config: CollectionConfig) -> Self {
+        // Mix the ticket requirements into the group's secret, so that nodes with different
+        // requirements cannot join the same group.
+        let tickets = config.tickets.iter().chain(&config.writer_tickets);
+        let signatures = tickets.map(TicketValidator::signature);
+        let secret = signatures.fold(store, |secret, one| secret.derive(one));
+        Self {
+            config,
+            secret,
+            store,
+            order: None,
+            is_internal: false,
+            name: store.name(),
+            types: Default::default(),
+        }
+    }
+
+    /// Lets reports show the key and value types, so that tools can write the first entry.
+    pub(in crate::collections) fn reporting(
+        mut self,
+        key: Option<&Shape>,
+        value: Option<&Shape>,
+    ) -> Self {
+        self.types = [key, value].map(|shape| shape.and_then(type_names::full).unwrap_or_default());
+        self
+    }
+
+    /// Returns the collections that this one is to migrate from, directly or not.
+    pub(in crate::collections) fn predecessors(&self) -> Vec<GroupId> {
+        self.config
+            .migration
+            .as_ref()
+            .map_or_else(Vec::new, |it| it.predecessors(self.store))
+    }
+
+    /// Like [`Opening::reporting`], for Rust types.
+    pub(in crate::collections) fn reporting_types<K: Datum, V: Datum>(self) -> Self {
+        self.reporting(Shape::of::<K>().as_deref(), Shape::of::<V>().as_deref())
+    }
+}
+
+/// A handle's type, from which its collection follows.
+pub(in crate::collections) trait Typed: 'static {
+    type State: Served;
+
+    fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Self::State>;
+}
+
+#[derive(Clone)]
+pub(in crate::collections) struct Blueprint<S> {
+    pub(in crate::collections) opening: Opening,
+    pub(in crate::collections) description: String,
+    pub(in crate::collections) schema: Schema,
+    empty: S,
+}
+
+/// Returns what a collection may have been described as before its types or version changed.
+fn earlier_descriptions(description: &str) -> Vec<String> {
+    let kind = description
+        .split_inclusive(" of ")
+        .next()
+        .unwrap_or_default();
+    let first = description.split(VERSION).next().map(str::to_owned);
+    let plain = [
+        "u8", "u16", "u32", "u64", "i32", "i64", "text", "struct", "enum",
+    ]
+    .map(|of| format!("{kind}{of}"));
+    let common = CollectionType::common().map(|it| it.to_string());
+    common
+        .filter(|it| it.starts_with(kind))
+        .chain(plain)
+        .chain(first)
+        .collect()
+}
+
+impl<S: State> Blueprint<S> {
+    /// `of` describes the types, and `empty` is the initial state.
+    pub(in crate::collections) fn new(
+        opening: Opening,
+        (of, schema): (String, Schema),
+        empty: S,
+    ) -> Self {
+        let difference = opening.config.sync.difference();
+        let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
+        let description = opening
+            .config
+            .versioned(&format!("{} of {of}{difference}", S::KIND));
+        Self {
+            opening,
+            description,
+            schema,
+            empty,
+        }
+    }
+
+    pub(in crate::collections) fn group_config(&self) -> GroupConfig {
+        CollectionType::from_description(&self.description)
+            .group_config(self.opening.store, &self.opening.config)
+    }
+}
+
+impl<S: Served> Blueprint<S> {
+    pub(in crate::collections) fn open(self, network: &Network, role: Role) -> Replicated<S> {
+        self.open_at(&Site::of(network), role)
+    }
+
+    pub(in crate::collections) fn open_at(self, site: &Arc<Site>, role: Role) -> Replicated<S> {
+        let Self {
+            opening,
+            description,
+            schema,
+            empty,
+        } = self;
+        let custody = opening.custody(&site.groups, &description);
+        let naming = Naming {
+            // Servers compare their collections by content, and a lock has none to leave behind.
+            name: (!opening.is_internal && !S::IS_LOCK).then(|| opening.store.derive(S::KIND)),
+            is_internal: opening.is_internal,
+            earlier_kinds: Some(earlier_descriptions),
+            predecessors: opening.predecessors(),
+        };
+        let Opening {
+            config,
+            secret,
+            name,
+            types,
+            ..
+        } = opening.clone();
+        config.warn_if_open_to_internet(site);
+        let store = Arc::new(Store::new(empty));
+        let permit = Permit::new(&site.discovery, &config.writer_tickets);
+        let votes = role == Role::Writer && !config.is_without_vote;
+        let is_voter = votes && permit.may_vote();
+        if votes && !is_voter {
+            tracing::warn!(
+                collection = %description,
+                "writer opened without a ticket: this node does not vote, and can only read until \
+                 it has one"
+            );
+        }
+        let machine = Machine {
+            store: Arc::clone(&store),
+            signature: UniqueId::hash(description.as_bytes()),
+            preference: if is_voter {
+                LeadershipPreference::Normal
+            } else {
+                LeadershipPreference::Observer
+            },
+            sync: config.sync,
+        };
+        let builder = site
+            .groups
+            .with_key(GroupKey::new(secret))
+            .with_secret(config.secret)
+            .with_custody(custody)
+            .with_naming(naming)
+            .with_name(name.as_deref().unwrap_or_default())
+            .with_kind(&description, types)
+            .with_state_machine(machine)
+            .with_consensus_config(config.consensus)
+            .with_view(Arc::clone(&store) as _);
+        let builder = config
+            .tickets
+            .into_iter()
+            .fold(builder, GroupBuilder::require_ticket);
+        let builder = config
+            .writer_tickets
+            .into_iter()
+            .fold(builder, GroupBuilder::require_writer_ticket);
+        // Publish the description of the collection's types through discovery's stream names, so
+        // that peers can tell the types of the group as soon as they see it.
+        site.discovery.name_stream(&description);
+        let group = builder.join();
+        // If the collection is already open, share its existing store.
+        let store = group.view().unwrap_or(store);
+        store.measure(site.discovery.links().network_id(), group.id());
+        let described = Arc::downgrade(&store);
+        group.describe_with(move |report| {
+            if let Some(store) = described.upgrade() {
+                store.describe(report);
+            }
+        });
+        let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
+        let tasks = site.discovery.tasks().clone();
+        let gate = Arc::new(Gate {
+            store: Arc::clone(&store),
+            group: group.clone(),
+            expects_migration: config.migration.is_some(),
+        });
+        let mut replica = Replicated {
+            _ticker: Ticker::of(&tasks, &store, &group),
+            when: When::new(group.when().clone(), refusal_grace, Arc::clone(&gate) as _),
+            access: Access::new(store, Reader::new(description, schema, group.to_string())),
+            gate,
+            group,
+            votes: is_voter,
+            duties: None,
+            permit: Arc::new(permit),
+            tasks,
+        };
+        replica.duties = Some(Arc::new(Duties::start(site, &replica, role, &opening)));
+        replica
+    }
+}

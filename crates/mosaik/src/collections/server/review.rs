@@ -1,0 +1,114 @@
+//! Compares a server's collections with each other, and with its limit on data.
+
+use {
+    super::{description::Description, hosting::Hosting, replica::Replica},
+    crate::{collections::Error, util::GroupId},
+    core::{convert::Infallible, time::Duration},
+    futures::future::join_all,
+    mosaik_primitives::ShortFmtExt,
+    std::{collections::BTreeMap, sync::Arc},
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const FULL: &str = "full server";
+const SPLIT: &str = "split name";
+
+pub(super) type Open = (GroupId, Arc<Description>, Arc<dyn Replica>);
+/// The size of each collection, with the version at which it was measured.
+type Sizes = BTreeMap<GroupId, (u64, u64)>;
+
+pub(super) async fn run(hosting: &Hosting, max_bytes: u64) -> Infallible {
+    let mut sizes = Sizes::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let open = hosting.open();
+        let measured = open.clone();
+        // The task fails only when the runtime shuts down.
+        sizes = tokio::task::spawn_blocking(move || measure(&measured, &sizes))
+            .await
+            .unwrap_or_default();
+        let is_full = sizes.values().map(|(_, bytes)| bytes).sum::<u64>() > max_bytes;
+        let largest = sizes
+            .iter()
+            .max_by_key(|(_, (_, bytes))| bytes)
+            .map(|(id, _)| *id);
+        let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for one @ (id, description, replica) in &open {
+            names.entry(description.name()).or_default().push(one);
+            let full = || {
+                (
+                    FULL,
+                    format!(
+                        "the collections exceed the limit of {max_bytes} bytes, and this is the largest"
+                    ),
+                    "Remove entries, or raise --max-bytes on all servers. Until then, writes that add data fail.",
+                )
+            };
+            replica.show(FULL, (is_full && largest == Some(*id)).then(full));
+        }
+        let reviews = open
+            .iter()
+            .map(|one| review(one, &names[&one.1.name()], is_full));
+        for error in join_all(reviews).await.into_iter().filter_map(Result::err) {
+            // The group reports why it cannot commit.
+            tracing::debug!(%error, "cannot review a collection");
+        }
+    }
+}
+
+fn measure(open: &[Open], before: &Sizes) -> Sizes {
+    let size = |(id, _, replica): &Open| {
+        let version = replica.applied();
+        let known = before.get(id).filter(|(measured, _)| *measured == version);
+        (
+            *id,
+            known.copied().unwrap_or_else(|| (version, replica.bytes())),
+        )
+    };
+    open.iter().map(size).collect()
+}
+
+async fn review(
+    (id, description, replica): &Open,
+    namesakes: &[&Open],
+    is_full: bool,
+) -> Result<(), Error<()>> {
+    if replica.is_leader() && replica.succession().is_full != is_full {
+        replica.set_full(is_full).await?;
+    }
+    let is_live = |it: &dyn Replica| !it.succession().is_closed();
+    let mut split = None;
+    for (other, theirs, namesake) in namesakes
+        .iter()
+        .filter(|it| it.0 != *id && is_live(&**replica))
+    {
+        let is_successor = namesake.succession().ancestors().contains(id);
+        let both_have_content = || {
+            [replica, namesake]
+                .iter()
+                .all(|it| is_live(&***it) && it.entries() > 0)
+        };
+        if !is_successor && !both_have_content() {
+            continue;
+        }
+        // Either replica may merely lag.
+        namesake.refresh().await?;
+        replica.refresh().await?;
+        let now = replica.succession();
+        if is_successor && !now.is_closed() {
+            replica.seal_stray(now.transitions, *other).await?;
+        } else if both_have_content() {
+            split = Some((
+                SPLIT,
+                format!(
+                    "the servers also keep this name {} (group {}), and both have content",
+                    theirs.difference(description),
+                    other.short()
+                ),
+                "Copy what you need from one collection to the other, and empty it.",
+            ));
+        }
+    }
+    replica.show(SPLIT, split);
+    Ok(())
+}

@@ -1,0 +1,285 @@
+//! Answers a client's reads, writes and claims from a replica.
+
+use {
+    super::{
+        Backend, Outlet, Served,
+        wire::{
+            Answer, Author, BATCH_BYTES, Fault, Read, Reply, Request, Scan, Take, Types, Write,
+            pack,
+        },
+    },
+    crate::{
+        collections::{
+            Token,
+            claims::{CANDIDATES, first_candidates},
+            dynamic::undeclared,
+            reading::Access,
+            replicated::Replicated,
+            state::{Schema, merge::Rules, snapshot::UPGRADED_REVISION},
+        },
+        groups::{GroupConfig, Role},
+        util::inspection::node,
+    },
+    core::time::Duration,
+    futures::future::BoxFuture,
+    mosaik_primitives::Digest,
+    std::collections::BTreeSet,
+    tokio::time::timeout,
+};
+
+/// Only the sum of an addition is returned, so a reply cannot be much larger than its request.
+const MAX_SUM_BYTES: usize = 16;
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+type Answers = Vec<Result<Answer, Fault>>;
+
+fn malformed() -> Fault {
+    Fault::Invalid("the request is malformed; upgrade servers before their clients".to_owned())
+}
+
+impl<S: Served> Backend for Replicated<S> {
+    fn config(&self) -> &GroupConfig {
+        self.group.config()
+    }
+
+    fn has_ended(&self) -> bool {
+        *self.group.shared().ended.borrow()
+    }
+
+    fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Fault>> {
+        Box::pin(async move {
+            let answers = match request {
+                Request::Hello => vec![Ok(self.greet().await?)],
+                Request::Read(reads) => self.answer_reads(&reads).await?,
+                Request::Write(writes) => self.answer_writes(&writes).await?,
+                Request::Take(take) => {
+                    self.refreshed().await?;
+                    vec![self.on_behalf(&take.author)?.take_for(&take).await]
+                }
+                Request::Wait(version) => {
+                    let updated = self.when.updated();
+                    if self.version().as_u64() == version {
+                        // The client looks again in either case.
+                        let _ = timeout(MAX_WAIT, updated).await;
+                    }
+                    vec![Ok(Answer::default())]
+                }
+            };
+            let (leader, content) = (self.group.leader().as_ref().map(node), self.store.read());
+            let successor = content.succession.seal.map(|seal| seal.successor);
+            Ok(Reply {
+                proof: Digest::zero(),
+                leader,
+                successor,
+                types: Types::unless(stamp, &content),
+                answers,
+            })
+        })
+    }
+
+    fn scan<'a>(&'a self, scan: Scan, out: &'a Outlet<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(super::scans::run(self, scan, out))
+    }
+}
+
+impl<S: Served> Replicated<S> {
+    async fn greet(&self) -> Result<Answer, Fault> {
+        // One side of a split may have a leader, but takes no newcomers.
+        if self
+            .status()
+            .stall
+            .is_some_and(|stall| stall.needed_bytes.is_none())
+        {
+            return Err(Fault::Offline);
+        }
+        self.gate.barrier().await?;
+        Ok(Answer {
+            applied: self.store.read().succession.is_confirmed(),
+            ..Answer::default()
+        })
+    }
+
+    async fn answer_reads(&self, reads: &[Read]) -> Result<Answers, Fault> {
+        self.refreshed().await?;
+        let (content, mut answers, mut bytes) = (self.store.read(), Vec::new(), 0);
+        let (state, timers) = (&content.state, content.state.timers());
+        for read in reads {
+            let mut answer = Answer {
+                version: content.version,
+                len: state.len() as u64,
+                ..Answer::default()
+            };
+            match read {
+                Read::Len => {}
+                Read::Get(key) | Read::Has(key) => {
+                    let item = state.get(key);
+                    (answer.applied, answer.attempts) = (item.is_some(), state.attempts_at(key));
+                    answer.item = item.filter(|_| matches!(read, Read::Get(_))).map(pack);
+                    answer.ttl = timers.and_then(|timers| timers.left(key));
+                }
+                Read::Lock {
+                    name,
+                    attempt,
+                    lease,
+                } => {
+                    let (view, token) = S::sight(&content, self.id(), name, attempt);
+                    (answer.view, answer.token) = (Some(view), token);
+                    answer.is_waiting_out =
+                        timers.is_some_and(|timers| timers.waiting_since(*lease).is_some());
+                }
+            }
+            bytes += answer.item.as_deref().map_or(0, <[u8]>::len);
+            answers.push(Ok(answer));
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Returns a handle that writes with the client's type and token.
+    fn on_behalf(&self, author: &Author) -> Result<Self, Fault> {
+        let known = self.store.read().schemas.get(author.schema).cloned();
+        let schema = match (known, &author.declared) {
+            _ if author.schema == Schema::none().fingerprint => undeclared(),
+            (Some(known), _) => Schema::clone(&known),
+            (None, Some(declared)) => Schema::from_declared(&declared.declared()),
+            // The collection has forgotten the type, which the client learns from its next reply.
+            (None, None) => return Err(Fault::Offline),
+        };
+        Ok(self.with(Access {
+            token: author.token,
+            ..self.writing_as(schema)
+        }))
+    }
+
+    async fn answer_writes(&self, writes: &[Write]) -> Result<Answers, Fault> {
+        let upgrades = |write: &Write| {
+            postcard::from_bytes(&write.operation).is_ok_and(|it| S::Merge::upgrades(&it))
+        };
+        let outdated = if S::HAS_LEASES && writes.iter().any(upgrades) {
+            self.check_revision(UPGRADED_REVISION)
+                .await
+                .err()
+                .map(Fault::from)
+        } else {
+            None
+        };
+        // Waiting here, and not in each write, keeps their order and bounds the time.
+        if self.gate.is_waiting()
+            || writes
+                .iter()
+                .flat_map(|it| &it.claim)
+                .any(|(claim, _)| *claim > self.version().as_u64())
+        {
+            self.refreshed().await?;
+        }
+        let epoch = writes
+            .iter()
+            .any(|write| write.wants_item)
+            .then(|| self.store.watch().1);
+        let mut submitted = Vec::with_capacity(writes.len());
+        for run in writes.chunk_by(|one, next| one.author == next.author) {
+            let writer = self.on_behalf(&run[0].author);
+            submitted.extend(run.iter().map(|write| {
+                let writer = writer.as_ref().map_err(Fault::clone)?;
+                let operation = postcard::from_bytes(&write.operation).map_err(|_| malformed())?;
+                match &outdated {
+                    Some(fault) if S::Merge::upgrades(&operation) => Err(fault.clone()),
+                    _ => Ok(self
+                        .has_claim_of(write)
+                        .then(|| writer.submit((), Ok(operation)))),
+                }
+            }));
+        }
+        let mut answers = Vec::with_capacity(writes.len());
+        for (write, submitted) in writes.iter().zip(submitted) {
+            let answer = async {
+                let Some(submitted) = submitted? else {
+                    return Ok(Answer {
+                        version: self.version().as_u64(),
+                        ..Answer::default()
+                    });
+                };
+                let version = submitted.await?;
+                let written = epoch
+                    .filter(|_| write.wants_item)
+                    .and_then(|epoch| self.store.written_at(version.as_u64(), epoch));
+                Ok(Answer {
+                    version: version.as_u64(),
+                    applied: version.applied(),
+                    is_fenced_out: write
+                        .author
+                        .token
+                        .is_some_and(|token| self.store.read().fences.is_stale(token)),
+                    item: written
+                        .as_ref()
+                        .filter(|it| it.value().len() <= MAX_SUM_BYTES)
+                        .map(pack),
+                    ..Answer::default()
+                })
+            };
+            answers.push(answer.await);
+        }
+        Ok(answers)
+    }
+
+    fn has_claim_of(&self, write: &Write) -> bool {
+        write.claim.as_ref().is_none_or(|(claim, key)| {
+            self.status().role != Role::Merging
+                && self
+                    .store
+                    .read()
+                    .state
+                    .claimed_job(*claim)
+                    .is_some_and(|item| item.key() == key)
+        })
+    }
+
+    async fn take_for(&self, take: &Take) -> Result<Answer, Fault> {
+        let skipped: BTreeSet<_> = take.skipped.iter().collect();
+        let mut answer = Answer {
+            is_waiting_out: self.is_waiting_out(Duration::from_millis(take.lease)),
+            ..Answer::default()
+        };
+        for count in CANDIDATES {
+            if self.is_fenced_out() {
+                return Err(Fault::Fenced);
+            }
+            let candidates = {
+                let content = self.store.read();
+                answer.version = content.version;
+                let free = content.state.free_jobs(take.lease);
+                first_candidates(
+                    free.filter(|item| {
+                        skipped.is_empty() || !skipped.contains(&Digest::hash(item.bytes()))
+                    }),
+                    count,
+                )
+            };
+            // Only commands advance the wait after a recovery.
+            if candidates.is_empty() && !(answer.is_waiting_out && count == CANDIDATES[0]) {
+                break;
+            }
+            self.check_revision(UPGRADED_REVISION).await?;
+            let claimed = self.submit((), Ok(S::claim(&candidates, take).ok_or_else(malformed)?));
+            let (claim, content) = (claimed.await?.as_u64(), self.store.read());
+            if let Some((item, timers)) =
+                content.state.claimed_job(claim).zip(content.state.timers())
+            {
+                let lock = content.succession.token_id(self.id()).derive(item.key());
+                return Ok(Answer {
+                    version: claim,
+                    item: Some(pack(item)),
+                    attempts: content.state.attempts_at(item.key()),
+                    token: Some(Token {
+                        lock,
+                        number: timers.token(claim),
+                    }),
+                    ..answer
+                });
+            }
+        }
+        Ok(answer)
+    }
+}

@@ -1,0 +1,167 @@
+//! Sends a client the content of a collection in pages, and then its changes.
+
+use {
+    super::{
+        Outlet, Served,
+        wire::{BATCH_BYTES, Edit, Fault, HEARTBEAT, Page, Part, Scan, Selection, Types, pack},
+    },
+    crate::collections::{
+        replicated::Replicated,
+        state::{Item, ItemChange},
+    },
+    core::pin::pin,
+    tokio::time::{Instant, sleep_until, timeout},
+};
+
+/// How many items are examined before other tasks get a turn.
+const SLICE: usize = 8_192;
+/// A larger change is replaced by the content, which can be paged.
+const MAX_CHANGE_BYTES: usize = 20 << 20;
+
+struct Scanner<'a, S: Served> {
+    replica: &'a Replicated<S>,
+    out: &'a Outlet<'a>,
+    selection: Selection,
+    stamp: Option<u64>,
+    sent_at: Instant,
+}
+
+pub(super) async fn run<S: Served>(
+    replica: &Replicated<S>,
+    scan: Scan,
+    out: &Outlet<'_>,
+) -> Result<(), Fault> {
+    replica.refreshed().await?;
+    let mut scanner = Scanner {
+        replica,
+        out,
+        selection: scan.selection,
+        stamp: None,
+        sent_at: Instant::now(),
+    };
+    if !scan.is_watch {
+        return scanner.content().await.map(drop);
+    }
+    let mut applied = replica.store.watch().0;
+    let (mut version, mut epoch) = scanner.content().await?;
+    loop {
+        applied.mark_unchanged();
+        let steps = replica.store.after(Some((version, epoch))).ok();
+        let mut has_missed = steps.is_none();
+        for (index, changes) in steps.iter().flatten() {
+            let is_selected = |change: &&ItemChange| {
+                change
+                    .items()
+                    .iter()
+                    .flatten()
+                    .all(|item| scanner.selects(item))
+            };
+            let selected: Vec<_> = changes.iter().filter(is_selected).collect();
+            has_missed = selected.iter().map(|it| it.bytes()).sum::<usize>() > MAX_CHANGE_BYTES;
+            if has_missed {
+                break;
+            }
+            version = *index;
+            if !selected.is_empty() {
+                scanner
+                    .send(
+                        version,
+                        Part::Changed(selected.into_iter().map(Edit::of).collect()),
+                    )
+                    .await?;
+            }
+        }
+        if has_missed {
+            (version, epoch) = scanner.content().await?;
+        } else if scanner.sent_at.elapsed() >= HEARTBEAT {
+            // A replica that is cut off must not pass for a quiet one.
+            replica.refreshed().await?;
+            scanner.send(version, Part::Heartbeat).await?;
+        } else if steps.is_some_and(|steps| !steps.is_empty()) {
+            tokio::task::coop::consume_budget().await;
+        } else if let Some(error) = replica.gate.objection() {
+            return Err(error.into());
+        } else {
+            tokio::select! {
+                _ = applied.changed() => {}
+                () = sleep_until(scanner.sent_at + HEARTBEAT) => {}
+            }
+        }
+    }
+}
+
+impl<S: Served> Scanner<'_, S> {
+    fn selects(&self, item: &Item) -> bool {
+        match &self.selection {
+            Selection::Prefix(prefix) => postcard::from_bytes::<&[u8]>(item.key())
+                .is_ok_and(|key| key.starts_with(prefix.as_bytes())),
+            Selection::All | Selection::DeadLetters => true,
+        }
+    }
+
+    async fn send(&mut self, version: u64, part: Part) -> Result<(), Fault> {
+        let types = {
+            let content = self.replica.store.read();
+            Types::unless(self.stamp.replace(content.schemas.stamp()), &content)
+        };
+        self.sent_at = Instant::now();
+        self.out
+            .send(Page {
+                types,
+                version,
+                part,
+            })
+            .await
+    }
+
+    /// Sends a snapshot, and returns its version and the history's epoch.
+    async fn content(&mut self) -> Result<(u64, u64), Fault> {
+        let mut turn = pin!(self.out.site.services.snapshots.acquire());
+        let _turn = loop {
+            match timeout(HEARTBEAT, &mut turn).await {
+                Ok(turn) => break turn,
+                Err(_) => self.send(0, Part::Heartbeat).await?,
+            }
+        };
+        let (state, version, epoch) = self
+            .replica
+            .store
+            .after(None)
+            .expect_err("nothing has been seen");
+        let all = if matches!(self.selection, Selection::DeadLetters) {
+            state.dead_jobs()
+        } else {
+            state.listed()
+        };
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        for (count, item) in (1..).zip(all) {
+            if self.selects(item) {
+                bytes += item.bytes().len();
+                items.push(pack(item));
+            }
+            let is_pause = count % SLICE == 0;
+            if bytes >= BATCH_BYTES || is_pause && self.sent_at.elapsed() >= HEARTBEAT {
+                bytes = 0;
+                self.send(
+                    version,
+                    Part::Content {
+                        items: core::mem::take(&mut items),
+                        is_last: false,
+                    },
+                )
+                .await?;
+            } else if is_pause {
+                tokio::task::yield_now().await;
+            }
+        }
+        self.send(
+            version,
+            Part::Content {
+                items,
+                is_last: true,
+            },
+        )
+        .await?;
+        Ok((version, epoch))
+    }
+}

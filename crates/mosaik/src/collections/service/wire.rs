@@ -1,0 +1,361 @@
+//! The messages between a handle without a replica and the node that serves it.
+
+use {
+    crate::{
+        collections::{
+            Error, Mismatch, Token, Version,
+            locks::turns::View,
+            state::{
+                Declared, Fingerprint, Item, ItemChange, Policy, Raw, Schema, State,
+                snapshot::Content,
+            },
+        },
+        groups::GroupConfig,
+        util::{GroupId, PeerId, inspection::node},
+    },
+    bytes::Bytes,
+    core::{fmt, time::Duration},
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Deserializer, Serialize, de},
+    std::sync::Arc,
+};
+
+/// The most reads or writes in one request.
+pub(crate) const MAX_BATCH: usize = 1_024;
+/// The size at which a request, reply or page takes no more entries.
+pub(crate) const BATCH_BYTES: usize = 1 << 20;
+/// The most jobs that a worker can pass over as unreadable.
+pub(crate) const MAX_SKIPPED: usize = 4_096;
+/// How often a quiet watch hears that its server still has a majority.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(4);
+
+/// Decodes a list of up to `MAX` elements. Messages are decoded before their proof is checked, and an element
+/// takes far more memory than bytes.
+fn at_most<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+) -> Result<Vec<T>, D::Error> {
+    struct Bounded<T>(Vec<T>, usize);
+
+    impl<'de, T: Deserialize<'de>> de::Visitor<'de> for Bounded<T> {
+        type Value = Vec<T>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            write!(f, "at most {} elements", self.1)
+        }
+
+        fn visit_seq<A: de::SeqAccess<'de>>(mut self, mut list: A) -> Result<Vec<T>, A::Error> {
+            while let Some(element) = list.next_element()? {
+                if self.0.len() == self.1 {
+                    return Err(de::Error::invalid_length(self.1 + 1, &self));
+                }
+                self.0.push(element);
+            }
+            Ok(self.0)
+        }
+    }
+
+    from.deserialize_seq(Bounded(Vec::new(), MAX))
+}
+
+/// Proves that `from` has the group's key. Links authenticate both ids, so no other pair can use it.
+pub(crate) fn proof(config: &GroupConfig, from: &PeerId, to: &PeerId) -> Digest {
+    config.key().secret().derive(
+        [
+            &b"client proof"[..],
+            config.group_id().as_bytes(),
+            from.as_bytes(),
+            to.as_bytes(),
+        ]
+        .concat(),
+    )
+}
+
+/// Compares in constant time.
+pub(crate) fn is_proof(shown: &Digest, expected: &Digest) -> bool {
+    blake3::Hash::from(*shown.as_bytes()) == *expected.as_bytes()
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Call<T> {
+    pub(crate) group: GroupId,
+    pub(crate) proof: Digest,
+    /// The stamp of the types that the client knows.
+    pub(crate) stamp: Option<u64>,
+    pub(crate) body: T,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Asks whether the node can serve. `applied` in the answer tells whether a migration has ended.
+    Hello,
+    Read(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Read>),
+    Write(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Write>),
+    Take(Take),
+    /// Waits briefly for another version than this one.
+    Wait(u64),
+}
+
+impl Request {
+    pub(crate) const fn is_write(&self) -> bool {
+        matches!(self, Self::Write(_) | Self::Take(_))
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Read {
+    Len,
+    Get(Bytes),
+    /// Like `Get`, without the item. `applied` tells whether there is one.
+    Has(Bytes),
+    /// A lock as an attempt to acquire it sees it. A standalone lock has no name.
+    Lock {
+        name: Bytes,
+        attempt: Bytes,
+        lease: u64,
+    },
+}
+
+/// The handle on whose behalf the server writes.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Author {
+    pub(crate) schema: Fingerprint,
+    /// Sent until the client knows that the collection has its type.
+    pub(crate) declared: Option<Type>,
+    pub(crate) token: Option<Token>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Write {
+    pub(crate) author: Author,
+    pub(crate) operation: Bytes,
+    /// The claim that the operation names, and its job's key. A merge or recovery may reuse the number.
+    pub(crate) claim: Option<(u64, Bytes)>,
+    /// Whether the answer is to have the item that was written.
+    pub(crate) wants_item: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Take {
+    pub(crate) author: Author,
+    pub(crate) lease: u64,
+    pub(crate) policy: Policy,
+    /// The hashes of the items that the worker cannot decode.
+    #[serde(deserialize_with = "at_most::<MAX_SKIPPED, _, _>")]
+    pub(crate) skipped: Vec<Digest>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Reply {
+    pub(crate) proof: Digest,
+    pub(crate) leader: Option<Digest>,
+    /// The successor, if the collection is sealed.
+    pub(crate) successor: Option<GroupId>,
+    pub(crate) types: Option<Types>,
+    /// One for each read or write. The client repeats the reads that did not fit.
+    #[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")]
+    pub(crate) answers: Vec<Result<Answer, Fault>>,
+}
+
+/// The fields that do not apply to a request have their defaults.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Answer {
+    pub(crate) version: u64,
+    pub(crate) len: u64,
+    pub(crate) applied: bool,
+    pub(crate) is_fenced_out: bool,
+    /// Whether a recent recovery delays new leases.
+    pub(crate) is_waiting_out: bool,
+    pub(crate) item: Option<Bytes>,
+    pub(crate) ttl: Option<u64>,
+    pub(crate) attempts: u32,
+    pub(crate) token: Option<Token>,
+    pub(crate) view: Option<View>,
+}
+
+impl Answer {
+    pub(crate) fn version(&self) -> Version {
+        Version::new(self.version.into(), self.applied)
+    }
+
+    pub(crate) fn item(&self) -> Result<Option<Item>, Error<()>> {
+        self.item.as_deref().map(unpack).transpose()
+    }
+}
+
+pub(crate) fn pack(item: &Item) -> Bytes {
+    Bytes::copy_from_slice(item.bytes())
+}
+
+pub(crate) fn unpack(bytes: &[u8]) -> Result<Item, Error<()>> {
+    Item::from_bytes(bytes)
+        .ok_or_else(|| Error::Invalid((), "the server has sent a malformed entry".to_owned()))
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Type(Fingerprint, String, Bytes);
+
+impl Type {
+    pub(crate) fn of(schema: &Schema) -> Self {
+        let Declared {
+            fingerprint,
+            name,
+            shape,
+        } = schema.declared();
+        Self(
+            fingerprint,
+            name.to_owned(),
+            Bytes::copy_from_slice(shape.0),
+        )
+    }
+
+    pub(crate) fn declared(&self) -> Declared<'_> {
+        Declared {
+            fingerprint: self.0,
+            name: &self.1,
+            shape: Raw(&self.2),
+        }
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Types {
+    pub(crate) retyped: u32,
+    #[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")]
+    pub(crate) declared: Vec<Type>,
+    /// Any stored key, against which untyped handles check their shape of keys.
+    pub(crate) key: Option<Bytes>,
+}
+
+impl Types {
+    /// Returns the collection's types, unless the client has them.
+    pub(crate) fn unless<S: State>(stamp: Option<u64>, content: &Content<S>) -> Option<Self> {
+        (stamp != Some(content.schemas.stamp())).then(|| Self {
+            retyped: content.succession.retyped,
+            declared: content.schemas.iter().map(|it| Type::of(it)).collect(),
+            key: content
+                .state
+                .items()
+                .next()
+                .map(|item| Bytes::copy_from_slice(item.key())),
+        })
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Scan {
+    pub(crate) selection: Selection,
+    /// Whether the changes follow the content.
+    pub(crate) is_watch: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Selection {
+    All,
+    /// The keys that are text with this prefix.
+    Prefix(String),
+    DeadLetters,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Page {
+    pub(crate) types: Option<Types>,
+    pub(crate) version: u64,
+    pub(crate) part: Part,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Part {
+    Content { items: Vec<Bytes>, is_last: bool },
+    Changed(Vec<Edit>),
+    Heartbeat,
+}
+
+/// A change to one item, or to all if there is neither an old nor a new one.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Edit {
+    pub(crate) before: Option<Bytes>,
+    pub(crate) after: Option<Bytes>,
+    pub(crate) is_expiry: bool,
+}
+
+impl Edit {
+    pub(crate) fn of(change: &ItemChange) -> Self {
+        let [before, after] = change.items().map(|item| item.map(pack));
+        Self {
+            before,
+            after,
+            is_expiry: matches!(change, ItemChange::Expired(..)),
+        }
+    }
+}
+
+/// An [`Error`] on the wire.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Fault {
+    Offline,
+    Unknown,
+    Overloaded,
+    NotAllowed,
+    Fenced,
+    Full,
+    TooLarge(u64, u64),
+    OtherType(String, String, String),
+    OutdatedMember(Digest),
+    Migrated(GroupId),
+    MigrationFailed(String),
+    NotKept(String),
+    Invalid(String),
+}
+
+impl From<Error<()>> for Fault {
+    fn from(error: Error<()>) -> Self {
+        match error {
+            Error::Offline(()) | Error::Halted(..) => Self::Offline,
+            Error::Unknown(()) | Error::NetworkDown => Self::Unknown,
+            Error::Overloaded(()) => Self::Overloaded,
+            Error::NotAllowed(()) => Self::NotAllowed,
+            Error::Fenced(()) => Self::Fenced,
+            Error::Full(()) => Self::Full,
+            Error::TooLarge { bytes, max, .. } => Self::TooLarge(bytes as u64, max as u64),
+            Error::OtherType((), it) => Self::OtherType(
+                it.ours().into(),
+                it.theirs().into(),
+                it.differences().into(),
+            ),
+            Error::OutdatedMember((), peer) => Self::OutdatedMember(node(&peer)),
+            Error::Migrated((), to) => Self::Migrated(to),
+            Error::MigrationFailed((), why) => Self::MigrationFailed(why),
+            Error::NotKept((), why) => Self::NotKept(why),
+            other => Self::Invalid(other.to_string()),
+        }
+    }
+}
+
+impl From<Fault> for Error<()> {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Offline => Self::Offline(()),
+            Fault::Unknown => Self::Unknown(()),
+            Fault::Overloaded => Self::Overloaded(()),
+            Fault::NotAllowed => Self::NotAllowed(()),
+            Fault::Fenced => Self::Fenced(()),
+            Fault::Full => Self::Full(()),
+            Fault::TooLarge(bytes, max) => Self::TooLarge {
+                item: (),
+                bytes: bytes as usize,
+                max: max as usize,
+            },
+            Fault::OtherType(ours, theirs, why) => {
+                Self::OtherType((), Mismatch(Arc::new((ours, theirs, why))))
+            }
+            Fault::OutdatedMember(id) => PeerId::from_bytes(id.as_bytes())
+                .map_or(Self::Offline(()), |peer| Self::OutdatedMember((), peer)),
+            Fault::Migrated(to) => Self::Migrated((), to),
+            Fault::MigrationFailed(why) => Self::MigrationFailed((), why),
+            Fault::NotKept(why) => Self::NotKept((), why),
+            Fault::Invalid(why) => Self::Invalid((), why),
+        }
+    }
+}
+
+crate::util::pinned::shapes!("calls of clients": Call<Request>, Reply, Call<Scan>, Page);

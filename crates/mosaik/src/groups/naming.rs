@@ -1,0 +1,28 @@
+//! What the layers below collections know of their names: earlier groups with the same name, and the
+//! tags and functions that their nodes publish.
+
+use {crate::util::GroupId, mosaik_primitives::Digest};
+
+/// The functions through which handles without a replica reach collections.
+pub(crate) const CALL: &str = "mosaik.clients.call";
+pub(crate) const SCAN: &str = "mosaik.clients.scan";
+
+/// The kind of problem that a stuck migration raises.
+pub(crate) const UNFINISHED: &str = "unfinished migration";
+
+#[derive(Clone, Default)]
+pub(crate) struct Naming {
+    /// Stands for the name and the kind, but not the types or settings.
+    pub(crate) name: Option<Digest>,
+    /// Guesses earlier descriptions from the current one, for data that was stored without its name.
+    pub(crate) earlier_kinds: Option<fn(&str) -> Vec<String>>,
+    /// Whether a server or a migration has opened the group. These expect others of the same name.
+    pub(crate) is_internal: bool,
+    /// The groups that the program is to migrate from.
+    pub(crate) predecessors: Vec<GroupId>,
+}
+
+/// Returns the tag that a node publishes while its replica of `group` is sealed or awaits a migration.
+pub(crate) fn closed_tag(group: &GroupId) -> Digest {
+    group.derive("closed")
+}

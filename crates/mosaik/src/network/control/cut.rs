@@ -1,0 +1,104 @@
+//! Makes a running node's backup one cut through its groups (ADR 35).
+//!
+//! A leader hands each write to its store before the write can be acknowledged, and the store keeps the order
+//! across groups. So one snapshot of the store is a cut through all the groups that the node leads meanwhile.
+#![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has control sockets"))]
+
+use {
+    super::Refused,
+    crate::{
+        groups::{Groups, Overview, Term},
+        util::{GroupId, PeerId},
+    },
+    core::time::Duration,
+    futures::future::join_all,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::{collections::BTreeMap, fs, io, path::Path},
+    tokio::time::{sleep, timeout},
+};
+
+/// Lists the groups that a backup's cut does not cover. A backup without this file is no cut.
+const FILE: &str = "outside-the-cut";
+const TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The terms in which this node leads its groups.
+pub(super) struct Cut(BTreeMap<GroupId, (Digest, Term)>);
+
+async fn lead(group: &Overview, local: PeerId) -> Option<(Digest, Term)> {
+    loop {
+        if let Some(term) = group.confirmed_term().await {
+            return Some(term);
+        }
+        let status = group.shared.status.lock().clone();
+        status
+            .voters()
+            .find(|voter| voter.peer == local && status.stall.is_none())?;
+        if let Some(leader) = status.leader {
+            group.ask_to_lead(leader);
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+impl Cut {
+    /// Takes over the leadership of as many groups as possible.
+    pub(super) async fn begin(groups: &Groups, local: PeerId) -> Self {
+        let led = groups.overview().into_iter().map(|group| async move {
+            Some((
+                *group.config.group_id(),
+                timeout(TIMEOUT, lead(&group, local)).await.ok()??,
+            ))
+        });
+        Self(join_all(led).await.into_iter().flatten().collect())
+    }
+
+    /// Returns a line for each of the `stored` groups that another node may have led since [`Cut::begin`].
+    pub(super) async fn end(self, groups: &Groups, stored: Vec<GroupId>) -> String {
+        let mut outside: BTreeMap<_, _> = stored
+            .into_iter()
+            .map(|id| (id, format!("{} is not open on the node\n", id.short())))
+            .collect();
+        let terms = groups.overview().into_iter().map(|group| async move {
+            (
+                group.config.subject(),
+                timeout(TIMEOUT, group.confirmed_term())
+                    .await
+                    .ok()
+                    .flatten(),
+            )
+        });
+        for (group, term) in join_all(terms).await {
+            outside.remove(&group.id);
+            if term.is_none() || term.as_ref() != self.0.get(&group.id) {
+                outside.insert(
+                    group.id,
+                    format!(
+                        "{} {:?} was not led by the node\n",
+                        group.id.short(),
+                        group.name
+                    ),
+                );
+            }
+        }
+        outside.into_values().collect()
+    }
+}
+
+pub(super) fn record(backup: &Path, outside: &str) -> Result<(), Refused> {
+    super::names::replace(&backup.join(FILE), outside.as_bytes()).map_err(|error| {
+        Refused::new(format_args!(
+            "the backup is complete, but its file {FILE} is not: {error}"
+        ))
+    })
+}
+
+/// Describes the groups that a backup's cut does not cover. Returns `None` if the backup is no cut, because its
+/// node was stopped or ran an earlier release.
+pub fn outside_the_cut(backup: &Path) -> io::Result<Option<Vec<String>>> {
+    match fs::read_to_string(backup.join(FILE)) {
+        Ok(text) => Ok(Some(text.lines().map(str::to_owned).collect())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}

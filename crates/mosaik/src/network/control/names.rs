@@ -1,0 +1,153 @@
+//! [`Names`]: a file in the data directory that says which collections the stored groups are.
+//!
+//! The store has only ids, from which types and validators cannot be recovered. The file only serves to
+//! report stranded data, so a node works without it.
+
+use {
+    crate::{
+        groups::{GroupConfig, Overview},
+        primitives::Datum,
+        util::GroupId,
+    },
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        fs,
+        io::{self, Write},
+        path::{Path, PathBuf},
+    },
+};
+
+pub(super) const FILE: &str = "collections";
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Note {
+    name: Digest,
+    kind: String,
+    validators: Digest,
+    consensus: Digest,
+    predecessors: Vec<GroupId>,
+}
+
+pub(super) struct Names {
+    path: PathBuf,
+    notes: BTreeMap<GroupId, Note>,
+}
+
+impl Names {
+    /// Reads the notes on the `stored` groups. Blocks.
+    pub(super) fn read(directory: &Path, stored: &BTreeSet<GroupId>) -> Self {
+        let path = directory.join(FILE);
+        let read =
+            fs::read(&path).and_then(|bytes| BTreeMap::decode(&bytes).map_err(io::Error::other));
+        let mut notes: BTreeMap<GroupId, Note> = read.unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(%error, ?path, "cannot read the collections' names, so stranded data may go unnoticed");
+            }
+            BTreeMap::new()
+        });
+        notes.retain(|id, _| stored.contains(id));
+        Self { path, notes }
+    }
+
+    /// Notes the collections among `joined`. Blocks.
+    pub(super) fn note(&mut self, joined: &[Overview]) {
+        let mut is_changed = false;
+        for Overview { config, shared, .. } in joined {
+            let Some(name) = config.naming.name else {
+                continue;
+            };
+            // A program that no longer has its migration learns of it only once it has read its log.
+            let mut predecessors = shared.predecessors.lock().clone();
+            if let Some(known) = self
+                .notes
+                .get(config.group_id())
+                .filter(|_| predecessors.is_empty())
+            {
+                predecessors.clone_from(&known.predecessors);
+            }
+            let note = Note {
+                name,
+                kind: config.kind().to_owned(),
+                validators: config.auth_signature(),
+                consensus: config.consensus().digest(),
+                predecessors,
+            };
+            is_changed |= self.notes.insert(*config.group_id(), note.clone()) != Some(note);
+        }
+        if is_changed && let Err(error) = self.write() {
+            tracing::warn!(%error, path = ?self.path, "cannot store the collections' names, so stranded data may go unnoticed");
+        }
+    }
+
+    fn write(&self) -> io::Result<()> {
+        replace(&self.path, &self.notes.encode().map_err(io::Error::other)?)
+    }
+
+    /// Returns whether one of the two groups migrates from the other. The migration reports on them.
+    pub(super) fn are_related(&self, one: &GroupId, other: &GroupId) -> bool {
+        let follows = |new, old| {
+            self.notes
+                .get(new)
+                .is_some_and(|note| note.predecessors.contains(old))
+        };
+        follows(one, other) || follows(other, one)
+    }
+
+    /// Returns those of the `unused` groups that have the name of `config`, each with the difference.
+    pub(super) fn namesakes(
+        &self,
+        config: &GroupConfig,
+        unused: &BTreeSet<GroupId>,
+    ) -> BTreeMap<GroupId, String> {
+        let naming = &config.naming;
+        let has_unnamed =
+            naming.name.is_some() && unused.iter().any(|id| !self.notes.contains_key(id));
+        let guesses = naming
+            .earlier_kinds
+            .filter(|_| has_unnamed)
+            .map_or_else(Vec::new, |guess| guess(config.kind()));
+        let guessed = guesses
+            .iter()
+            .map(|kind| (config.id_as(kind), format!("a {kind}")));
+        let noted = self
+            .notes
+            .iter()
+            .filter(|(_, note)| Some(note.name) == naming.name)
+            .filter_map(|(id, note)| {
+                let difference = if note.kind != config.kind() {
+                    format!("a {}", note.kind)
+                } else if note.validators != config.auth_signature() {
+                    "with other validators".to_owned()
+                } else if note.consensus != config.consensus().digest() {
+                    "with other consensus settings".to_owned()
+                } else {
+                    // `groups::secrets` reports the remaining case.
+                    return None;
+                };
+                Some((*id, difference))
+            });
+        guessed
+            .chain(noted)
+            .filter(|(id, _)| unused.contains(id))
+            .collect()
+    }
+}
+
+/// Replaces a file atomically. Only its owner may read it, like the rest of a data directory.
+pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let (unfinished, mut options) = (path.with_extension("new"), fs::File::options());
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(&unfinished)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(unfinished, path)
+}
+
+crate::util::pinned::shapes!("the names of stored collections": Note);

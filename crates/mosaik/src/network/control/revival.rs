@@ -1,0 +1,82 @@
+//! Recovers all groups of a restored node whose other voters are gone.
+//!
+//! The order is a file in the data directory. It lists the groups that have had no leader since the restore, so it
+//! outlasts a crash, and never applies to a later outage.
+
+use {
+    super::{GroupOverview, Refused, blocking, names::replace, stopped},
+    crate::{
+        groups::Groups,
+        transport::tasks::Tasks,
+        util::{GroupId, PeerId},
+    },
+    core::time::Duration,
+    mosaik_storage::LogStore,
+    std::{
+        fs, io,
+        path::{Path, PathBuf},
+    },
+};
+
+const FILE: &str = "recover";
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Orders the stopped node in `directory` to recover each of its groups that it finds without a majority. Blocks.
+pub fn order_recovery(directory: &Path) -> Result<(), Refused> {
+    let groups = stopped::look_into(directory)?
+        .groups()
+        .map_err(Refused::new)?;
+    write(&directory.join(FILE), &groups)
+}
+
+fn write(path: &Path, groups: &[GroupId]) -> Result<(), Refused> {
+    let bytes: Vec<_> = groups.iter().flat_map(|id| *id.as_bytes()).collect();
+    let written = if groups.is_empty() {
+        fs::remove_file(path)
+    } else {
+        replace(path, &bytes)
+    };
+    written.map_err(|error| Refused::new(format_args!("{}: {error}", path.display())))
+}
+
+pub(super) async fn run(directory: PathBuf, groups: Groups, local: PeerId, tasks: Tasks) {
+    if let Err(error) = obey(directory.join(FILE), &groups, &local, &tasks).await {
+        tracing::error!(%error, "cannot follow the order to recover; delete the file `{FILE}`, and use `mosaik group recover`");
+    }
+}
+
+async fn obey(
+    path: PathBuf,
+    groups: &Groups,
+    local: &PeerId,
+    tasks: &Tasks,
+) -> Result<(), Refused> {
+    let bytes = match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        read => read.map_err(Refused::new)?,
+    };
+    let mut pending: Vec<_> = bytes
+        .as_chunks()
+        .0
+        .iter()
+        .copied()
+        .map(GroupId::from_bytes)
+        .collect();
+    while !pending.is_empty() {
+        tokio::time::sleep(INTERVAL).await;
+        let before = pending.len();
+        for group in groups.overview() {
+            let now = GroupOverview::joined(&group, local);
+            if now.leader.is_some() {
+                pending.retain(|id| *id != now.id);
+            } else if now.stall.is_some() && now.not_alone.is_none() && pending.contains(&now.id) {
+                group.recover();
+            }
+        }
+        if pending.len() < before {
+            let (path, pending) = (path.clone(), pending.clone());
+            blocking(tasks, move || write(&path, &pending)).await?;
+        }
+    }
+    Ok(())
+}
