@@ -1,6 +1,6 @@
 //! What is compared: the systems and the cases.
 
-use std::time::Duration;
+use {crate::job::Task, std::time::Duration};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
@@ -60,6 +60,8 @@ pub(crate) enum Load {
     Writes {
         at_leader: bool,
     },
+    /// A client process of three servers. The case's name is the client's role.
+    Client(Task),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +78,8 @@ impl Case {
     pub(crate) const fn systems(&self) -> &'static [System] {
         match self.load {
             Load::Writes { .. } => &[Mosaik, Etcd, JetStream],
+            Load::Client(Task::Write | Task::Read) => &[Mosaik, Etcd],
+            Load::Client(_) => &[Mosaik],
             _ => &[Mosaik, ZenohTls, ZenohQuic, ZenohTcp, Nats],
         }
     }
@@ -85,6 +89,8 @@ impl Case {
         match self.load {
             // Congestion control takes many round trips to find the rate, and to recover from loss.
             Load::LongStream { .. } => (25 * ROUND_TRIP, 2 * window),
+            // These take as long as they need, and the window only bounds them.
+            Load::Client(Task::Watch | Task::Migrate) => (Duration::ZERO, Duration::from_mins(2)),
             _ => (Duration::from_millis(500), window),
         }
     }
@@ -100,7 +106,7 @@ const fn case(name: &'static str, what: &'static str, load: Load, bytes: usize) 
 }
 
 #[rustfmt::skip]
-pub(crate) const CASES: [Case; 9] = [
+pub(crate) const CASES: [Case; 13] = [
     case("long-clean", "1 KiB items, 80 ms round trip", Load::LongStream { loss: 0.0 }, 1 << 10),
     case("long-loss-0.1", "1 KiB items, 80 ms, 0.1 % loss", Load::LongStream { loss: 0.001 }, 1 << 10),
     case("long-loss-1", "1 KiB items, 80 ms, 1 % loss", Load::LongStream { loss: 0.01 }, 1 << 10),
@@ -110,4 +116,8 @@ pub(crate) const CASES: [Case; 9] = [
     case("call", "64 B call, median time", Load::Calls, 64),
     case("writes-leader", "256 B durable writes at the leader", Load::Writes { at_leader: true }, 256),
     case("writes-follower", "256 B durable writes at a follower", Load::Writes { at_leader: false }, 256),
+    case("client-write", "256 B durable writes of a client", Load::Client(Task::Write), 256),
+    case("client-read", "256 B linearizable reads of a client", Load::Client(Task::Read), 256),
+    case("client-watch", "time until 2,000 watchers have a change", Load::Client(Task::Watch), 256),
+    case("client-migrate", "pause to migrate a million entries", Load::Client(Task::Migrate), 8),
 ];

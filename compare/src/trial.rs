@@ -63,6 +63,7 @@ pub(crate) fn run(case: &Case, system: System, options: &Options, round: u64) ->
             [(&host()?, Ipv4Addr::LOCALHOST); 2],
         ),
         Load::Calls => trial.pair(["serve", "call"], [(&host()?, Ipv4Addr::LOCALHOST); 2]),
+        Load::Client(_) => trial.cluster(case.name, &host()?),
         Load::Writes { at_leader: true } => trial.cluster("write-leader", &host()?),
         Load::Writes { at_leader: false } => trial.cluster("write-follower", &host()?),
     }
@@ -106,12 +107,21 @@ impl Trial<'_> {
         self.processes.measured()
     }
 
-    /// Runs three members. mosaik's callers are in one of them; the others' are in a fourth process.
+    /// Runs three members. The callers are in a fourth process, except for mosaik's writes at a member.
     fn cluster(mut self, role: &str, host: &Namespace) -> Result<Measured> {
         if self.system == System::Mosaik {
+            let has_client = matches!(self.case.load, Load::Client(_));
             for (index, member) in MEMBERS.into_iter().enumerate() {
-                self.start_end(role, host, member, &MEMBERS[..index])?;
+                self.start_end(
+                    if has_client { "keep" } else { role },
+                    host,
+                    member,
+                    &MEMBERS[..index],
+                )?;
                 self.processes.ready()?;
+            }
+            if has_client {
+                self.start_end(role, host, loopback(4_000), &MEMBERS)?;
             }
             return self.processes.measured();
         }

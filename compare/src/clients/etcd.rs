@@ -1,17 +1,19 @@
-//! Durable writes to etcd, over one connection without encryption.
+//! Durable writes and linearizable reads of etcd, over one connection without encryption.
 
 use {
     super::eventually,
     crate::{
-        job::{Job, Measured, Result, Role},
+        job::{Job, Measured, Result, Role, Task},
         method,
     },
     etcd_client::Client,
 };
 
 pub(super) async fn run(job: &Job) -> Result<Measured> {
-    let Role::Write { at_leader } = job.role else {
-        return Err("etcd is measured only with writes".into());
+    let (at_leader, reads) = match job.role {
+        Role::Write { at_leader } => (at_leader, false),
+        Role::Client(task @ (Task::Write | Task::Read)) => (true, task == Task::Read),
+        _ => return Err("etcd is measured only with writes and reads".into()),
     };
     let mut members = Vec::new();
     for server in &job.peers {
@@ -28,11 +30,22 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
     let mut members = members.into_iter();
     let member = members.find(|(_, id, leader)| (id == leader) == at_leader);
     let (mut client, _, leader) = member.ok_or("no server has that role")?;
+    for key in method::read_keys() {
+        client.put(key, method::payload(job.bytes), None).await?;
+    }
     let keys = client.kv_client();
     let measured = method::writes(job, move |key, value| {
         let mut keys = keys.clone();
         async move {
-            keys.put(key, value, None).await?;
+            if reads {
+                keys.get(method::read_key(&key), None)
+                    .await?
+                    .kvs()
+                    .first()
+                    .ok_or("no value")?;
+            } else {
+                keys.put(key, value, None).await?;
+            }
             Ok(())
         }
     })

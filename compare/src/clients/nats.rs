@@ -28,6 +28,7 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
         Role::Subscribe => subscribe(server, job).await,
         Role::Serve => serve(&connect(server).await, job).await,
         Role::Call => call(&connect(server).await, job).await,
+        Role::Keep | Role::Client(_) => Err("NATS is not measured in this role".into()),
         Role::Write { at_leader } => write(connect(server).await, job, at_leader).await,
     }
 }

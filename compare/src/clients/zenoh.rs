@@ -32,7 +32,9 @@ pub(super) async fn run(job: &Job, transport: &str) -> Result<Measured> {
         Role::Subscribe => subscribe(&session, job).await,
         Role::Serve => serve(&session, job).await,
         Role::Call => call(&session, job).await,
-        Role::Write { .. } => Err("Zenoh has no replicated writes".into()),
+        Role::Write { .. } | Role::Keep | Role::Client(_) => {
+            Err("Zenoh has no replicated writes".into())
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     cases::{Case, Load, System},
-    job::Measured,
+    job::{Measured, Task},
 };
 
 /// Explains the mark that [`figure`] adds.
@@ -66,6 +66,7 @@ impl Cell {
 pub(crate) fn figure(case: &Case, measured: Measured) -> String {
     let (value, unit) = match case.load {
         Load::LongStream { .. } => (measured.value * case.bytes as f64 / 1e6, "MB/s"),
+        Load::Client(Task::Watch | Task::Migrate) => (measured.value / 1e6, "s"),
         Load::Calls => (measured.value, "µs"),
         _ if measured.value >= 1e6 => (measured.value / 1e6, "M/s"),
         _ => (measured.value / 1e3, "k/s"),

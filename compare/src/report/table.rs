@@ -8,7 +8,15 @@ use {
 pub(crate) fn table(rows: &[Row], machine: &Machine, options: &Options) -> String {
     let mut lines = Vec::new();
     for rows in rows.chunk_by(|a, b| a.case.systems() == b.case.systems()) {
-        let closest = rows[0].case.systems()[1];
+        let Some(&closest) = rows[0].case.systems().get(1) else {
+            lines.extend(["| case | mosaik |", "|---|--:|"].map(String::from));
+            lines
+                .extend(rows.iter().map(|row| {
+                    format!("| {} | {} |", row.case.what, row.cells[0].text(&row.case))
+                }));
+            lines.push(String::new());
+            continue;
+        };
         let systems = rows[0].cells.iter().map(|cell| cell.system.label());
         let systems: Vec<_> = systems.collect();
         lines.push(format!(

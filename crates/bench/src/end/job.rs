@@ -15,11 +15,16 @@ pub(crate) const READY: &str = "ready";
 pub(crate) const USAGE: &str = "\
 end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
 
-  publish, serve    print `ready` and run until they are killed
+  publish, serve, keep
+                    print `ready` and run until they are killed
   subscribe         prints the items received per second
   call              prints the median time of a call in microseconds
   write-leader, write-follower
                     print the durable writes per second of 64 callers at that member
+  client-write, client-read
+                    print the same for a client of three `keep` processes, or its linearizable reads
+  client-watch      prints the longest time in microseconds until 2,000 watchers have a change
+  client-migrate    prints for how many microseconds a migration of a million entries pauses writes
 
   --bytes N         the size of an item, a request or a value, at least 8 (64)
   --answer-bytes N  the size of the answers of `serve` (that of a request)
@@ -35,6 +40,16 @@ pub(crate) enum Role {
     Serve,
     Call,
     Write { at_leader: bool },
+    Keep,
+    Client(Task),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Task {
+    Write,
+    Read,
+    Watch,
+    Migrate,
 }
 
 #[derive(Clone, Debug)]
@@ -59,6 +74,11 @@ impl Job {
             "call" => Role::Call,
             "write-leader" => Role::Write { at_leader: true },
             "write-follower" => Role::Write { at_leader: false },
+            "keep" => Role::Keep,
+            "client-write" => Role::Client(Task::Write),
+            "client-read" => Role::Client(Task::Read),
+            "client-watch" => Role::Client(Task::Watch),
+            "client-migrate" => Role::Client(Task::Migrate),
             other => return Err(format!("unknown role `{other}`").into()),
         };
         let (mut bind, mut peers, mut bytes, mut answer_bytes) = (None, Vec::new(), 64, None);

@@ -37,6 +37,16 @@ pub(crate) fn payload(bytes: usize) -> Bytes {
     Bytes::from(vec![7; bytes])
 }
 
+/// Returns the key that a caller reads in place of `key`. There is one for each caller.
+pub(crate) fn read_key(key: &str) -> &str {
+    key.split('-').next().unwrap_or(key)
+}
+
+/// Returns every [`read_key`].
+pub(crate) fn read_keys() -> impl Iterator<Item = String> {
+    (0..CALLERS).map(|caller| format!("k{caller}"))
+}
+
 /// Counts received items or acknowledged writes.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {

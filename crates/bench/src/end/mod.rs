@@ -2,6 +2,7 @@
 //!
 //! This is mosaik's side of `cargo xtask compare`, which starts the processes and links them.
 
+mod clients;
 mod job;
 mod method;
 mod roles;

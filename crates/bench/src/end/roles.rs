@@ -8,7 +8,7 @@ use {
     iroh::EndpointAddr,
     mosaik::{
         Bytes, CollectionConfig, Network, SecretKey, collections::Map, futures::SinkExt,
-        groups::ConsensusConfig, network::Preset, primitives::Digest,
+        groups::ConsensusConfig, keepers, network::Preset, primitives::Digest,
     },
     std::{collections::BTreeSet, future::pending, net::SocketAddr, sync::Arc, time::Duration},
 };
@@ -21,9 +21,14 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
         .with_preset(Preset::Isolated)
         .with_addresses(BTreeSet::from([job.bind]))
         .with_secret_key(key_at(job.bind));
-    if matches!(job.role, Role::Write { .. }) {
+    if matches!(job.role, Role::Write { .. } | Role::Keep) {
         builder = builder.with_data_dir(job.directory.join(job.bind.port().to_string()));
     }
+    builder = match job.role {
+        Role::Keep => builder.with_role(keepers::Role::Keeper { of: 3 }),
+        Role::Client(_) => builder.with_role(keepers::Role::Client),
+        _ => builder,
+    };
     let network = builder.build().await?;
     for &peer in &job.peers {
         let peer = EndpointAddr::new(key_at(peer).public()).with_ip_addr(peer);
@@ -33,6 +38,11 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
         Role::Publish => publish(&network, job).await,
         Role::Subscribe => subscribe(&network, job).await,
         Role::Serve => serve(&network, job).await,
+        Role::Keep => {
+            println!("{READY}");
+            match keepers::Server::new().run(&network).await? {}
+        }
+        Role::Client(task) => super::clients::run(&network, job, task).await,
         Role::Call => call(&network, job).await,
         Role::Write { at_leader } => write(&network, job, at_leader).await,
     }
