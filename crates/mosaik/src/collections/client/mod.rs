@@ -70,15 +70,15 @@ macro_rules! client {
     (open [$($generics:tt)*] $collection:ty => $client:ty) => {
         impl<$($generics)*> $collection {
             /// Opens the collection [without a replica](crate::collections::client).
-            pub fn client(network: &$crate::Network, store_id: impl Into<$crate::StoreId>) -> $client {
-                Self::client_with_config(network, store_id, $crate::CollectionConfig::default())
+            pub fn client(network: &$crate::network::Network, store_id: impl Into<$crate::collections::StoreId>) -> $client {
+                Self::client_with_config(network, store_id, $crate::collections::CollectionConfig::default())
             }
 
             /// Opens the collection without a replica, with settings.
             pub fn client_with_config(
-                network: &$crate::Network,
-                store_id: impl Into<$crate::StoreId>,
-                config: impl Into<$crate::CollectionConfig>,
+                network: &$crate::network::Network,
+                store_id: impl Into<$crate::collections::StoreId>,
+                config: impl Into<$crate::collections::CollectionConfig>,
             ) -> $client {
                 use $crate::collections::replicated::Typed;
                 <$client>::of(Remote::open(network, Self::blueprint(store_id.into(), config.into())))
@@ -88,7 +88,7 @@ macro_rules! client {
         impl<$($generics)*> $crate::collections::client::HasClient for $collection {
             type Client = $client;
 
-            fn open_client(network: &$crate::Network, store_id: $crate::StoreId, config: $crate::CollectionConfig) -> $client {
+            fn open_client(network: &$crate::network::Network, store_id: $crate::collections::StoreId, config: $crate::collections::CollectionConfig) -> $client {
                 Self::client_with_config(network, store_id, config)
             }
         }
@@ -124,7 +124,7 @@ macro_rules! client {
             }
 
             /// Returns the id of the group that replicates the collection.
-            pub fn group_id(&self) -> &$crate::GroupId {
+            pub fn group_id(&self) -> &$crate::util::GroupId {
                 self.remote.id()
             }
         }
