@@ -36,7 +36,7 @@ async fn no_backup_has_a_write_without_those_that_were_acknowledged_before_it() 
             for server in &servers {
                 super::ready(&server.node).await;
             }
-            let to = site.directory.file(&format!("{name}.backup"));
+            let to = site.directory.file(format!("{name}.backup"));
             control::back_up(&site.directory.file(name), &to, || true)
                 .await
                 .unwrap();

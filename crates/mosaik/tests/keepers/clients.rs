@@ -84,7 +84,7 @@ async fn a_map_and_its_watch_follow_a_model_while_each_server_restarts() {
                 Update::Content { entries, .. } => watched = entries.into_iter().collect(),
                 Update::Changed { mut changes, .. } => match changes.remove(0) {
                     Change::Added(entry) | Change::Replaced { after: entry, .. } => {
-                        watched.extend([entry])
+                        watched.extend([entry]);
                     }
                     Change::Removed((key, _)) => drop(watched.remove(&key)),
                     other => panic!("{other:?}"),

@@ -162,7 +162,7 @@ fn run(seed: u64) -> Result<(), &'static str> {
         match world.pick(12) {
             0 => world.write(OLD),
             1 if is_used_early || world.collections[NEW].succession.arrival.is_some() => {
-                world.write(NEW)
+                world.write(NEW);
             }
             2..=4 => views[migrator] = world.collections[NEW].clone(),
             5..=7 => {
