@@ -83,10 +83,12 @@ pub(crate) struct Store<S> {
     /// Whether anyone has ever subscribed to changes. Set while `content` is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
-    /// Notified when the types, the succession or `failure` change.
+    /// Notified when the types, the succession, `failure` or `is_superseded` change.
     pub(crate) standing: watch::Sender<()>,
     /// Why this node's migration into the collection has failed.
     pub(crate) failure: Mutex<Option<String>>,
+    /// Whether the collection is empty, and this server has one of the same name that is in use.
+    pub(crate) is_superseded: AtomicBool,
     metrics: OnceLock<Metrics>,
     /// Schedules ticks: empty commands that let entries expire while nobody writes. Updated
     /// while `content` is locked.
@@ -115,6 +117,7 @@ impl<S: State> Store<S> {
             applied: watch::Sender::default(),
             standing: watch::Sender::default(),
             failure: Mutex::default(),
+            is_superseded: AtomicBool::new(false),
             metrics: OnceLock::new(),
             time: Time::default(),
             upgrade_deadline: Mutex::default(),
@@ -186,7 +189,8 @@ impl<S: State> Store<S> {
         let mut before = None;
         let standing = |it: &Content<S>| (it.succession.transitions, it.schemas.iter().len());
         let stood = standing(&content);
-        if command.len() <= LARGE {
+        // Nobody reads a migration's successor yet, and every batch would copy all of its content.
+        if command.len() <= LARGE || content.succession.is_arriving() {
             content.apply(command, cx, &mut notes);
         } else {
             let mut next = content.clone();

@@ -22,7 +22,8 @@ pub(crate) struct Naming {
     pub(crate) predecessors: Vec<GroupId>,
 }
 
-/// Returns the tag that a node publishes while its replica of `group` is sealed or awaits a migration.
+/// Returns the tag that a node publishes while its replica of `group` is sealed, awaits a migration, or
+/// is superseded by a namesake.
 pub(crate) fn closed_tag(group: &GroupId) -> Digest {
     group.derive("closed")
 }

@@ -300,3 +300,30 @@ async fn a_client_needs_the_tickets_of_a_reader_and_of_a_writer() {
         Some(Err(Error::NotAllowed(())))
     ));
 }
+
+#[tokio::test]
+async fn each_write_of_a_batch_has_its_own_outcome() {
+    let site = Site::new().await;
+    let _server = Running::start(site.keeper("a", 1), Server::new()).await;
+    let (client, mut random) = (site.client().await, Prng::new(1));
+    let (set, mut model) = (
+        Set::<u64>::client(&client, "x"),
+        std::collections::BTreeSet::new(),
+    );
+    succeeds("online", set.online()).await;
+    let keys: Vec<_> = (0..3_000).map(|_| random.next() % 1_000).collect();
+    let versions = succeeds(
+        "writes",
+        try_join_all(keys.iter().map(|key| set.insert(*key))),
+    )
+    .await;
+    let by_index: BTreeMap<_, _> = versions
+        .iter()
+        .zip(&keys)
+        .map(|it| (it.0.as_u64(), it))
+        .collect();
+    assert_eq!(by_index.len(), keys.len());
+    for (version, key) in by_index.into_values() {
+        assert_eq!(version.applied(), model.insert(key));
+    }
+}

@@ -327,6 +327,7 @@ async fn incompatible_values_and_split_names_are_errors_until_a_collection_is_em
     succeeds("online", narrow.online()).await;
     succeeds("online", wide.online()).await;
     narrow.insert(1, 1).await.unwrap();
+    assert!(problem(&client, "stranded data").await.is_error);
     wide.insert(1, 1).await.unwrap();
     assert!(problem(&server.node, "both have content").await.is_error);
     assert!(Server::check_ready(&server.node).is_err());
@@ -337,6 +338,11 @@ async fn incompatible_values_and_split_names_are_errors_until_a_collection_is_em
 // Guarantees: K4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sealed_collection_outlasts_its_migrator_and_a_restart_of_the_server() {
+    tokio::join!(Box::pin(interrupted(false)), Box::pin(interrupted(true)));
+}
+
+/// With `is_cancelled`, a conversion that fails hands the old collection back first.
+async fn interrupted(is_cancelled: bool) {
     let site = Site::new().await;
     let (server, first) = (
         Running::start(site.keeper("a", 1), Server::new()).await,
@@ -381,6 +387,18 @@ async fn a_sealed_collection_outlasts_its_migrator_and_a_restart_of_the_server()
             .await,
         Err(Error::Migrated(..))
     ));
+    if is_cancelled {
+        let cancelled = New::client_with_config(&second, "x", widening(|_| Err("cancelled")));
+        assert!(matches!(
+            within("the failure", cancelled.online()).await,
+            Err(Error::MigrationFailed(..))
+        ));
+        succeeds(
+            "a write",
+            Old::client_with_config(&second, "x", base()).insert(1, 2),
+        )
+        .await;
+    }
     let new = New::client_with_config(&second, "x", widening(Ok));
     succeeds("online", new.online()).await;
     assert_eq!(

@@ -15,6 +15,7 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
+const MAX_YIELDS: usize = 8;
 const MAX_WAITING: usize = 65_536;
 const MAX_WAITING_BYTES: usize = 64 << 20;
 
@@ -176,9 +177,15 @@ impl<T> Drop for Sender<T> {
 
 impl<T: Operation> Sender<T> {
     async fn run(mut self) {
+        let mut expected = 0;
         loop {
-            // Callers that have just been answered get to join the batch.
-            tokio::task::yield_now().await;
+            // Callers that have just been answered get to join the batch, even from other threads.
+            for _ in 0..MAX_YIELDS {
+                tokio::task::yield_now().await;
+                if T::lane(&self.session).lock().waiting.len() >= expected {
+                    break;
+                }
+            }
             let mut batch = T::lane(&self.session).lock().take();
             if batch.is_empty() {
                 self.lane = None;
@@ -195,6 +202,7 @@ impl<T: Operation> Sender<T> {
                 if request.is_write() || answers.len() > batch.len() {
                     answers.resize(batch.len(), Err(Fault::Unknown));
                 }
+                expected = T::lane(&self.session).lock().waiting.len() + answers.len();
                 for (waiting, answer) in batch.drain(..answers.len()).zip(answers) {
                     // The caller may have been cancelled.
                     let _ = waiting.answer.send(answer);

@@ -5,7 +5,6 @@ use {
     crate::{
         collections::{
             reading::Access,
-            replicated::duties,
             service::{
                 self, Pages,
                 wire::{self, Answer, Call, Fault, Page, Reply, Request, Scan, Types},
@@ -19,10 +18,7 @@ use {
             naming::{CALL, SCAN},
         },
         tickets::Policy,
-        util::{
-            GroupId, PeerId,
-            inspection::{Probe, report::Report},
-        },
+        util::{GroupId, PeerId},
     },
     core::{pin::pin, time::Duration},
     futures::{StreamExt, TryStreamExt},
@@ -83,6 +79,10 @@ pub(super) struct Connection {
     pub(super) doubt: Notify,
     /// Why no server has been found for a while.
     pub(super) absence: Mutex<Option<String>>,
+    /// Why the keepers have come to object to a collection that works.
+    pub(super) objection: Mutex<Option<String>>,
+    /// The kind of the problem that was logged last.
+    pub(super) logged: Mutex<Option<&'static str>>,
     pub(super) successor: Mutex<Option<GroupId>>,
 }
 
@@ -258,46 +258,5 @@ impl Connection {
             .await
             .map_err(fault)?;
         Ok(pages.map_err(fault).boxed())
-    }
-}
-
-impl Probe for Connection {
-    fn report(&self, report: &mut Report) {
-        let absent = |why| {
-            (
-                "no server",
-                why,
-                "Start or reconnect the nodes that keep the collection, and check its name, types and settings.",
-            )
-        };
-        let server = self.server.borrow().clone();
-        let finding = match server {
-            Ok(_) => self
-                .successor
-                .lock()
-                .as_ref()
-                .map(duties::migrated)
-                .or_else(|| {
-                    self.access
-                        .lasting_mismatch()
-                        .as_ref()
-                        .map(duties::other_type)
-                }),
-            Err(Fault::NotKept(why)) => Some((
-                "not kept",
-                why,
-                "Follow the message; the client keeps asking.",
-            )),
-            Err(Fault::NotAllowed) => Some((
-                "not admitted",
-                "the servers accept none of this node's tickets".to_owned(),
-                "Give this node a valid ticket.",
-            )),
-            Err(Fault::MigrationFailed(_)) => Some(duties::failed_migration()),
-            Err(_) => self.absence.lock().clone().map(absent),
-        };
-        report
-            .problems
-            .extend(finding.map(|finding| duties::error(&self.config.subject(), finding)));
     }
 }

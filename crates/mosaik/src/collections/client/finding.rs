@@ -47,6 +47,7 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
                     }
                     continue;
                 }
+                connection.log_problem();
                 connection.choose(Ok(server));
                 // The server is checked in either case.
                 let _ = timeout(INTERVAL, connection.doubt.notified()).await;
@@ -88,7 +89,7 @@ impl Connection {
     }
 
     /// Has the keepers create the collection, and returns them. Returns `None` without a client's role.
-    async fn keepers(&self) -> Result<Option<Vec<Digest>>, Absence> {
+    pub(super) async fn keepers(&self) -> Result<Option<Vec<Digest>>, Absence> {
         let Some(keepers) = self
             .site
             .keepers

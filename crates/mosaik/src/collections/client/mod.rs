@@ -29,6 +29,7 @@ mod connection;
 mod finding;
 mod lock;
 mod map;
+mod problems;
 mod queue;
 mod remote;
 mod set;

@@ -109,6 +109,8 @@ impl Remote {
             })),
             doubt: Notify::new(),
             absence: Mutex::default(),
+            objection: Mutex::default(),
+            logged: Mutex::default(),
             successor: Mutex::default(),
         });
         site.discovery.links().probes().add(&connection);
@@ -117,10 +119,13 @@ impl Remote {
             .migration
             .is_some()
             .then(|| Box::pin(migrate(site, blueprint)) as Migrating);
-        let finding = finding::run(Arc::clone(&connection), migration);
+        let shared = Arc::clone(&connection);
         let finding = network.discovery().tasks().spawn_owned(async move {
             if !is_unusable {
-                finding.await;
+                tokio::join!(
+                    finding::run(Arc::clone(&shared), migration),
+                    shared.follow_keepers()
+                );
             }
         });
         Self {

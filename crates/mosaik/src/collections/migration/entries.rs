@@ -46,6 +46,13 @@ impl Moved {
     }
 }
 
+/// Returns the first bytes of a key, as a number that sorts like them.
+fn head(key: &[u8]) -> u128 {
+    let (mut bytes, len) = ([0; 16], key.len().min(16));
+    bytes[..len].copy_from_slice(&key[..len]);
+    u128::from_be_bytes(bytes)
+}
+
 type Operations<'a, T> = Vec<<<T as Typed>::State as State>::Operation<'a>>;
 
 /// How a collection's entries, of the type `E`, leave it and enter it.
@@ -58,7 +65,8 @@ pub(in crate::collections) trait Entries<E>: Typed {
     fn in_order(state: &Self::State) -> Vec<&Item> {
         let mut items: Vec<_> = state.items().collect();
         if !Self::State::IS_ORDERED {
-            items.sort_unstable_by_key(|item| item.key());
+            // Comparing the keys themselves would miss the CPU's cache at every step.
+            items.sort_by_cached_key(|item| (head(item.key()), item.key()));
         }
         items
     }
@@ -194,7 +202,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Entries<(P, K, V)>
     /// Jobs of equal priority must stay in the order of their arrival.
     fn in_order(state: &Self::State) -> Vec<&Item> {
         let mut items: Vec<_> = state.items().collect();
-        items.sort_unstable_by_key(|item| (Queued::of(item).map(|it| it.since), item.key()));
+        items.sort_by_cached_key(|item| (Queued::of(item).map(|it| it.since), item.key()));
         items
     }
 

@@ -2,7 +2,10 @@
 
 use {
     crate::{
-        collections::state::succession::{Attempt, Phase, Succession, planted},
+        collections::state::{
+            planted::planted,
+            succession::{Attempt, Phase, Succession},
+        },
         util::GroupId,
     },
     mosaik_primitives::Digest,

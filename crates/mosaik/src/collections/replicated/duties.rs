@@ -15,7 +15,7 @@ use {
             inspection::report::{Problem, Subject},
         },
     },
-    core::time::Duration,
+    core::{sync::atomic::Ordering, time::Duration},
     mosaik_primitives::{Digest, ShortFmtExt},
     std::sync::Arc,
     tokio::time::{Instant, sleep},
@@ -142,7 +142,11 @@ impl<S: State> Steward<S> {
                     .groups
                     .set_predecessors(&self.group, succession.ancestors());
             }
-            self.show(self.finding(since.elapsed()), succession.is_closed());
+            let is_superseded = self.access.store.is_superseded.load(Ordering::Relaxed);
+            self.show(
+                self.finding(since.elapsed()),
+                succession.is_closed() || is_superseded,
+            );
             let may_change = succession.is_closed()
                 || self.expects_migration && !succession.has_arrived()
                 || !self.is_internal && self.access.mismatch_of_values().is_some();

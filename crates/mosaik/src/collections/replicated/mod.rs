@@ -204,6 +204,36 @@ impl<S: State> Replicated<S> {
         }
     }
 
+    /// Commits operations as one proposal, and returns the outcome of each. Returns `None`, having done nothing, if
+    /// one of them is refused or needs other commands first.
+    pub(super) async fn submit_together(
+        &self,
+        encoded: Vec<&[u8]>,
+    ) -> Option<Result<Vec<Result<Version, Error<()>>>, Error<()>>> {
+        if self.gate.is_waiting() || self.mismatch_of_values().is_some() {
+            return None;
+        }
+        let mut commands = Vec::new();
+        for operation in encoded {
+            let operation = postcard::from_bytes(operation)
+                .ok()
+                .filter(|it| !S::Merge::grants(it))?;
+            let [command] = self.commands(operation).ok()?.try_into().ok()?;
+            commands.push(command);
+        }
+        let done = self.group.execute_many(commands).await;
+        let done = done.map_err(|error| self.gate.explainer()(Error::of_command(error, ())));
+        Some(done.map(|indices| {
+            let (content, indices) = (
+                self.store.read(),
+                indices.start().as_u64()..=indices.end().as_u64(),
+            );
+            indices
+                .map(|index| gate::outcome(&content, index.into()))
+                .collect()
+        }))
+    }
+
     /// Waits for a migration, replaces the types of an emptied collection, and salts tokens.
     async fn prepare(&self, needs_salt: bool) -> Result<(), Error<()>> {
         self.gate.arrived().await?;

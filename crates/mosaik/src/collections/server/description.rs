@@ -217,3 +217,18 @@ impl Description {
 }
 
 crate::util::pinned::shapes!("descriptions of collections": Description);
+
+#[test]
+fn malformed_and_oversized_descriptions_are_refused() {
+    for (len, text) in [
+        (0, "is invalid"),
+        (MAX_BYTES, "is invalid"),
+        (MAX_BYTES + 1, "the limit is 20480"),
+    ] {
+        let obstacle = Description::decode(&vec![0xff; len]).err().unwrap();
+        assert!(
+            obstacle.is_refusal && obstacle.detail.contains(text),
+            "{obstacle}"
+        );
+    }
+}

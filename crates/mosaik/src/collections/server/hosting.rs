@@ -8,7 +8,6 @@ use {
         review::Open,
     },
     crate::{
-        collections::state::succession::Phase,
         discovery::Discovery,
         network::{
             Network,
@@ -174,22 +173,15 @@ impl Hosting {
             .get(group)
             .cloned()
             .and_then(Result::ok)
-            .map(|(_, replica)| replica.succession());
+            .map(|(_, replica)| replica.summary().succession);
         for (id, (other, replica)) in namesakes {
             if is_new && self.keeper.exists(&id) && replica.refresh().await.is_err() {
                 return Err(unavailable());
             }
-            let theirs = replica.succession();
-            // A migration reports on its own collections.
-            let is_related = match &own {
-                Some(own) if own.seal.is_some() || theirs.is_closed() => true,
-                Some(own) if own.has_arrived() => own.ancestors().contains(&id),
-                _ => {
-                    asked.predecessors.contains(&id)
-                        || theirs.seal.is_some_and(|it| it.phase == Phase::Complete)
-                }
-            };
-            if replica.entries() > 0 && !is_related && !theirs.ancestors().contains(group) {
+            if replica
+                .summary()
+                .is_stranded_by(group, own.as_ref(), &asked.predecessors)
+            {
                 return Err(Obstacle::refusal(
                     format!(
                         "stranded data: the servers keep this name {}, and that collection (group {}) is not empty",

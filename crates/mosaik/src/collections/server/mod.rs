@@ -2,6 +2,7 @@
 
 mod description;
 mod hosting;
+pub(super) mod namesakes;
 mod replica;
 mod review;
 

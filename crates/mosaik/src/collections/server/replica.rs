@@ -1,6 +1,7 @@
 //! [`Replica`]: a server's copy of a collection of any kind.
 
 use {
+    super::namesakes::Summary,
     crate::{
         collections::{
             Error,
@@ -10,11 +11,12 @@ use {
             },
             state::{
                 State,
-                succession::{Phase, Seal, Succession, Transition},
+                succession::{Phase, Seal, Transition},
             },
         },
         util::GroupId,
     },
+    core::sync::atomic::Ordering,
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
 };
@@ -22,14 +24,12 @@ use {
 type Done = BoxFuture<'static, Result<(), Error<()>>>;
 
 pub(super) trait Replica: Send + Sync {
-    fn entries(&self) -> usize;
-
-    fn applied(&self) -> u64;
+    fn summary(&self) -> Summary;
 
     /// Returns the size of the keys and values. Blocks.
     fn bytes(&self) -> u64;
 
-    fn succession(&self) -> Succession;
+    fn set_superseded(&self, is_superseded: bool);
 
     fn is_leader(&self) -> bool;
 
@@ -46,24 +46,23 @@ pub(super) trait Replica: Send + Sync {
 }
 
 impl<S: State> Replica for Replicated<S> {
-    fn entries(&self) -> usize {
-        self.len()
-    }
-
-    fn applied(&self) -> u64 {
-        self.version().as_u64()
+    fn summary(&self) -> Summary {
+        Summary::of(*self.id(), &self.store.read())
     }
 
     fn bytes(&self) -> u64 {
-        self.store
-            .frozen()
-            .items()
-            .map(|item| item.bytes().len() as u64)
-            .sum()
+        self.store.frozen().bytes() as u64
     }
 
-    fn succession(&self) -> Succession {
-        self.store.read().succession.clone()
+    fn set_superseded(&self, is_superseded: bool) {
+        if self
+            .store
+            .is_superseded
+            .swap(is_superseded, Ordering::Relaxed)
+            != is_superseded
+        {
+            self.store.standing.send_replace(());
+        }
     }
 
     fn is_leader(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Compares a server's collections with each other, and with its limit on data.
 
 use {
-    super::{description::Description, hosting::Hosting, replica::Replica},
+    super::{description::Description, hosting::Hosting, namesakes::Conflict, replica::Replica},
     crate::{collections::Error, util::GroupId},
     core::{convert::Infallible, time::Duration},
     futures::future::join_all,
@@ -58,7 +58,7 @@ pub(super) async fn run(hosting: &Hosting, max_bytes: u64) -> Infallible {
 
 fn measure(open: &[Open], before: &Sizes) -> Sizes {
     let size = |(id, _, replica): &Open| {
-        let version = replica.applied();
+        let version = replica.summary().version;
         let known = before.get(id).filter(|(measured, _)| *measured == version);
         (
             *id,
@@ -73,40 +73,42 @@ async fn review(
     namesakes: &[&Open],
     is_full: bool,
 ) -> Result<(), Error<()>> {
-    if replica.is_leader() && replica.succession().is_full != is_full {
+    if replica.is_leader() && replica.summary().succession.is_full != is_full {
         replica.set_full(is_full).await?;
     }
-    let is_live = |it: &dyn Replica| !it.succession().is_closed();
+    let own = replica.summary();
+    replica.set_superseded(
+        namesakes
+            .iter()
+            .any(|it| it.0 != *id && own.is_superseded_by(&it.2.summary())),
+    );
     let mut split = None;
-    for (other, theirs, namesake) in namesakes
-        .iter()
-        .filter(|it| it.0 != *id && is_live(&**replica))
-    {
-        let is_successor = namesake.succession().ancestors().contains(id);
-        let both_have_content = || {
-            [replica, namesake]
-                .iter()
-                .all(|it| is_live(&***it) && it.entries() > 0)
-        };
-        if !is_successor && !both_have_content() {
+    for (other, theirs, namesake) in namesakes {
+        if other == id || own.conflict(&namesake.summary()).is_none() {
             continue;
         }
-        // Either replica may merely lag.
+        // Either replica may merely lag. Read the successor first, because the seal precedes its opening.
         namesake.refresh().await?;
+        let namesake = namesake.summary();
         replica.refresh().await?;
-        let now = replica.succession();
-        if is_successor && !now.is_closed() {
-            replica.seal_stray(now.transitions, *other).await?;
-        } else if both_have_content() {
-            split = Some((
-                SPLIT,
-                format!(
-                    "the servers also keep this name {} (group {}), and both have content",
-                    theirs.difference(description),
-                    other.short()
-                ),
-                "Copy what you need from one collection to the other, and empty it.",
-            ));
+        let own = replica.summary();
+        match own.conflict(&namesake) {
+            Some(Conflict::Stray) => {
+                replica
+                    .seal_stray(own.succession.transitions, *other)
+                    .await?;
+            }
+            Some(Conflict::Split) => {
+                let (difference, other) = (theirs.difference(description), other.short());
+                split = Some((
+                    SPLIT,
+                    format!(
+                        "the servers also keep this name {difference} (group {other}), and both have content"
+                    ),
+                    "Copy what you need from one collection to the other, and empty it.",
+                ));
+            }
+            None => {}
         }
     }
     replica.show(SPLIT, split);

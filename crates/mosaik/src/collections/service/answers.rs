@@ -10,12 +10,12 @@ use {
     },
     crate::{
         collections::{
-            Token,
+            Error, Token, Version,
             claims::{CANDIDATES, first_candidates},
             dynamic::undeclared,
             reading::Access,
             replicated::Replicated,
-            state::{Schema, merge::Rules, snapshot::UPGRADED_REVISION},
+            state::{Schema, merge::Rules, planted::planted, snapshot::UPGRADED_REVISION},
         },
         groups::{GroupConfig, Role},
         util::inspection::node,
@@ -71,7 +71,7 @@ impl<S: Served> Backend for Replicated<S> {
                 proof: Digest::zero(),
                 leader,
                 successor,
-                types: Types::unless(stamp, &content),
+                types: Types::unless(stamp.filter(|_| !planted("repeats-types")), &content),
                 answers,
             })
         })
@@ -114,7 +114,9 @@ impl<S: Served> Replicated<S> {
                 Read::Get(key) | Read::Has(key) => {
                     let item = state.get(key);
                     (answer.applied, answer.attempts) = (item.is_some(), state.attempts_at(key));
-                    answer.item = item.filter(|_| matches!(read, Read::Get(_))).map(pack);
+                    answer.item = item
+                        .filter(|_| matches!(read, Read::Get(_)) || planted("sends-unasked"))
+                        .map(pack);
                     answer.ttl = timers.and_then(|timers| timers.left(key));
                 }
                 Read::Lock {
@@ -130,7 +132,7 @@ impl<S: Served> Replicated<S> {
             }
             bytes += answer.item.as_deref().map_or(0, <[u8]>::len);
             answers.push(Ok(answer));
-            if bytes >= BATCH_BYTES {
+            if bytes >= BATCH_BYTES && !planted("unbounded-reply") {
                 break;
             }
         }
@@ -173,6 +175,11 @@ impl<S: Served> Replicated<S> {
                 .any(|(claim, _)| *claim > self.version().as_u64())
         {
             self.refreshed().await?;
+        }
+        if outdated.is_none()
+            && let Some(answers) = self.answer_together(writes).await
+        {
+            return Ok(answers);
         }
         let epoch = writes
             .iter()
@@ -222,6 +229,37 @@ impl<S: Served> Replicated<S> {
             answers.push(answer.await);
         }
         Ok(answers)
+    }
+
+    /// Answers a batch of plain writes with one proposal. Of separate ones, the first would start a
+    /// round of replication that the others must wait for.
+    async fn answer_together(&self, writes: &[Write]) -> Option<Answers> {
+        let author = &writes.first()?.author;
+        let is_plain = |it: &Write| it.author == *author && it.claim.is_none() && !it.wants_item;
+        let bytes: usize = writes.iter().map(|it| it.operation.len()).sum();
+        if author.token.is_some() || bytes > BATCH_BYTES || !writes.iter().all(is_plain) {
+            return None;
+        }
+        let answer = |outcome: Result<Version, Error<()>>| {
+            let version = outcome?;
+            Ok(Answer {
+                version: version.as_u64(),
+                applied: version.applied(),
+                ..Answer::default()
+            })
+        };
+        let operations = writes.iter().map(|it| &it.operation[..]).collect();
+        Some(
+            match self
+                .on_behalf(author)
+                .ok()?
+                .submit_together(operations)
+                .await?
+            {
+                Ok(outcomes) => outcomes.into_iter().map(answer).collect(),
+                Err(error) => vec![Err(error.into()); writes.len()],
+            },
+        )
     }
 
     fn has_claim_of(&self, write: &Write) -> bool {

@@ -6,6 +6,8 @@ mod answers;
 mod kinds;
 mod scans;
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod tests;
 pub(super) mod wire;
 

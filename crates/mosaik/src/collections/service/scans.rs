@@ -7,7 +7,7 @@ use {
     },
     crate::collections::{
         replicated::Replicated,
-        state::{Item, ItemChange},
+        state::{Item, ItemChange, planted::planted},
     },
     core::pin::pin,
     tokio::time::{Instant, sleep_until, timeout},
@@ -135,12 +135,14 @@ impl<S: Served> Scanner<'_, S> {
         };
         let (mut items, mut bytes) = (Vec::new(), 0);
         for (count, item) in (1..).zip(all) {
-            if self.selects(item) {
+            if self.selects(item) || planted("ignores-prefix") {
                 bytes += item.bytes().len();
                 items.push(pack(item));
             }
             let is_pause = count % SLICE == 0;
-            if bytes >= BATCH_BYTES || is_pause && self.sent_at.elapsed() >= HEARTBEAT {
+            if bytes >= BATCH_BYTES && !planted("unbounded-page")
+                || is_pause && self.sent_at.elapsed() >= HEARTBEAT
+            {
                 bytes = 0;
                 self.send(
                     version,

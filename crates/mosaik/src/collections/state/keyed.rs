@@ -329,6 +329,10 @@ impl<K: Kind> State for Keyed<K> {
         }
     }
 
+    fn bytes(&self) -> usize {
+        self.table.bytes()
+    }
+
     fn len(&self) -> usize {
         self.table.len()
     }

@@ -15,6 +15,7 @@ mod leases;
 mod list;
 pub(crate) mod merge;
 mod pages;
+pub(crate) mod planted;
 mod queue;
 mod refused;
 mod schema;
@@ -85,6 +86,11 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
     fn touch(&self, _operations: &[Self::Operation<'_>]) {}
 
     fn len(&self) -> usize;
+
+    /// Returns the total size of the items. May visit all of them.
+    fn bytes(&self) -> usize {
+        self.items().map(|item| item.bytes().len()).sum()
+    }
 
     fn clear(&mut self);
 

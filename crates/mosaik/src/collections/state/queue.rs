@@ -386,6 +386,10 @@ impl<P: OrderedKey> State for Queue<P> {
         )
     }
 
+    fn bytes(&self) -> usize {
+        self.table.bytes()
+    }
+
     fn len(&self) -> usize {
         self.table.len()
     }

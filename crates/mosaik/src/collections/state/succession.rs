@@ -4,7 +4,10 @@
 //! [`Transition`] names the state that it continues, so a late or repeated one has no effect.
 
 use {
-    super::{Cx, Declared, Fence, Fingerprint, Notes, Schemas, State, snapshot::Content},
+    super::{
+        Cx, Declared, Fence, Fingerprint, Notes, Schemas, State, planted::planted,
+        snapshot::Content,
+    },
     crate::util::GroupId,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
@@ -12,22 +15,6 @@ use {
 
 /// The most earlier collections that a successor remembers.
 pub(crate) const MAX_ANCESTORS: usize = 256;
-
-#[cfg(test)]
-thread_local! {
-    /// The rule that a test has switched off, to show that the simulation notices.
-    pub(crate) static PLANTED: core::cell::Cell<&'static str> = const { core::cell::Cell::new("") };
-}
-
-#[cfg(test)]
-pub(crate) fn planted(fault: &str) -> bool {
-    PLANTED.get() == fault
-}
-
-#[cfg(not(test))]
-pub(crate) const fn planted(_: &str) -> bool {
-    false
-}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Succession {
@@ -181,7 +168,7 @@ impl Succession {
 impl<S: State> Content<S> {
     pub(super) fn blocks(&self, schema: Fingerprint, operation: &S::Operation<'_>) -> bool {
         self.succession.is_closed()
-            || self.has_forgotten(schema)
+            || self.has_forgotten(schema) && !planted("forgotten-type")
             || self.succession.is_full && S::grows(operation)
     }
 
@@ -308,7 +295,7 @@ impl<S: State> Content<S> {
                 self.empty(notes);
             }
             Transition::Retype(schema) => {
-                require(len == 0 && !now.is_closed())?;
+                require(len == 0 && !now.is_closed() || planted("retypes-any"))?;
                 self.forget_types();
                 self.schemas.declare(&schema);
             }

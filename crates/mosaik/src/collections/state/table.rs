@@ -92,6 +92,8 @@ pub(crate) struct Table {
     /// The hash buckets that hold the items. Even an empty table has one bucket.
     buckets: Pages<Bucket>,
     len: usize,
+    /// The total size of the items.
+    bytes: usize,
     hasher: KeyHasher,
 }
 
@@ -106,12 +108,17 @@ impl Table {
         Self {
             buckets,
             len: 0,
+            bytes: 0,
             hasher,
         }
     }
 
     pub(crate) const fn len(&self) -> usize {
         self.len
+    }
+
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(crate) fn clear(&mut self) {
@@ -253,8 +260,12 @@ impl Table {
     pub(crate) fn insert(&mut self, item: Item) -> Option<Item> {
         let key_hash = self.key_hash(item.key());
         let bucket = self.buckets.get_mut(self.bucket_of(key_hash));
+        self.bytes += item.bytes().len();
         match search(bucket, key_hash, item.key()) {
-            Ok(at) => return Some(core::mem::replace(&mut bucket[at].item, item)),
+            Ok(at) => {
+                self.bytes -= bucket[at].item.bytes().len();
+                return Some(core::mem::replace(&mut bucket[at].item, item));
+            }
             Err(at) => {
                 if bucket.len() == bucket.capacity() {
                     // Grow in small steps to save memory.
@@ -276,6 +287,7 @@ impl Table {
         let bucket = self.buckets.get_mut(self.bucket_of(key_hash));
         let removed = bucket.remove(at).item;
         self.len -= 1;
+        self.bytes -= removed.bytes().len();
         if self.buckets.len() > 1 && self.len < self.buckets.len() * MAX_LOAD / 4 {
             self.shrink();
         }
@@ -340,7 +352,7 @@ mod tests {
 
     fn item(key: u16, value: u8) -> Item {
         let key = Crowded(key).encode().expect("a number encodes");
-        Item::new(0, &key, &[value])
+        Item::new(0, &key, &[value; 4][usize::from(value % 4)..])
     }
 
     fn table() -> Table {
@@ -376,6 +388,7 @@ mod tests {
             prop_assert!(table.buckets.len() <= 1 + 4 * table.len.div_ceil(MAX_LOAD));
             for (table, model) in [(&table, &model), (&copy.0, &copy.1)] {
                 prop_assert_eq!(table.len(), model.len());
+                prop_assert_eq!(table.bytes(), table.iter().map(|it| it.bytes().len()).sum::<usize>());
                 let mut again = super::tests::table();
                 for (key, value) in model.iter().rev() {
                     again.insert(item(*key, *value));

@@ -1,13 +1,16 @@
 //! Runs migrators against the real states and plan, with crashes, stale reads, and commands that arrive
-//! late, twice or never. `MOSAIK_MIGRATION_SEEDS` sets the number of runs.
+//! late, twice or never.
+
+mod stranded;
 
 use {
     super::plan::{self, Step},
     crate::collections::state::{
         Cx, Item, List, ListOperation, Notes, Raw, Schema, State,
         merge::{Journal, Rewriter},
+        planted::{PLANTED, seeds},
         snapshot::{Command, Content, encode},
-        succession::{PLANTED, Phase, Seal, Transition},
+        succession::{Phase, Seal, Transition},
     },
     mosaik_primitives::{Digest, prng::Prng},
 };
@@ -215,8 +218,7 @@ fn run(seed: u64) -> Result<(), &'static str> {
 // Guarantees: K4
 #[test]
 fn every_acknowledged_write_moves_exactly_once() {
-    let seeds = std::env::var("MOSAIK_MIGRATION_SEEDS").map_or(500, |it| it.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in seeds() {
         assert_eq!(run(seed), Ok(()), "seed {seed}");
     }
 }
