@@ -92,10 +92,11 @@ pub(crate) async fn keep<C: Collection>(
     /// Shorter outages are not reported, because every planned change of leader causes one.
     const GRACE: Duration = Duration::from_secs(1);
     let node = Node::start(args, types, Role::Keeper(keep.data_dir.as_deref())).await?;
-    if C::KIND != Kind::Map && args.min_keepers.is_none() && node.reaches_other_machines()? {
+    let may_fork = args.min_keepers.is_none() && args.role.role()?.is_none();
+    if C::KIND != Kind::Map && may_fork && node.reaches_other_machines()? {
         say!(
-            "keepers that start apart can both hand out a {}; with three keepers, --min-keepers 2 \
-             prevents that",
+            "keepers that start apart can both hand out a {}; with three keepers, --role keeper:3 \
+             prevents that, and keeps existing data",
             if C::KIND == Kind::Lock { "lock" } else { "job" }
         );
     }

@@ -92,6 +92,11 @@ pub(crate) async fn run(args: KeeperArgs) -> Result<(), Failure> {
 
 const fn state(group: &KeptGroup) -> &'static str {
     match group {
+        KeptGroup {
+            kind: None,
+            exists: false,
+            ..
+        } => "no role",
         KeptGroup { kind: None, .. } => "not open",
         KeptGroup { exists: false, .. } => "not founded",
         KeptGroup {
@@ -239,7 +244,12 @@ impl Asked {
                 "warning: a keeper is missing, so votes may not have moved yet; see `mosaik keeper list`"
             );
         }
-        if let closed @ 1.. = now.groups.iter().filter(|it| it.kind.is_none()).count() {
+        if let closed @ 1.. = now
+            .groups
+            .iter()
+            .filter(|it| it.exists && it.kind.is_none())
+            .count()
+        {
             say!(
                 "warning: {closed} groups are not open, so their votes have not moved; keep the old data"
             );

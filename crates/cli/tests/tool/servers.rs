@@ -5,12 +5,20 @@ use {
         map::{Shell, says},
         tool::Place,
     },
+    mosaik::{
+        Network,
+        collections::{Lock, Map},
+        iroh::EndpointAddr,
+        keepers::Role,
+        network::Preset,
+    },
     std::{
         fs,
         io::{Read, Write},
         net::TcpStream,
     },
     testkit::{Process, seconds, until},
+    tokio::{runtime::Runtime, time::timeout},
 };
 
 const CLIENT: &str = "-n shop --role client";
@@ -125,4 +133,118 @@ fn one_command_adds_replaces_retires_or_recovers_keepers_for_all_groups() {
     shell.output("keeper retire b");
     wait_kept(&shell, &servers[2..], 3);
     assert_eq!(shell.output("map ls MAP"), ["milk\t2", "tea\t1"]);
+}
+
+/// Starts a program's node that is a client of `server`.
+fn program(runtime: &Runtime, server: &Process) -> Network {
+    let line = says(server, "join with --peer");
+    let (id, address) = line.rsplit(' ').next().unwrap().split_once('@').unwrap();
+    let seed = EndpointAddr::new(id.parse().unwrap()).with_ip_addr(address.parse().unwrap());
+    let node = Network::builder("shop")
+        .with_preset(Preset::Isolated)
+        .with_role(Role::Client);
+    let node = succeeds(runtime, node.build());
+    runtime.block_on(async { node.discovery().dial(seed).await });
+    node
+}
+
+fn succeeds<T, E: core::fmt::Debug>(
+    runtime: &Runtime,
+    work: impl Future<Output = Result<T, E>>,
+) -> T {
+    runtime
+        .block_on(async { timeout(seconds(60), work).await })
+        .unwrap()
+        .unwrap()
+}
+
+#[test]
+fn a_client_keeps_its_lock_while_any_server_is_killed() {
+    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
+    let (_entered, node) = (runtime.enter(), program(&runtime, &servers[0]));
+    let lock = Lock::client(&node, "report").with_lease(seconds(20));
+    let guard = succeeds(&runtime, lock.acquire());
+    for (at, name) in ["a", "b", "c"].into_iter().enumerate() {
+        wait_kept(&shell, &servers, 2);
+        servers[at].kill();
+        succeeds(&runtime, lock.online());
+        shell.fails(
+            &format!("lock {CLIENT} report --nonblock -- true"),
+            4,
+            "is held",
+        );
+        assert!(guard.is_held(), "lost with server {name}");
+        servers[at] = server(&shell, name, 3);
+    }
+}
+
+#[test]
+fn the_tool_prefers_a_programs_map_to_one_that_it_has_only_read_and_lists_groups_without_a_role() {
+    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let server = server(&shell, "a", 1);
+    shell.fails(&format!("map get {CLIENT} prices tea"), 1, "there is no");
+    let (_entered, node) = (runtime.enter(), program(&runtime, &server));
+    let prices = Map::<String, u32>::client(&node, "prices");
+    succeeds(&runtime, prices.online());
+    succeeds(&runtime, prices.insert("tea".to_owned(), 250));
+    until("the server has compared the two", || {
+        let mut get = shell.start(&format!("map get {CLIENT} prices tea"));
+        get.wait(seconds(60)).success() && get.lines() == ["250"]
+    });
+    succeeds(&runtime, prices.clear());
+    shell.output(&format!("map set {CLIENT} prices milk 90"));
+    assert_eq!(succeeds(&runtime, prices.get("milk")), Some(90));
+
+    let _keeper = shell.start("map keep -n shop forgotten");
+    until("the group is listed", || {
+        shell
+            .output("keeper list")
+            .concat()
+            .matches(" no role ")
+            .count()
+            == 1
+    });
+}
+
+#[test]
+fn a_server_applies_its_rules_and_its_limit() {
+    const RULE: &str = "keys=office.jwks,issuer=office";
+    let shell = Shell(Place::new());
+    let save = |name: &str, line: &str| {
+        fs::write(shell.0.file(name), shell.output(line).concat()).unwrap();
+    };
+    save("office.jwks", "ticket key --id 1 office.key");
+    let [(id, keeper), (other, client)] = ["keeper", "client"].map(|name| {
+        let id = shell
+            .output(&format!("id --create --identity-file {name}.id"))
+            .concat();
+        save(
+            name,
+            &format!(
+                "ticket issue --key office.key --issuer office --claim role={name} --peer {id}"
+            ),
+        );
+        (
+            id,
+            format!("-n shop --identity-file {name}.id --ticket {name}"),
+        )
+    });
+    let by_ticket = format!("--require-keeper-ticket {RULE},claim=role=keeper");
+    let line = format!(
+        "server {keeper} --data-dir a {by_ticket} --validator {RULE} --max-bytes 100 --health 127.0.0.1:0"
+    );
+    let server = Process::start(shell.command(&line).env("MOSAIK_ROLE", " Keeper:1\r"));
+    says(&server, "the server is ready");
+    let set = format!("map set {client} --role client --require-ticket {RULE} prices tea");
+    shell.fails(&format!("{set} 1"), 1, "would accept any node");
+    says(
+        &shell.start(&format!("map get {CLIENT} stock tea --keeper-id {other}")),
+        "claims to be a keeper",
+    );
+    shell.output(&format!("{set} 1 --keeper-id {id}"));
+    shell.output(&format!("{set} {} {by_ticket}", "x".repeat(100)));
+    until("the server is full", || {
+        get(&server, "/readyz").contains("the limit of 100 bytes")
+    });
 }

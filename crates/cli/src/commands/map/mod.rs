@@ -52,7 +52,7 @@ with Ctrl-C, SIGTERM or SIGHUP, so that they hand the map over.
 If the map cannot continue, every command says within 10 s which keepers are missing and what to do.
 
 Keepers that start apart create separate maps, which merge when they meet. With three
-keepers, `--min-keepers 2` prevents that. Choose it at the start: another value opens another map.";
+keepers, `--role keeper:3` prevents that, and keeps existing data. See also `mosaik server`.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MapCommand {

@@ -1,7 +1,7 @@
 //! What operators ask of a keeper: its view, its readiness, and changes to the list of keepers.
 
 use {
-    super::{Keeper, Obstacle, kept, registry::Command, role::MAX_KEEPERS},
+    super::{Keeper, Obstacle, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
     crate::{
         groups::{Overview, naming::UNFINISHED},
         util::inspection::{node, report::Subject},
@@ -17,7 +17,7 @@ use {
 pub struct KeepersOverview {
     /// The keepers, and the running nodes that could be added.
     pub nodes: Vec<KeeperNode>,
-    /// The groups that are recorded, or open on this keeper.
+    /// The groups that are recorded or open on this keeper, and those of known nodes without a role.
     pub groups: Vec<KeptGroup>,
     /// Why the registry is unavailable, in which case the lists may be outdated.
     pub problem: Option<String>,
@@ -57,14 +57,14 @@ impl Keeper {
         let mut problems = self.registry.status().problems.into_iter();
         let fork = problems.find(|it| it.kind == "forked group");
         let fork = fork.map(|it| format!("the keepers' registry exists twice: {}", it.detail));
-        let open = kept(&self.node.groups);
+        let (open, catalog) = (kept(&self.node.groups), self.node.discovery.catalog());
         let state = self.state.borrow();
         let nodes = state.nodes.iter().cloned().map(|(id, name)| KeeperNode {
             node: Subject { id, name },
             is_listed: state.keepers.contains(&id),
             is_running: running.contains(&id),
         });
-        let recorded = |&id| {
+        let unopened = |id, exists| {
             (
                 id,
                 KeptGroup {
@@ -72,12 +72,13 @@ impl Keeper {
                         id,
                         name: String::new(),
                     },
-                    exists: true,
+                    exists,
                     ..KeptGroup::default()
                 },
             )
         };
-        let mut groups: BTreeMap<_, _> = state.origins.keys().map(recorded).collect();
+        let mut groups: BTreeMap<_, _> =
+            state.origins.keys().map(|id| unopened(*id, true)).collect();
         for Overview { config, shared, .. } in open {
             let exists = shared.has_history() || groups.contains_key(config.group_id());
             let status = shared.status.lock();
@@ -97,6 +98,17 @@ impl Keeper {
             };
             groups.insert(*config.group_id(), group);
         }
+        // An operator who ended an adoption now would leave these groups behind.
+        let roleless = catalog
+            .peers()
+            .filter(|peer| Role::advertised_by(peer).is_none());
+        let unknown =
+            roleless.flat_map(|peer| peer.groups().iter().filter(|id| !peer.observes(id)));
+        let unknown: Vec<_> = unknown
+            .filter(|id| !groups.contains_key(*id))
+            .take(MAX_BATCH)
+            .collect();
+        groups.extend(unknown.into_iter().map(|id| unopened(*id, false)));
         KeepersOverview {
             nodes: nodes.filter(|it| it.is_listed || it.is_running).collect(),
             groups: groups.into_values().collect(),

@@ -166,7 +166,7 @@ impl Keeper {
         );
         Err(self.miscount().unwrap_or_else(|| match status.lineage {
             Some(_) if status.leader.is_none() => Obstacle::waiting("the keepers' registry has no leader", "Start or reconnect a majority of the keepers."),
-            _ if running >= of as usize => Obstacle::passing("the keepers' registry is starting"),
+            lineage if lineage.is_some() || running >= of as usize => Obstacle::passing("the keepers' registry is starting"),
             _ => Obstacle::waiting(
                 format!("the keepers' registry has not formed: {running} of {of} keepers are present"),
                 "Start or reconnect the others, and check their tickets and ids. The first start needs all keepers.",
