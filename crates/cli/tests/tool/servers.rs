@@ -242,6 +242,16 @@ fn a_server_applies_its_rules_and_its_limit() {
         &shell.start(&format!("map get {CLIENT} stock tea --keeper-id {other}")),
         "claims to be a keeper",
     );
+    // Even a collection that exists is not used on a server that fails the rule.
+    for command in ["map set OPTIONS stock tea 1", "lock OPTIONS report -- true"] {
+        let line = |rest: &str| command.replace("OPTIONS", &format!("{CLIENT} --keeper-id {rest}"));
+        shell.output(&line(&id));
+        shell.fails(
+            &line(&format!("{other} --timeout 3")),
+            124,
+            "too few keepers",
+        );
+    }
     shell.output(&format!("{set} 1 --keeper-id {id}"));
     shell.output(&format!("{set} {} {by_ticket}", "x".repeat(100)));
     until("the server is full", || {

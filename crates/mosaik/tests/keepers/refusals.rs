@@ -134,3 +134,19 @@ async fn keys_reach_only_servers_that_meet_the_rule() {
     };
     tokio::join!(Box::pin(check(true)), Box::pin(check(false)));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keeper_that_fails_its_own_rule_is_not_ready() {
+    let check = async |rule: fn(NetworkBuilder) -> NetworkBuilder| {
+        let site = Site::new().await;
+        let node = start_node(rule(site.keeper("a", 1))).await;
+        assert!(problem(&node, "its own rule").await.is_error);
+        assert!(Server::check_ready(&node).is_err());
+    };
+    tokio::join!(
+        Box::pin(check(|it| it.require_keeper_ticket(Clerks::only()))),
+        Box::pin(check(
+            |it| it.with_keeper_ids([SecretKey::generate().public()])
+        ))
+    );
+}

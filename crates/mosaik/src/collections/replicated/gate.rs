@@ -1,4 +1,4 @@
-//! [`Gate`]: keeps a handle from taking a sealed or half-copied collection for a current one.
+//! [`Gate`]: keeps a handle from taking a sealed or half-copied collection, or a false server's, for the current one.
 
 use {
     crate::{
@@ -12,11 +12,14 @@ use {
     },
     core::time::Duration,
     std::sync::Arc,
-    tokio::time::{sleep, timeout},
+    tokio::{
+        sync::watch,
+        time::{sleep, timeout},
+    },
 };
 
-/// How long a call waits for a migration before it fails with `Offline`.
-const MIGRATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a call waits for a migration or a keeper before it fails with `Offline`.
+const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 pub(in crate::collections) struct Gate<S: State> {
@@ -24,6 +27,8 @@ pub(in crate::collections) struct Gate<S: State> {
     pub(super) group: Group<Machine<S>>,
     /// Whether the handle has a migration, and so must not use the collection before that has begun.
     pub(super) expects_migration: bool,
+    /// On a client, whether it has verified a keeper. A replica joins any node that has the group's key.
+    pub(super) keepers: Option<watch::Receiver<bool>>,
 }
 
 /// Returns the result of the operation at `index`.
@@ -71,7 +76,7 @@ impl<S: State> Store<S> {
     async fn arrived(&self, expects_migration: bool) -> Result<(), Error<()>> {
         let is_decided = || !self.is_waiting(expects_migration) || self.failure.lock().is_some();
         if !is_decided() {
-            Box::pin(timeout(MIGRATION_TIMEOUT, self.until(is_decided)))
+            Box::pin(timeout(TIMEOUT, self.until(is_decided)))
                 .await
                 .map_err(|_| Error::Offline(()))?;
         }
@@ -81,7 +86,25 @@ impl<S: State> Store<S> {
 
 impl<S: State> Gate<S> {
     pub(in crate::collections) fn is_waiting(&self) -> bool {
-        self.store.is_waiting(self.expects_migration)
+        self.store.is_waiting(self.expects_migration) || self.unverified().is_some()
+    }
+
+    fn unverified(&self) -> Option<watch::Receiver<bool>> {
+        self.keepers.as_ref().filter(|it| !*it.borrow()).cloned()
+    }
+
+    fn verified(&self) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
+        let unverified = self.unverified();
+        async move {
+            let Some(mut keepers) = unverified else {
+                return Ok(());
+            };
+            let answered = Box::pin(timeout(TIMEOUT, keepers.wait_for(|it| *it))).await;
+            answered
+                .map_err(|_| Error::Offline(()))?
+                .map(drop)
+                .map_err(|_| Error::NetworkDown)
+        }
     }
 
     pub(in crate::collections) fn objection(&self) -> Option<Error<()>> {
@@ -89,6 +112,7 @@ impl<S: State> Gate<S> {
     }
 
     pub(super) async fn arrived(&self) -> Result<(), Error<()>> {
+        self.verified().await?;
         self.store.arrived(self.expects_migration).await
     }
 
@@ -106,7 +130,9 @@ impl<S: State> Gate<S> {
         &self,
     ) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
         let (answer, explain) = (self.group.query((), Consistency::Strong), self.explainer());
+        let verified = self.verified();
         async move {
+            verified.await?;
             answer
                 .await
                 .map(drop)
@@ -148,6 +174,9 @@ impl<S: State> Gate<S> {
 impl<S: State> Conditions for Gate<S> {
     fn usable(self: Arc<Self>) -> Pending<()> {
         Box::pin(async move {
+            while self.verified().await.is_err() {
+                sleep(RETRY_DELAY).await;
+            }
             self.confirmed(|| (!self.is_waiting() && self.objection().is_none()).then_some(()))
                 .await;
         })

@@ -160,6 +160,11 @@ impl<S: Served> Blueprint<S> {
             empty,
         } = self;
         let custody = opening.custody(&site.groups, &description);
+        let keepers = site
+            .keepers
+            .as_ref()
+            .filter(|_| !opening.config.is_without_keepers)
+            .map(|client| client.is_verified.subscribe());
         let naming = Naming {
             // Servers compare their collections by content, and a lock has none to leave behind.
             name: (!opening.is_internal && !S::IS_LOCK).then(|| opening.store.derive(S::KIND)),
@@ -234,6 +239,7 @@ impl<S: Served> Blueprint<S> {
             store: Arc::clone(&store),
             group: group.clone(),
             expects_migration: config.migration.is_some(),
+            keepers,
         });
         let mut replica = Replicated {
             _ticker: Ticker::of(&tasks, &store, &group),

@@ -23,7 +23,10 @@ use {
     },
     mosaik_protocol::consensus::Founding,
     std::sync::Arc,
-    tokio::time::{Instant, sleep},
+    tokio::{
+        sync::watch,
+        time::{Instant, sleep},
+    },
 };
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,6 +40,8 @@ pub(crate) struct Client {
     discovery: Discovery,
     caller: Caller<Request, Reply, ()>,
     keepers: Policy,
+    /// Whether a node that meets the rule for keepers has answered, or there is no rule.
+    pub(crate) is_verified: watch::Sender<bool>,
 }
 
 impl_debug! { Client { .. } }
@@ -56,7 +61,8 @@ pub(super) fn start(
         discovery: node.discovery.clone(),
         caller: caller.online_when(|when| when.minimum_of(0)).build(),
         // With `require_handler_ticket`, the function's id would depend on the rules.
-        keepers: Policy::new(&node.network.id, "the keepers", |_| true, rules),
+        keepers: Policy::new(&node.network.id, "the rule for keepers", |_| true, rules),
+        is_verified: watch::Sender::new(rules.is_empty()),
     });
     node.discovery
         .tasks()
@@ -126,7 +132,8 @@ impl Client {
             .filter(|_| !reply.exists && !exists())
             .map(ToString::to_string);
         show(&group, REFUSED, true, refusal);
-        show(&group, WAITING, !has_leader, wait);
+        let is_error = !has_leader || !*self.is_verified.borrow();
+        show(&group, WAITING, is_error, wait);
         shared.blocked.send_if_modified(|blocked| {
             core::mem::replace(&mut blocked.not_kept, not_kept) != blocked.not_kept
         });
@@ -179,6 +186,9 @@ impl Client {
             obstacle: Some(distrust.unwrap_or_else(unanswered)),
         };
         while let Some(reply) = calls.next().await {
+            if reply.is_ok() {
+                self.is_verified.send_replace(true);
+            }
             match reply {
                 Ok(reply) if reply.obstacle.is_none() => return reply,
                 Ok(reply) if weight(&reply) >= weight(&best) => best = reply,

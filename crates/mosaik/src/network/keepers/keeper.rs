@@ -9,7 +9,7 @@ use {
     crate::{
         groups::{ConsensusConfig, Group, MergePolicy, keeping::Custody},
         network::inspect::Inspector,
-        tickets::TicketValidator,
+        tickets::{Policy, TicketValidator},
         util::{GroupId, impl_debug, inspection::node},
     },
     core::sync::atomic::{AtomicBool, Ordering},
@@ -32,6 +32,7 @@ pub(crate) struct Keeper {
     pub(super) role: Role,
     /// Whether the registry admits only certain nodes, so that it may hold keys.
     pub(crate) is_gated: bool,
+    pub(super) rule: Policy,
     pub(super) registry: Group<Registry>,
     pub(crate) state: watch::Receiver<State>,
     /// The server, if one has been started.
@@ -69,6 +70,7 @@ impl Keeper {
             id: node(&registry.local_id()),
             role,
             is_gated: !rules.is_empty(),
+            rule: Policy::new(&local.network.id, "the rule for keepers", |_| true, rules),
             registry,
             state,
             host: Mutex::default(),

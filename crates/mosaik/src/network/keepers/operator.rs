@@ -118,6 +118,7 @@ impl Keeper {
 
     /// Succeeds if this node is an up-to-date voter of all its groups, and none of them has an error.
     pub(crate) fn check_ready(&self) -> Result<(), Obstacle> {
+        self.check_rule()?;
         self.check_registry()?;
         self.check_listed(&self.keepers())?;
         self.host_failure().map_or(Ok(()), Err)?;

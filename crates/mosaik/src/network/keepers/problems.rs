@@ -4,6 +4,7 @@ use {
     super::{Keeper, Obstacle, Role},
     crate::{
         groups::{Overview, Standing},
+        tickets::Denial,
         util::inspection::{node, report::Problem},
     },
     core::time::Duration,
@@ -81,6 +82,7 @@ impl Keeper {
                     self.other_number(keepers),
                 );
                 show(group, REFUSED, true, self.host_failure());
+                show(group, "unqualified keeper", true, self.check_rule().err());
             } else {
                 // A group that has a history reports a stall by itself.
                 let wait = (!group.shared.has_history())
@@ -153,6 +155,22 @@ impl Keeper {
             detail,
             "Start exactly N keepers, each with the role keeper:N.",
         ))
+    }
+
+    /// Fails if clients with this node's rule for keepers would refuse this node.
+    pub(super) fn check_rule(&self) -> Result<(), Obstacle> {
+        match self
+            .is_gated
+            .then(|| self.rule.admit_now(&self.node.discovery.my_info()))
+        {
+            Some(Err(why)) if why != Denial::UNDECIDED && why != Denial::PENDING => {
+                Err(Obstacle::waiting(
+                    format!("this node does not meet its own rule for keepers ({why})"),
+                    "Give it a valid keeper's ticket, or add its id to --keeper-id everywhere.",
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn check_registry(&self) -> Result<(), Obstacle> {
