@@ -58,7 +58,7 @@ pub(crate) struct NetworkArgs {
 /// The addresses of a node through which others join.
 #[derive(Debug, Args)]
 pub(crate) struct ListenArgs {
-    /// Listen on this UDP port, so that others can be configured with it [default: any free port]
+    /// Listen on this UDP port, so that others can be configured with it [default: derived from the identity, if free]
     #[arg(long, conflicts_with = "listen", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
     /// Listen only on this address. Repeatable.

@@ -260,6 +260,9 @@ impl Asked {
     }
 
     async fn recover(&self, is_confirmed: bool) -> Result<(), Failure> {
+        if self.registry.is_refused {
+            return self.check();
+        }
         let is_kept = |id| {
             self.registry
                 .groups

@@ -5,7 +5,7 @@ use {
     crate::support::{start_node, succeeds, tickets::Clerks, within},
     mosaik::{
         CollectionConfig, SecretKey,
-        collections::{Error, Map, PriorityQueue, When},
+        collections::{Error, Lock, Locks, Map, PriorityQueue, When},
         keepers::{Role, Server},
         network::NetworkBuilder,
     },
@@ -149,4 +149,68 @@ async fn a_keeper_that_fails_its_own_rule_is_not_ready() {
             |it| it.with_keeper_ids([SecretKey::generate().public()])
         ))
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keeper_that_the_others_refuse_says_so_until_they_admit_it() {
+    let (site, key) = (Site::new().await, SecretKey::generate());
+    let other = || site.keeper("b", 2).with_secret_key(key.clone());
+    let (a, b) = tokio::join!(
+        Running::start(site.keeper("a", 2), Server::new()),
+        Running::start(other(), Server::new())
+    );
+    b.stop().await;
+    let b = start_node(other().with_keeper_ids([key.public()])).await;
+    assert!(
+        problem(&a.node, "its rule for keepers refuses")
+            .await
+            .is_error
+    );
+    assert!(
+        Server::check_ready(&a.node)
+            .unwrap_err()
+            .to_string()
+            .contains("Do not recover")
+    );
+    b.close().await;
+    let _b = Running::start(other(), Server::new()).await;
+    super::ready(&a.node).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_free_lock_changes_its_settings_only_by_a_migration() {
+    let site = Site::new().await;
+    let (_server, client) = (
+        Running::start(site.keeper("a", 1), Server::new()).await,
+        site.client().await,
+    );
+    let (one, many) = (Lock::client(&client, "x"), Locks::client(&client, "x"));
+    succeeds("lock", one.acquire())
+        .await
+        .release()
+        .await
+        .unwrap();
+    succeeds("locks", many.acquire("a"))
+        .await
+        .release()
+        .await
+        .unwrap();
+    let config = CollectionConfig::default().with_version(2);
+    is_refused(
+        Lock::new_with_config(&client, "x", config.clone()).when(),
+        "two locks",
+    )
+    .await;
+    is_refused(
+        Locks::new_with_config(&client, "x", config.clone()).when(),
+        "two locks",
+    )
+    .await;
+    let config = config.migrating_from::<Lock, Lock>(CollectionConfig::default(), Ok);
+    let _held = succeeds(
+        "the successor",
+        Lock::client_with_config(&client, "x", config).acquire(),
+    )
+    .await;
+    assert!(matches!(one.try_acquire().await, Err(Error::Migrated(..))));
 }

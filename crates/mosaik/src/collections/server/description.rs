@@ -124,6 +124,10 @@ impl Description {
         self.of.split_once(" of ").unwrap_or_default().0
     }
 
+    pub(super) fn is_lock(&self) -> bool {
+        matches!(self.kind(), "lock" | "locks")
+    }
+
     pub(super) const fn is_protected(&self) -> bool {
         self.secret.is_some() || !self.tickets.is_empty() || !self.writer_tickets.is_empty()
     }

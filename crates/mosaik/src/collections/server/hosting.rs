@@ -4,6 +4,7 @@ use {
     super::{
         Server,
         description::{Description, Opener},
+        namesakes::Summary,
         replica::Replica,
         review::Open,
     },
@@ -178,10 +179,19 @@ impl Hosting {
             if is_new && self.keeper.exists(&id) && replica.refresh().await.is_err() {
                 return Err(unavailable());
             }
-            if replica
-                .summary()
-                .is_stranded_by(group, own.as_ref(), &asked.predecessors)
-            {
+            let is_stranded =
+                |it: Summary| it.is_stranded_by(group, own.as_ref(), &asked.predecessors);
+            if is_new && asked.is_lock() && is_stranded(replica.summary().of_lock()) {
+                return Err(Obstacle::refusal(
+                    format!(
+                        "the servers keep this name {} (group {}), and each of two locks could have a holder",
+                        other.difference(asked),
+                        id.short()
+                    ),
+                    "Open it with its own settings. To change those, use `migrating_from`, or another name.",
+                ));
+            }
+            if is_stranded(replica.summary()) {
                 return Err(Obstacle::refusal(
                     format!(
                         "stranded data: the servers keep this name {}, and that collection (group {}) is not empty",

@@ -61,6 +61,12 @@ impl Summary {
         self.has_content && !is_related && !own.ancestors().contains(group)
     }
 
+    /// Counts earlier use as content. A lock is empty whenever it is free, but its users may return.
+    pub(super) const fn of_lock(mut self) -> Self {
+        self.has_content = self.version > 0;
+        self
+    }
+
     pub(crate) fn conflict(&self, namesake: &Self) -> Option<Conflict> {
         if self.succession.is_closed() {
             None

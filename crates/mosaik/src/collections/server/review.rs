@@ -105,7 +105,7 @@ async fn review(
                     format!(
                         "the servers also keep this name {difference} (group {other}), and both have content"
                     ),
-                    "Copy what you need from one collection to the other, and empty it.",
+                    "Stop the programs that use one of them, copy what you need from it, and empty it.",
                 ));
             }
             None => {}

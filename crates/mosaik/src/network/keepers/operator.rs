@@ -21,6 +21,8 @@ pub struct KeepersOverview {
     pub groups: Vec<KeptGroup>,
     /// Why the registry is unavailable, in which case the lists may be outdated.
     pub problem: Option<String>,
+    /// Whether the problem is that running keepers refuse this one, so that a recovery would fork the registry.
+    pub is_refused: bool,
 }
 
 /// A node that has the role of a keeper.
@@ -54,6 +56,7 @@ pub struct KeptGroup {
 impl Keeper {
     pub(crate) fn overview(&self) -> KeepersOverview {
         let (running, problem) = (self.running(), self.check_registry().err());
+        let refusal = self.check_admitted().err();
         let mut problems = self.registry.status().problems.into_iter();
         let fork = problems.find(|it| it.kind == "forked group");
         let fork = fork.map(|it| format!("the keepers' registry exists twice: {}", it.detail));
@@ -112,7 +115,8 @@ impl Keeper {
         KeepersOverview {
             nodes: nodes.filter(|it| it.is_listed || it.is_running).collect(),
             groups: groups.into_values().collect(),
-            problem: problem.map(|it| it.to_string()).or(fork),
+            is_refused: refusal.is_some(),
+            problem: refusal.or(problem).map(|it| it.to_string()).or(fork),
         }
     }
 

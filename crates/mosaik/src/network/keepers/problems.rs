@@ -157,7 +157,22 @@ impl Keeper {
         ))
     }
 
-    /// Fails if clients with this node's rule for keepers would refuse this node.
+    /// Fails if the other keepers refuse this node. A stranger's refusal does not count.
+    pub(super) fn check_admitted(&self) -> Result<(), Obstacle> {
+        let refuser = self.registry.status().refused_by.as_ref().map(node);
+        match refuser.filter(|it| self.state.borrow().keepers.contains(it)) {
+            None => Ok(()),
+            Some(keeper) => Err(Obstacle::waiting(
+                format!(
+                    "keeper {} is running, but its rule for keepers refuses this node",
+                    keeper.short()
+                ),
+                "Correct this node's ticket, or the others' --keeper-id or --require-keeper-ticket. Do not recover.",
+            )),
+        }
+    }
+
+    /// Fails if this node does not meet its own rule for keepers, or the others'.
     pub(super) fn check_rule(&self) -> Result<(), Obstacle> {
         match self
             .is_gated
@@ -169,7 +184,7 @@ impl Keeper {
                     "Give it a valid keeper's ticket, or add its id to --keeper-id everywhere.",
                 ))
             }
-            _ => Ok(()),
+            _ => self.check_admitted(),
         }
     }
 

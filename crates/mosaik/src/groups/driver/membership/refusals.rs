@@ -8,7 +8,10 @@
 use {
     crate::{
         discovery::TicketVersion,
-        groups::driver::{io::Io, member::Member},
+        groups::{
+            driver::{io::Io, member::Member},
+            keeping::Custody,
+        },
         util::PeerId,
     },
     mosaik_protocol::consensus::Input,
@@ -34,14 +37,22 @@ pub(crate) struct Evidence {
 impl Member {
     /// Checks whether a member refuses to admit this node, and tells consensus and the application.
     pub(crate) fn review_refusals(&mut self, io: &mut Io) {
-        if !self.membership.admission.needs_tickets() {
+        let needs_tickets = self.membership.admission.needs_tickets();
+        // The rule for keepers is part of no id, so the other keepers may have one that this node lacks.
+        if !needs_tickets && !matches!(self.config.custody, Custody::Registry(_)) {
             return;
         }
+        let is_keeper = |peer| {
+            self.shared
+                .kept
+                .as_ref()
+                .is_some_and(|kept| kept.lists(peer))
+        };
         let (refuser, tickets) = self
             .membership
             .bonds
             .values()
-            .filter(|bond| bond.evidence.is_proven)
+            .filter(|bond| bond.evidence.is_proven && (needs_tickets || is_keeper(&bond.peer)))
             .filter_map(|bond| Some((bond.peer, bond.evidence.refuses_us.clone()?)))
             .filter(|(peer, _)| self.refusal_counts(peer, io))
             .min_by_key(|(_, tickets)| tickets.is_outdated())
