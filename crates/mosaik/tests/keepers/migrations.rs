@@ -141,6 +141,13 @@ async fn every_kind_moves_with_its_order_expiry_attempts_and_tokens() {
         server.node.inspect().is_healthy() && new.inspect().is_healthy()
     })
     .await;
+    for node in [&server.node, &new] {
+        let problems = node.inspect().problems;
+        assert!(
+            problems.iter().all(|it| it.kind != "type mismatch"),
+            "{problems:?}"
+        );
+    }
 }
 
 // Guarantees: K4
