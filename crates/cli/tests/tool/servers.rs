@@ -6,7 +6,7 @@ use {
         tool::Place,
     },
     mosaik::{
-        Network,
+        CollectionConfig, Network,
         collections::{Lock, Map},
         iroh::EndpointAddr,
         keepers::Role,
@@ -256,5 +256,23 @@ fn a_server_applies_its_rules_and_its_limit() {
     shell.output(&format!("{set} {} {by_ticket}", "x".repeat(100)));
     until("the server is full", || {
         get(&server, "/readyz").contains("the limit of 100 bytes")
+    });
+}
+
+#[test]
+fn the_tool_follows_a_migrated_lock() {
+    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let server = server(&shell, "a", 1);
+    shell.output(&format!("lock {CLIENT} report -- true"));
+    let (_entered, node) = (runtime.enter(), program(&runtime, &server));
+    let config = CollectionConfig::default().with_version(2);
+    let config = config.migrating_from::<Lock, Lock>(CollectionConfig::default(), Ok);
+    let lock = Lock::client_with_config(&node, "report", config).with_lease(seconds(600));
+    let _held = succeeds(&runtime, lock.acquire());
+    until("the tool finds the successor held", || {
+        let mut tool = shell.start(&format!("lock {CLIENT} report --nonblock -- true"));
+        let status = tool.wait(seconds(60));
+        assert!(!status.success(), "the lock has two holders");
+        status.code() == Some(4)
     });
 }
