@@ -1,9 +1,10 @@
 //! [`Bbr`]: congestion control that sends at the path's measured bandwidth.
 //!
-//! This follows Cardwell et al., "BBR: Congestion-Based Congestion Control" (2016), with three changes.
+//! This follows Cardwell et al., "BBR: Congestion-Based Congestion Control" (2016), with four changes.
 //! Heavy loss limits the window, as in later versions of BBR. A probe that finds more bandwidth is
-//! repeated at once. And a sender with little data is hardly paced, so that calls and commits do not
-//! wait. ADR 20 says why we do not use the BBR of iroh's QUIC library.
+//! repeated at once. A sender with little data is hardly paced, so that calls and commits do not
+//! wait. And the queue is not drained while another sender fills it, or while the path reorders
+//! packets (ADR 38). ADR 20 says why we do not use the BBR of iroh's QUIC library.
 
 use {
     super::delivery::{Delivery, Sample},
@@ -17,6 +18,8 @@ pub(super) const MIN_WINDOW_BYTES: u64 = 14_720;
 const FEW_PACKETS_BYTES: u64 = 3 * 1_472;
 /// The window is this many times the data that the path holds.
 const WINDOW_GAIN: f64 = 2.0;
+/// The same while the sender keeps a queue on purpose.
+const QUEUED_WINDOW_GAIN: f64 = 2.15;
 /// The window also covers this much delay by timers and delayed acknowledgements.
 const SLACK: Duration = Duration::from_millis(4);
 /// The pacing gain with which the rate doubles in each round trip.
@@ -30,6 +33,8 @@ const LARGE_ROUND_BYTES: u64 = 2 << 20;
 /// The pacing gains for probing for more bandwidth, and for draining the queue that this builds.
 const PROBE_GAIN: f64 = 1.25;
 const DRAIN_GAIN: f64 = 0.7;
+/// The pacing gain between probes while another sender fills the queue.
+const CONTENDED_GAIN: f64 = 1.1;
 /// Rounds at the estimated bandwidth between two probes.
 const CRUISE_ROUNDS: u32 = 4;
 /// A probe has found more bandwidth if the estimate grew by this factor.
@@ -40,12 +45,22 @@ const BANDWIDTH_ROUNDS: usize = 10;
 /// `CONGESTED_PACKETS`. Less is taken for noise on the link.
 const CONGESTED_LOSS: f64 = 0.05;
 const CONGESTED_PACKETS: u32 = 6;
+/// The tolerated loss on a path that reorders packets, where QUIC reports late packets as lost.
+const REORDERED_LOSS: f64 = 0.4;
+/// Loss is counted over as many rounds as it takes to deliver this much.
+const LOSS_SAMPLE_BYTES: u64 = 100_000;
+/// A queue that has stood for this many rounds has outlasted our draining, so another sender fills it.
+const CONTENDED_ROUNDS: u32 = 8;
+/// For how many rounds a path counts as reordering after a packet was overtaken.
+const REORDERED_ROUNDS: u32 = 4;
 /// After a congested round, the window is limited to this share of what the round delivered.
 const BACKOFF: f64 = 0.8;
 /// Each other round raises that limit by this share and these bytes. The fixed part lets a slow sender
 /// catch up with a fast one.
 const RECOVERY: f64 = 0.02;
-const RECOVERY_BYTES: u64 = 4_000;
+const RECOVERY_BYTES: u64 = 12_000;
+/// The fixed part on a path without a queue, in bytes per second. More would keep overrunning a policer.
+const RECOVERY_RATE: f64 = 15_000.0;
 /// Draining ends after this many rounds at the latest, because the queue may be another sender's.
 const DRAIN_ROUNDS: u32 = 4;
 /// The shortest round-trip time is measured again after this long, for `PROBE_RTT_TIME` and a round.
@@ -66,8 +81,6 @@ enum Phase {
 #[derive(Clone, Copy, Debug, Default)]
 struct Round {
     acked_bytes: u64,
-    lost_bytes: u64,
-    lost_packets: u32,
     /// Whether a router has reported congestion (ECN).
     is_marked: bool,
     /// Whether the round's packets were sent before the last backoff, so that their loss is no news.
@@ -76,10 +89,18 @@ struct Round {
     is_saturated: bool,
 }
 
-impl Round {
-    fn is_congested(&self) -> bool {
+/// The traffic of the last rounds. One round of a slow path has too few packets to judge its loss.
+#[derive(Clone, Copy, Debug, Default)]
+struct Losses {
+    acked_bytes: u64,
+    lost_bytes: u64,
+    lost_packets: u32,
+}
+
+impl Losses {
+    fn exceed(&self, tolerance: f64) -> bool {
         let share = self.lost_bytes as f64 / (self.acked_bytes + self.lost_bytes) as f64;
-        self.is_marked || (self.lost_packets >= CONGESTED_PACKETS && share > CONGESTED_LOSS)
+        self.lost_packets >= CONGESTED_PACKETS && share > tolerance
     }
 }
 
@@ -90,6 +111,11 @@ pub(super) struct Bbr {
     /// The bandwidth with which the current one is compared, to see whether it has grown.
     earlier_bandwidth: f64,
     round: Round,
+    losses: Losses,
+    /// Rises in each round with a queue, and falls twice as fast in the others.
+    queued_rounds: u32,
+    /// The rounds for which the path still counts as reordering.
+    reordered_rounds: u32,
     /// The best rates of the last saturated rounds, newest first, in bytes per second.
     rates: [f64; BANDWIDTH_ROUNDS],
     min_rtt: Option<(Duration, Instant)>,
@@ -108,6 +134,9 @@ impl Bbr {
             phase: Phase::Startup { flat_rounds: 0 },
             earlier_bandwidth: 0.0,
             round: Round::default(),
+            losses: Losses::default(),
+            queued_rounds: 0,
+            reordered_rounds: 0,
             rates: [0.0; BANDWIDTH_ROUNDS],
             min_rtt: None,
             probe_rtt: None,
@@ -136,10 +165,17 @@ impl Bbr {
         self.rates.into_iter().fold(0.0, f64::max)
     }
 
+    fn min_rtt(&self) -> Duration {
+        self.min_rtt.map_or(Duration::ZERO, |(rtt, _)| rtt)
+    }
+
+    const fn is_contended(&self) -> bool {
+        self.queued_rounds >= CONTENDED_ROUNDS
+    }
+
     /// Returns `gain` times the bytes that the path holds without a queue.
     fn path_bytes(&self, gain: f64) -> u64 {
-        let rtt = self.min_rtt.map_or(Duration::ZERO, |(rtt, _)| rtt);
-        (gain * self.bandwidth() * rtt.as_secs_f64()) as u64
+        (gain * self.bandwidth() * self.min_rtt().as_secs_f64()) as u64
     }
 
     pub(super) fn on_sent(&mut self, now: Instant, bytes: u64) {
@@ -147,7 +183,11 @@ impl Bbr {
     }
 
     pub(super) fn on_acked(&mut self, sent_at: Instant, bytes: u64) {
+        if self.delivery.overtaken_by(sent_at) > self.min_rtt() / 8 && self.min_rtt.is_some() {
+            self.reordered_rounds = REORDERED_ROUNDS;
+        }
         self.delivery.on_acked(sent_at, bytes);
+        self.losses.acked_bytes += bytes;
         self.round.acked_bytes += bytes;
         if self.window < self.target_window() {
             self.window += bytes;
@@ -155,8 +195,8 @@ impl Bbr {
     }
 
     pub(super) const fn on_lost(&mut self, bytes: u64) {
-        self.round.lost_bytes += bytes;
-        self.round.lost_packets = self.round.lost_packets.saturating_add(1);
+        self.losses.lost_bytes += bytes;
+        self.losses.lost_packets = self.losses.lost_packets.saturating_add(1);
     }
 
     pub(super) const fn on_marked(&mut self) {
@@ -170,14 +210,17 @@ impl Bbr {
         }
         let gain = match self.phase {
             Phase::Startup { .. } => STARTUP_GAIN,
+            // QUIC waits for a late packet for a share of the round trip, which a queue makes longer.
+            _ if self.reordered_rounds > 0 => WINDOW_GAIN,
             Phase::Probe => PROBE_GAIN,
+            _ if self.is_contended() => CONTENDED_GAIN,
             Phase::Drain { .. } => DRAIN_GAIN,
             Phase::Cruise { .. } => 1.0,
         };
         if !matches!(self.phase, Phase::Startup { .. }) {
             self.window = self.window.min(self.target_window());
         }
-        let rtt = self.min_rtt.map_or(Duration::ZERO, |(rtt, _)| rtt) + SLACK;
+        let rtt = self.min_rtt() + SLACK;
         let lowest = if self.delivery.is_app_limited() {
             APP_LIMITED_RATE
         } else {
@@ -189,12 +232,18 @@ impl Bbr {
 
     fn target_window(&self) -> u64 {
         let slack = (self.bandwidth() * SLACK.as_secs_f64()) as u64;
-        let target = MIN_WINDOW_BYTES + self.path_bytes(WINDOW_GAIN) + slack;
+        let gain = if self.reordered_rounds > 0 || self.is_contended() {
+            QUEUED_WINDOW_GAIN
+        } else {
+            WINDOW_GAIN
+        };
+        let target = MIN_WINDOW_BYTES + self.path_bytes(gain) + slack;
         target.min(self.loss_limit)
     }
 
     fn on_sample(&mut self, now: Instant, sample: Sample) {
         self.update_min_rtt(now, sample.rtt);
+        self.track_queue(sample);
         if sample.starts_round {
             self.end_round();
         }
@@ -203,6 +252,18 @@ impl Bbr {
         let is_drained = self.delivery.in_flight() <= self.path_bytes(1.0) + FEW_PACKETS_BYTES;
         if is_drained && matches!(self.phase, Phase::Drain { .. }) {
             self.phase = Phase::Cruise { rounds: 0 };
+        }
+    }
+
+    fn track_queue(&mut self, sample: Sample) {
+        let is_queued = sample.rtt > self.min_rtt() + SLACK.max(self.min_rtt() / 4);
+        if !is_queued && self.probe_rtt.is_some() {
+            // The queue may have been our own.
+            self.queued_rounds = 0;
+        } else if sample.starts_round && (!is_queued || !self.round.is_saturated) {
+            self.queued_rounds = self.queued_rounds.saturating_sub(2);
+        } else if sample.starts_round && !matches!(self.phase, Phase::Startup { .. }) {
+            self.queued_rounds = (self.queued_rounds + 1).min(3 * CONTENDED_ROUNDS);
         }
     }
 
@@ -225,12 +286,28 @@ impl Bbr {
 
     fn end_round(&mut self) {
         let round = core::mem::take(&mut self.round);
-        if round.is_congested() && !round.precedes_backoff {
+        let tolerance = if self.reordered_rounds > 0 {
+            REORDERED_LOSS
+        } else {
+            CONGESTED_LOSS
+        };
+        let is_congested = round.is_marked || self.losses.exceed(tolerance);
+        if is_congested || round.precedes_backoff || self.losses.acked_bytes >= LOSS_SAMPLE_BYTES {
+            self.losses = Losses::default();
+        }
+        self.reordered_rounds = self.reordered_rounds.saturating_sub(1);
+
+        if is_congested && !round.precedes_backoff {
             let limit = (BACKOFF * round.acked_bytes as f64) as u64;
             self.loss_limit = limit.max(self.window / 4).max(MIN_WINDOW_BYTES);
             self.round.precedes_backoff = true;
         } else if round.is_saturated || self.loss_limit < 2 * round.acked_bytes {
-            let step = (RECOVERY * self.loss_limit as f64) as u64 + RECOVERY_BYTES;
+            let fixed = if self.queued_rounds > 0 || self.reordered_rounds > 0 {
+                RECOVERY_BYTES
+            } else {
+                (RECOVERY_RATE * self.min_rtt().as_secs_f64()) as u64
+            };
+            let step = (RECOVERY * self.loss_limit as f64) as u64 + fixed;
             self.loss_limit = self.loss_limit.saturating_add(step);
         }
         // Rounds in which the sender lacked data do not age the estimate.
@@ -242,7 +319,7 @@ impl Bbr {
         let has_grown = |factor| bandwidth > factor * self.earlier_bandwidth;
         let is_telling = round.is_saturated || round.acked_bytes >= LARGE_ROUND_BYTES;
         let next = match self.phase {
-            Phase::Startup { .. } if round.is_congested() => Phase::Drain { rounds: 0 },
+            Phase::Startup { .. } if is_congested => Phase::Drain { rounds: 0 },
             Phase::Startup { .. } if has_grown(PROBE_GAIN) => Phase::Startup { flat_rounds: 0 },
             Phase::Startup { flat_rounds } => match flat_rounds + u32::from(is_telling) {
                 STARTUP_FLAT_ROUNDS => Phase::Drain { rounds: 0 },

@@ -86,6 +86,11 @@ impl Delivery {
         }
     }
 
+    /// Returns how much later than `sent_at` the newest packet of earlier acknowledgements was sent.
+    pub(super) fn overtaken_by(&self, sent_at: Instant) -> Duration {
+        self.progress.sent_at.saturating_duration_since(sent_at)
+    }
+
     pub(super) fn on_acked(&mut self, sent_at: Instant, bytes: u64) {
         self.progress.delivered += bytes;
         self.newest_acked = self.newest_acked.max(Some(sent_at));

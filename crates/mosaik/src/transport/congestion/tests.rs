@@ -1,7 +1,7 @@
 //! Tests of [`Bbr`] on a simulated path with one bottleneck.
 
 use {
-    super::bbr::Bbr,
+    super::{ByDistance, bbr::Bbr},
     core::time::Duration,
     mosaik_primitives::prng::Prng,
     std::{collections::VecDeque, time::Instant},
@@ -50,6 +50,8 @@ struct World {
     /// When the bottleneck has sent all that is in its queue.
     free_at: Instant,
     random: Prng,
+    /// Whether the bottleneck is a policer, which passes packets at once instead of queueing them.
+    is_policed: bool,
     senders: Vec<Sender>,
 }
 
@@ -60,6 +62,7 @@ impl World {
             now,
             free_at: now,
             random: Prng::new(seed),
+            is_policed: false,
             senders: Vec::new(),
         }
     }
@@ -135,7 +138,11 @@ impl World {
             }
             sender.in_flight.push_back(Packet {
                 sent_at: self.now,
-                known_at: self.free_at + path.rtt,
+                known_at: if self.is_policed {
+                    self.now
+                } else {
+                    self.free_at
+                } + path.rtt,
                 is_lost,
             });
         }
@@ -241,4 +248,110 @@ fn a_sender_that_is_limited_by_its_own_window_sends_evenly() {
     let even = (window * PACKET_BYTES) as f64 / path.rtt.as_secs_f64();
     let ratio = world.senders[0].bbr.pacing_rate() as f64 / even;
     assert!((0.6..1.4).contains(&ratio), "{ratio}");
+}
+
+#[test]
+fn a_sender_loses_little_at_a_policer() {
+    for seed in 0..20 {
+        let mut world = World::new(seed);
+        let path = Path {
+            bytes_per_second: 1e6 * 10f64.powf(world.random.unit()),
+            rtt: 20 * TICK,
+            loss: 0.0,
+            queue: 30 * TICK,
+        };
+        world.is_policed = true;
+        world.add(u64::MAX);
+        world.run(path, Duration::from_secs(3));
+        let outcome = world.run(path, Duration::from_secs(12))[0];
+        assert!(
+            outcome.share > 0.85 && outcome.lost * 100 < outcome.delivered * 6,
+            "{path:?} {outcome:?}"
+        );
+    }
+}
+
+#[test]
+fn a_sender_drains_the_queue_again_after_a_competitor_has_stopped() {
+    for seed in 0..10 {
+        let mut world = World::new(seed);
+        let path = Path {
+            bytes_per_second: 5e6,
+            rtt: (20 + 10 * seed as u32) * TICK,
+            loss: 0.0,
+            queue: Duration::from_secs(1),
+        };
+        for _ in 0..2 {
+            world.add(u64::MAX);
+            world.run(path, Duration::from_secs(7));
+        }
+        world.senders[1].waiting = 0;
+        world.run(path, Duration::from_secs(25));
+        let outcome = world.run(path, Duration::from_secs(12))[0];
+        assert!(outcome.queued < path.rtt / 3, "{path:?} {outcome:?}");
+    }
+}
+
+#[test]
+fn the_algorithm_follows_lasting_changes_of_the_round_trip() {
+    let mut now = Instant::now();
+    let mut path = ByDistance::Long {
+        bbr: Box::new(Bbr::new(now)),
+        mtu: 1_200,
+        was_short: false,
+    };
+    let mut shortest = Duration::MAX;
+    for (rtt, ticks, is_short) in [
+        (80, 10, false),
+        (1, 1, true),
+        (80, 900, true),
+        (1, 1, true),
+        (80, 900, true),
+        (80, 200, false),
+        (3, 5_000, false),
+        (1, 1, true),
+        (3, 5_000, true),
+    ] {
+        shortest = shortest.min(rtt * TICK);
+        for _ in 0..ticks {
+            now += TICK;
+            path.on_round_trip(now, rtt * TICK, shortest);
+        }
+        assert_eq!(
+            matches!(path, ByDistance::Short { .. }),
+            is_short,
+            "{rtt} ms for {ticks} ms"
+        );
+    }
+}
+
+#[test]
+fn late_packets_that_count_as_lost_do_not_slow_a_sender_down() {
+    let (mut now, mut random) = (Instant::now(), Prng::new(1));
+    let (mut bbr, mut in_flight) = (Bbr::new(now), Vec::<Packet>::new());
+    let mut sent = 0;
+    for _ in 0..10_000 {
+        now += TICK;
+        for packet in in_flight.extract_if(.., |packet| packet.known_at <= now) {
+            if packet.is_lost {
+                bbr.on_lost(PACKET_BYTES);
+            } else {
+                bbr.on_acked(packet.sent_at, PACKET_BYTES);
+            }
+        }
+        let bytes = in_flight.len() as u64 * PACKET_BYTES;
+        bbr.on_end_acks(now, bytes, false);
+        // The path carries two packets in a tick.
+        for _ in 0..(bbr.window().saturating_sub(bytes) / PACKET_BYTES).min(2) {
+            let jitter = random.below(20) as u32;
+            bbr.on_sent(now, PACKET_BYTES);
+            in_flight.push(Packet {
+                sent_at: now,
+                known_at: now + (40 + jitter) * TICK,
+                is_lost: jitter >= 16,
+            });
+            sent += 1;
+        }
+    }
+    assert!(sent > 17_000, "{sent} of 20,000");
 }
