@@ -48,6 +48,10 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 /// restarts the `SETTLE` delay, so without this limit a network that keeps growing could
 /// postpone the probe forever.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
+/// Time between probes of an idle peer. They only keep the connection open.
+const IDLE_INTERVAL: Duration = Duration::from_secs(24);
+/// No node counts as idle at first, because most are about to offer something.
+pub(super) const IDLE_AFTER: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 struct Watch {
@@ -63,6 +67,8 @@ struct Watch {
     /// Whether this node has already reported the peer as unresponsive.
     reported: bool,
     until: Option<Instant>,
+    /// Whether the peer's entry is idle.
+    is_idle: bool,
 }
 
 #[derive(Debug)]
@@ -135,25 +141,26 @@ impl Detector {
             heard: None,
             reported: false,
             until: None,
+            is_idle: false,
         })
     }
 
-    /// Sets the monitored peers to `targets`. A peer that is monitored only temporarily (see
-    /// `probe_now`) is kept until that period ends.
+    /// Sets the monitored peers to `targets`, each with whether it is idle. A peer that is monitored only
+    /// temporarily (see `probe_now`) is kept until that period ends.
     pub(super) fn retarget(
         &mut self,
         now: Instant,
-        targets: &BTreeSet<NodeKey>,
+        targets: &BTreeMap<NodeKey, bool>,
         links: &BTreeSet<NodeKey>,
         prng: &mut Prng,
     ) {
         self.members_changed = false;
         self.watches.retain(|peer, watch| {
-            targets.contains(peer) || watch.until.is_some_and(|until| until > now)
+            targets.contains_key(peer) || watch.until.is_some_and(|until| until > now)
         });
         let nodes = u32::try_from(self.rings.len()).unwrap_or(u32::MAX);
         let spread = SETTLE_PER_NODE.saturating_mul(nodes).min(SETTLE_MAX);
-        for peer in targets {
+        for (peer, is_idle) in targets {
             let delay = if links.contains(peer) {
                 self.probe_interval.mul_f64(prng.unit())
             } else {
@@ -161,6 +168,9 @@ impl Detector {
             };
             let watch = self.watch(now, *peer, now + delay);
             watch.until = None;
+            if core::mem::replace(&mut watch.is_idle, *is_idle) && !is_idle {
+                watch.next_probe = watch.next_probe.min(now + delay);
+            }
             let is_untried = watch.heard.is_none() && watch.silent_since.is_none();
             if is_untried && !links.contains(peer) {
                 let latest = watch.chosen + SETTLE_WITHIN;
@@ -179,19 +189,29 @@ impl Detector {
         }
     }
 
+    /// Returns whether all monitored peers are idle, and no peer is suspected.
+    pub(super) fn is_idle(&self) -> bool {
+        self.suspects.is_empty() && self.watches.values().all(|watch| watch.is_idle)
+    }
+
+    /// Probes a monitored peer within the regular interval, because no connection would report its silence.
+    pub(super) fn disconnected(&mut self, now: Instant, peer: &NodeKey) {
+        let latest = now + self.interval() * 2;
+        if let Some(watch) = self.watches.get_mut(peer) {
+            watch.next_probe = watch.next_probe.min(latest);
+        }
+    }
+
     fn interval(&self) -> Duration {
         let large = self.rings.len() > LARGE_NETWORK_NODES;
-        if large {
-            self.probe_interval * 2
-        } else {
-            self.probe_interval
-        }
+        // A node that lags adds less work.
+        self.probe_interval * if large { 2 } else { 1 } + self.grace / 2
     }
 
     /// Returns the peer and nonce of each probe that is due, and records the probes as sent.
     pub(super) fn probe(&mut self, now: Instant, prng: &mut Prng) -> Vec<(NodeKey, u64)> {
         let interval = self.interval();
-        let rtts = &self.rtts;
+        let (rtts, grace) = (&self.rtts, self.grace);
         let mut probes = Vec::new();
         self.watches.retain(|peer, watch| {
             if watch.next_probe > now {
@@ -221,7 +241,7 @@ impl Detector {
             } else {
                 rtt.timeout(REPEAT_MIN, REPEAT_MAX)
             };
-            watch.next_probe = now + retry_after;
+            watch.next_probe = now + retry_after + grace / 8;
             probes.push((*peer, nonce));
             true
         });
@@ -248,11 +268,16 @@ impl Detector {
     pub(super) fn heard(&mut self, now: Instant, peer: NodeKey, prng: &mut Prng) {
         let interval = prng.jittered(self.interval(), 0.1);
         if let Some(watch) = self.watches.get_mut(&peer) {
+            if !watch.is_idle || now.since(watch.chosen) < IDLE_AFTER {
+                watch.next_probe = now + interval;
+            } else if watch.silent_since.is_some() {
+                // Other traffic does not postpone this probe, since it may use another connection.
+                watch.next_probe = now + prng.jittered(IDLE_INTERVAL, 0.1);
+            }
             watch.heard = Some(now);
             watch.silent_since = None;
             watch.misses = 0;
             watch.reported = false;
-            watch.next_probe = now + interval;
         }
     }
 

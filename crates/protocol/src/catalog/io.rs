@@ -38,7 +38,7 @@ pub struct Config {
     /// Anything dated further in the future than this is refused. Default: 50 s.
     pub max_time_drift: Duration,
     /// Time between catalog comparisons with peers, once the comparisons stop finding
-    /// differences. Default: 5 s.
+    /// differences; up to four times as long among idle nodes. Default: 5 s.
     pub sync_interval: Duration,
     /// Time between two probes of a monitored peer; twice as long with more than 128 peers.
     /// Default: 500 ms.
@@ -205,6 +205,8 @@ pub enum Input {
         /// The round trip.
         rtt: Duration,
     },
+    /// The connection to this peer has missed its keep-alive packets. This leads to a probe.
+    Silent(NodeKey),
 }
 
 /// How a connection ended.

@@ -85,6 +85,8 @@ pub struct Catalog<A> {
     refutation: Option<Refutation>,
     last_refutation: Option<Instant>,
     left: bool,
+    /// When this node published its entry, if that is idle.
+    pub(super) idle_since: Option<Instant>,
 }
 
 impl<A: Authority> Catalog<A> {
@@ -114,6 +116,7 @@ impl<A: Authority> Catalog<A> {
             refutation: None,
             last_refutation: None,
             left: false,
+            idle_since: None,
             config,
         })
     }
@@ -156,6 +159,13 @@ impl<A: Authority> Catalog<A> {
                 if !self.store.up().contains_key(&peer) {
                     self.detector.forget(&peer);
                 } else if loss == LinkLoss::Lost {
+                    self.detector.probe_now(self.running(now), peer);
+                } else {
+                    self.detector.disconnected(self.running(now), &peer);
+                }
+            }
+            Input::Silent(peer) => {
+                if self.store.up().contains_key(&peer) {
                     self.detector.probe_now(self.running(now), peer);
                 }
             }
@@ -336,6 +346,7 @@ impl<A: Authority> Catalog<A> {
         }
         let first = self.own().is_none();
         let topics = self.authority.topics(&bytes);
+        let is_idle = self.authority.is_idle(&bytes);
         let latest = Latest::of_entry(head.issued);
         match self.store.admit(
             self.wall(now),
@@ -344,6 +355,7 @@ impl<A: Authority> Catalog<A> {
         ) {
             Ok(_) => {
                 self.left = false;
+                self.idle_since = is_idle.then_some(now);
                 if self.view.is_on {
                     self.update_rings();
                 }
@@ -432,7 +444,7 @@ impl<A: Authority> Catalog<A> {
     /// Signs the periodic announcement. Peers normally receive it through catalog comparisons.
     ///
     /// It is also broadcast if the previous one is so old that peers may have purged this node.
-    /// In a small network it is always broadcast, in case peers use a shorter `purge_after`.
+    /// In a small network it is broadcast too, in case peers use a shorter `purge_after`.
     fn announce_alive(&mut self, now: Instant, out: &mut Outputs) {
         let before = self.own().map(|own| own.latest.issued);
         let Some(announcement) = self.announce(now, Purpose::Alive) else {
@@ -444,7 +456,9 @@ impl<A: Authority> Catalog<A> {
             if may_be_purged {
                 self.view.call_at(now);
             }
-        } else if may_be_purged || self.len() <= SMALL_NETWORK_NODES {
+        } else if may_be_purged
+            || (self.len() <= SMALL_NETWORK_NODES && !self.announces_quietly(now))
+        {
             Self::broadcast(&Gossip::Announcement(announcement), out);
         }
     }
@@ -591,7 +605,15 @@ impl<A: Authority> Catalog<A> {
         let running = self.running(now);
         if self.detector.members_changed {
             self.update_shared_topics();
-            let targets = self.watched();
+            let is_idle = |peer: &NodeKey| {
+                self.get(peer)
+                    .is_some_and(|it| self.authority.is_idle(&it.bytes))
+            };
+            let targets = self
+                .watched()
+                .into_iter()
+                .map(|peer| (peer, is_idle(&peer)))
+                .collect();
             self.detector
                 .retarget(running, &targets, &self.links, &mut self.prng);
         }

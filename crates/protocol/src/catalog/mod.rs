@@ -20,6 +20,8 @@
 //!   [`Suspicion`]. A newer announcement of the suspect refutes it (SWIM, DSN 2002); otherwise the
 //!   peer counts as departed. A suspicion that names a newer version or incarnation than is known
 //!   is held until the suspect's own signed statement confirms that it exists.
+//! - **Idle peers**, which offer and use nothing, are probed only when their connection falls silent.
+//!   Among them, comparisons are rarer too (ADR 37).
 //! - **Partial views**: in a network of more than `Limits::crowd_above` nodes, these mechanisms run
 //!   among peers that share a [`Topic`]. See the `crowd` module.
 //! - **Versions and dates are separate.** A version only orders the entries of one peer. It may be
@@ -34,6 +36,7 @@ mod compare;
 mod crowd;
 mod detector;
 mod fingerprint;
+mod idle;
 mod io;
 mod machine;
 mod message;

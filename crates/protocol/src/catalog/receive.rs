@@ -276,6 +276,8 @@ impl<A: Authority> Catalog<A> {
                 if self.view.is_on {
                     self.update_ring_member(*peer);
                 }
+                // The peer may have become idle, or busy.
+                self.detector.members_changed |= self.detector.is_watched(peer);
                 self.counters.updated += 1;
                 out.push_back(Output::Event(Event::Updated(record)));
             }

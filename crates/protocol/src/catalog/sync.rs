@@ -160,7 +160,7 @@ impl<A: Authority> Catalog<A> {
             topics,
             answered: false,
             peer,
-            deadline: now + SYNC_TIMEOUT,
+            deadline: now + SYNC_TIMEOUT + self.detector.grace,
             requested,
             ended: false,
             awaiting: BTreeSet::new(),
@@ -248,6 +248,11 @@ impl<A: Authority> Catalog<A> {
         {
             self.open_sync(now, peer, true, out);
         }
+        if self.syncs.pace > self.sync_interval(now).max(PACE_MIN) {
+            // This node is no longer idle.
+            self.syncs.pace = self.config.sync_interval;
+            self.syncs.next = self.syncs.next.min(now + self.syncs.pace);
+        }
         if self.syncs.next > now {
             return;
         }
@@ -265,8 +270,8 @@ impl<A: Authority> Catalog<A> {
         }
         self.look_for_down_peer(out);
         let interval = self.prng.jittered(self.syncs.pace, 0.25);
-        self.syncs.next = now + interval;
-        self.syncs.pace = (self.syncs.pace * 2).min(self.config.sync_interval);
+        self.syncs.next = now + interval + self.detector.grace / 2;
+        self.syncs.pace = (self.syncs.pace * 2).min(self.sync_interval(now));
     }
 
     /// Picks the partner for the next comparison.

@@ -149,6 +149,12 @@ pub trait Authority {
     fn topics(&self, _entry: &[u8]) -> Vec<Topic> {
         Vec::new()
     }
+
+    /// Returns whether an accepted entry offers and uses nothing. Such a peer is rarely probed, so the
+    /// driver must report [`Input::Silent`](super::Input::Silent).
+    fn is_idle(&self, _entry: &[u8]) -> bool {
+        false
+    }
 }
 
 /// A heartbeat: at `issued`, the peer was running and had this entry.

@@ -2,6 +2,7 @@
 
 mod crowd;
 mod hostile;
+mod idle;
 mod inputs;
 mod pace;
 mod pulls;

@@ -47,6 +47,11 @@ impl Authority for Keys {
         })
     }
 
+    /// The tests mark an idle entry with this one topic.
+    fn is_idle(&self, entry: &[u8]) -> bool {
+        self.topics(entry) == [Topic(*b"idle")]
+    }
+
     fn topics(&self, entry: &[u8]) -> Vec<Topic> {
         let Some((count, rest)) = entry.get(HEADER_BYTES..).and_then(<[u8]>::split_first) else {
             return Vec::new();
