@@ -53,7 +53,7 @@ pub(crate) fn run(case: &Case, system: System, options: &Options, round: u64) ->
                 round_trip: ROUND_TRIP,
                 loss,
                 seed: round,
-                bandwidth: None,
+                ..LinkSettings::default()
             })?;
             let ends = [0, 1].map(|end| (link.namespace(end), LongLink::address(end)));
             trial.pair(["publish", "subscribe"], ends)

@@ -8,7 +8,11 @@ mod collections;
 mod end;
 mod functions;
 mod groups;
+#[cfg(target_os = "linux")]
+mod idle;
 mod inspection;
+#[cfg(target_os = "linux")]
+mod links;
 mod measure;
 mod nodes;
 mod raw;
@@ -32,6 +36,8 @@ const USAGE: &str = "\
 mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
 mosaik-bench end ROLE …   one process of `cargo xtask compare`
 mosaik-bench regions …    groups, calls and bulk data across a long link
+mosaik-bench links        a stream on awkward links, beside the kernel's TCP
+mosaik-bench idle [N]…    how soon N processes meet, and what they then cost (20 and 100)
 
   --only NAME   measure figures whose name begins with NAME
   --seconds S   how long each figure is measured in a round (2)
@@ -122,6 +128,17 @@ fn main() -> ExitCode {
         (Some(end::COMMAND), _) => return end::main(std::env::args().skip(2)),
         #[cfg(target_os = "linux")]
         (Some(regions::COMMAND), _) => return regions::main(std::env::args().skip(2)),
+        #[cfg(target_os = "linux")]
+        (Some(command @ (idle::COMMAND | links::COMMAND)), _) => {
+            let run = if command == idle::COMMAND {
+                idle::main
+            } else {
+                links::main
+            };
+            let words: Vec<_> = std::env::args().skip(2).collect();
+            let outcome = run(&words).inspect_err(|error| eprintln!("{error}"));
+            return outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+        }
         (Some(nodes::CHILD), what) => return print_memory(&what.unwrap_or_default()),
         (Some(groups::LEADER), peer) => {
             return until_killed(groups::lead_until_killed(&peer.unwrap_or_default()));

@@ -86,6 +86,20 @@ impl Namespace {
         command
     }
 
+    /// Returns how many packets the devices with an accepted name have received and sent.
+    pub fn packets(&self, accepts: fn(&str) -> bool) -> Result<(u64, u64), String> {
+        let table = std::fs::read_to_string(format!("/proc/{}/net/dev", self.id()))
+            .map_err(|error| error.to_string())?;
+        let rows = table
+            .lines()
+            .filter_map(|line| line.split_once(':'))
+            .filter(|(device, _)| accepts(device.trim()));
+        Ok(rows.fold((0, 0), |(received, sent), (_, counts)| {
+            let counts: Vec<u64> = counts.split_whitespace().flat_map(str::parse).collect();
+            (received + counts[1], sent + counts[9])
+        }))
+    }
+
     /// Runs these `ip` commands, one per line.
     pub fn ip(&self, commands: &str) -> Result<(), String> {
         self.run(&["ip", "-batch", "-"], commands)

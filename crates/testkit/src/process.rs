@@ -163,6 +163,11 @@ impl Process {
         self.child.kill_and_wait();
     }
 
+    /// Returns the process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Sends `SIGTERM`.
     pub fn terminate(&self) {
         self.signal("TERM");

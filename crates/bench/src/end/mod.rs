@@ -3,7 +3,7 @@
 //! This is mosaik's side of `cargo xtask compare`, which starts the processes and links them.
 
 mod clients;
-mod job;
+pub(crate) mod job;
 mod method;
 mod roles;
 

@@ -56,6 +56,7 @@ fn links(case: Case, arguments: &Arguments) -> Vec<LinkSettings> {
             bytes_per_second: rate,
             queue_bytes: rate,
         }),
+        ..LinkSettings::default()
     };
     let mut links: Vec<_> = own.iter().map(link).collect();
     links.dedup_by_key(|link| title(case, *link));

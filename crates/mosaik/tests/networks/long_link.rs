@@ -37,6 +37,7 @@ fn calls_and_writes_succeed_beside_a_whole_bulk_stream() {
             bytes_per_second: 3_000_000,
             queue_bytes: 1_000_000,
         }),
+        ..LinkSettings::default()
     });
     let Some(link) = or_skip("network namespaces and tun devices", link) else {
         return;

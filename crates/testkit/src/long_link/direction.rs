@@ -14,6 +14,7 @@ pub(super) struct Direction {
     random: fastrand::Rng,
     /// When the last packet that was accepted has passed the bottleneck.
     busy_until: Instant,
+    short_until: Instant,
     packets: VecDeque<(Instant, Vec<u8>)>,
 }
 
@@ -24,6 +25,7 @@ impl Direction {
             settings,
             random: fastrand::Rng::with_seed(settings.seed.wrapping_mul(2) | end),
             busy_until: now,
+            short_until: now + settings.short_for,
             packets: VecDeque::new(),
         }
     }
@@ -41,9 +43,18 @@ impl Direction {
             }
             self.busy_until = leaves;
         }
-        if self.random.f64() >= self.settings.loss {
-            let arrives = leaves + self.settings.round_trip / 2;
-            self.packets.push_back((arrives, packet.to_vec()));
+        if self.settings.is_policed {
+            leaves = now;
+        }
+        if now < self.short_until {
+            self.packets.push_back((leaves, packet.to_vec()));
+        } else if self.random.f64() >= self.settings.loss {
+            let (mut arrives, mut at) = (leaves + self.settings.round_trip / 2, self.packets.len());
+            if !self.settings.jitter.is_zero() {
+                arrives += self.settings.jitter.mul_f64(self.random.f64());
+                at = self.packets.partition_point(|(other, _)| *other <= arrives);
+            }
+            self.packets.insert(at, (arrives, packet.to_vec()));
         }
     }
 

@@ -1,7 +1,7 @@
 //! A link with delay, loss and limited bandwidth between two network namespaces.
 //!
 //! Many kernels lack netem, so each namespace has a tun device, and a thread of this process carries
-//! the packets between them. The link never reorders or corrupts packets, and carries only IPv4.
+//! the packets between them. The link never corrupts packets, and carries only IPv4.
 
 mod direction;
 mod forwarder;
@@ -24,6 +24,12 @@ pub struct LinkSettings {
     pub seed: u64,
     /// The limit on each direction's bandwidth.
     pub bandwidth: Option<Bandwidth>,
+    /// Whether packets pass the bottleneck at once or not at all. Its queue is then a token bucket.
+    pub is_policed: bool,
+    /// Delays each packet by a random time of up to this, which reorders packets.
+    pub jitter: Duration,
+    /// For how long the link has neither delay nor loss at first.
+    pub short_for: Duration,
 }
 
 /// A bottleneck with a drop-tail queue in front of it.
@@ -65,6 +71,11 @@ impl LongLink {
     /// Returns the address of end 0 or 1, which is the same on every link.
     pub const fn address(end: usize) -> Ipv4Addr {
         [Ipv4Addr::new(10, 78, 0, 1), Ipv4Addr::new(10, 78, 0, 2)][end]
+    }
+
+    /// Returns how many packets end 0 or 1 has received and sent.
+    pub fn packets(&self, end: usize) -> Result<(u64, u64), String> {
+        self.ends[end].packets(|device| device != "lo")
     }
 
     /// Returns the namespace of end 0 or 1.

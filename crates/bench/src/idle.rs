@@ -1,0 +1,127 @@
+//! `mosaik-bench idle`: processes that find each other by the network's name, and then do nothing.
+
+use {
+    crate::end::job::Result,
+    mosaik::{Network, network::Preset},
+    std::{
+        env, fs,
+        process::Stdio,
+        thread::sleep,
+        time::{Duration, Instant},
+    },
+    testkit::{ChildGuard, Namespace},
+};
+
+pub(crate) const COMMAND: &str = "idle";
+const NODE: &str = "node";
+const TIMEOUT: Duration = Duration::from_mins(2);
+/// Long enough for the connections of the start to be closed.
+const SETTLE: Duration = Duration::from_secs(50);
+const WINDOW: Duration = Duration::from_secs(45);
+const OVERLOAD: Duration = Duration::from_secs(20);
+const BUSY_LOOPS_PER_PROCESSOR: usize = 16;
+
+pub(crate) fn main(words: &[String]) -> Result<()> {
+    match words {
+        [word, count] if word == NODE => node(count.parse()?),
+        [] => [20, 100].into_iter().try_for_each(measure),
+        counts => counts.iter().try_for_each(|count| measure(count.parse()?)),
+    }
+}
+
+/// Prints a line when the catalog is complete, and one more whenever it loses a peer.
+#[tokio::main]
+async fn node(count: usize) -> Result<()> {
+    let network = Network::builder(COMMAND)
+        .with_preset(Preset::Local)
+        .build()
+        .await?;
+    let mut catalog = network.discovery().catalog_watch();
+    catalog.wait_for(|it| it.peers_count() + 1 == count).await?;
+    loop {
+        println!();
+        catalog.wait_for(|it| it.peers_count() + 1 == count).await?;
+        catalog.wait_for(|it| it.peers_count() + 1 < count).await?;
+    }
+}
+
+fn measure(count: usize) -> Result<()> {
+    if count < 2 {
+        return Err("the measurement needs two processes or more".into());
+    }
+    let (host, directory) = (Namespace::hub()?, tempfile::tempdir()?);
+    host.ip("link set lo up\n")?;
+    let mut command = host.enter();
+    command
+        .arg(env::current_exe()?)
+        .args([COMMAND, NODE, &count.to_string()])
+        .env("MOSAIK_RUNTIME_DIR", directory.path())
+        .stdout(Stdio::piped());
+    let started = Instant::now();
+    let mut nodes: Vec<_> = (0..count)
+        .map(|_| ChildGuard::spawn(&mut command))
+        .collect();
+    let lines: Vec<_> = nodes.iter_mut().map(|node| node.reports(Some)).collect();
+    lines
+        .iter()
+        .try_for_each(|lines| lines.recv_timeout(TIMEOUT).map(drop))?;
+    println!(
+        "{count} processes: all know all after {:.1?}",
+        started.elapsed()
+    );
+    sleep(SETTLE);
+
+    let totals = || -> Result<_> {
+        let seconds = nodes
+            .iter()
+            .map(|node| processor_seconds(node.id()))
+            .sum::<Result<f64>>()?;
+        Ok((seconds, host.packets(|_| true)?.1 as f64, Instant::now()))
+    };
+    let report = |state: &str, time| -> Result<()> {
+        let before = totals()?;
+        sleep(time);
+        let after = totals()?;
+        let each = count as f64 * (after.2 - before.2).as_secs_f64();
+        let lost: usize = lines.iter().map(|lines| lines.try_iter().count()).sum();
+        println!(
+            "  {state}: {:.3} % of a processor and {:.1} packets/s each, {lost} false departures",
+            100.0 * (after.0 - before.0) / each,
+            (after.1 - before.1) / each
+        );
+        Ok(())
+    };
+    report("idle", WINDOW)?;
+    let loops = BUSY_LOOPS_PER_PROCESSOR * std::thread::available_parallelism()?.get();
+    let busy: Vec<_> = (0..loops)
+        .map(|_| ChildGuard::spawn(host.enter().args(["sh", "-c", "while :; do :; done"])))
+        .collect();
+    report("overloaded machine", OVERLOAD)?;
+    drop(busy);
+
+    drop(nodes.pop());
+    let killed = Instant::now();
+    lines[..count - 1]
+        .iter()
+        .try_for_each(|lines| lines.recv_timeout(TIMEOUT).map(drop))?;
+    println!(
+        "  a killed process has left every catalog after {:.1?}",
+        killed.elapsed()
+    );
+    Ok(())
+}
+
+/// Returns the user and system time, which `proc_pid_stat(5)` gives in hundredths of a second.
+fn processor_seconds(process: u32) -> Result<f64> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    let fields = stat
+        .rsplit(')')
+        .next()
+        .unwrap_or_default()
+        .split_whitespace();
+    fields
+        .skip(11)
+        .take(2)
+        .map(|ticks| Ok(ticks.parse::<f64>()? / 100.0))
+        .sum()
+}
