@@ -7,13 +7,13 @@ use {
         builder::{PossibleValuesParser, TypedValueParser},
     },
     core::time::Duration,
-    mosaik::{iroh::RelayUrl, network::Preset},
-    mosaik_toolkit::network::{Peer, parse_host, parse_relay},
-    std::{
-        collections::BTreeSet,
-        net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-        path::PathBuf,
+    mosaik::{
+        discovery::Seed,
+        iroh::RelayUrl,
+        network::{Preset, environment::parse_external_address},
     },
+    mosaik_toolkit::network::{parse_host, parse_relay},
+    std::{net::SocketAddr, path::PathBuf},
 };
 
 /// The arguments that identify a network and configure how to join it.
@@ -26,10 +26,18 @@ pub(crate) struct NetworkArgs {
     /// set, otherwise local, or internet for `doctor` and `dht`]
     #[arg(long, value_name = "PRESET", value_parser = preset(), hide_possible_values = true, ignore_case = true)]
     pub(crate) preset: Option<Preset>,
-    /// A node through which to join: its id, or `id@host:port`. Repeatable. Not needed between
-    /// processes of the same user on one machine.
+    /// Where to join: `HOST:PORT` for all nodes of a DNS name, or one node as `ID` or `ID@HOST:PORT`.
+    /// Repeatable. Not needed between processes of the same user on one machine [default: `MOSAIK_PEERS`
+    /// if set]
     #[arg(short, long = "peer", visible_alias = "peers", value_name = "PEER")]
-    pub(crate) peers: Vec<Peer>,
+    pub(crate) peers: Vec<Seed>,
+    /// The node's UDP port [default: `MOSAIK_PORT` for a service, otherwise derived from the identity, if free]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// Also announce this address, such as a container's published port. Repeatable [default:
+    /// `MOSAIK_EXTERNAL_ADDRESS` for a service]
+    #[arg(long, value_name = "IP:PORT", value_parser = parse_external_address)]
+    pub(crate) external_address: Vec<SocketAddr>,
     /// This node's name in `mosaik inspect`, `top` and `dashboard` [default: the command's name]
     #[arg(long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) node_name: Option<String>,
@@ -58,31 +66,9 @@ pub(crate) struct NetworkArgs {
 /// The addresses of a node through which others join.
 #[derive(Debug, Args)]
 pub(crate) struct ListenArgs {
-    /// Listen on this UDP port, so that others can be configured with it [default: derived from the identity, if free]
-    #[arg(long, conflicts_with = "listen", value_parser = clap::value_parser!(u16).range(1..))]
-    pub(crate) port: Option<u16>,
     /// Listen only on this address. Repeatable.
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    #[arg(long, value_name = "ADDRESS:PORT", conflicts_with = "port")]
     pub(crate) listen: Vec<SocketAddr>,
-}
-
-impl ListenArgs {
-    /// Returns the addresses to bind, or an empty set to use the library's defaults.
-    pub(crate) fn addresses(&self, preset: Preset) -> BTreeSet<SocketAddr> {
-        let mut addresses: BTreeSet<SocketAddr> = self.listen.iter().copied().collect();
-        let Some(port) = self.port else {
-            return addresses;
-        };
-        if matches!(preset, Preset::Isolated | Preset::Local) {
-            addresses.insert((Ipv4Addr::LOCALHOST, port).into());
-        } else {
-            addresses.insert((Ipv4Addr::UNSPECIFIED, port).into());
-            if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-                addresses.insert((Ipv6Addr::UNSPECIFIED, port).into());
-            }
-        }
-        addresses
-    }
 }
 
 /// The `--timeout` option.
@@ -205,11 +191,13 @@ mod tests {
                 .map(|secret| secret.0.public()),
             Some(id)
         );
-        let address = Some("127.0.0.1:9".to_owned());
-        assert_eq!(
-            args.network.peers,
-            [Peer { id, address: None }, Peer { id, address }]
-        );
+        let peers: Vec<_> = args
+            .network
+            .peers
+            .iter()
+            .map(|it| (it.id(), it.host()))
+            .collect();
+        assert_eq!(peers, [(Some(id), None), (Some(id), Some("127.0.0.1:9"))]);
         assert!(parse("mosaik|beacon|-n|a|-p|nobody").is_err());
         assert!(parse(&format!("mosaik|beacon|-n|a|-p|{id}@localhost:4433")).is_ok());
         for wrong in ["localhost", ":1", "localhost:http", "localhost:99999"] {

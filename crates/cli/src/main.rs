@@ -9,6 +9,7 @@ mod args;
 mod collection;
 mod commands;
 mod demo;
+mod environment;
 mod failure;
 mod files;
 mod inspection;
@@ -28,10 +29,19 @@ use {
 };
 
 fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    if std::process::id() == 1 {
+        return process::init::run(run).unwrap_or_else(|error| Failure::from(error).report());
+    }
+    run()
+}
+
+fn run() -> ExitCode {
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches);
     let cli = cli.unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
     session::remember_command(&matches);
+    environment::choose(&matches);
     if cli.command.may_run_unattended() {
         io::stderr::never_block();
     }

@@ -4,6 +4,7 @@ use {
     crate::{
         admission::AdmissionArgs,
         args::{NetworkArgs, TimeoutArgs},
+        environment,
         failure::Failure,
         files,
         io::stderr::Stderr,
@@ -18,7 +19,7 @@ use {
     },
     mosaik::{
         Network, NetworkId, Tag,
-        discovery::{self, Event},
+        discovery::{self, Event, Seed},
         network::{NetworkBuilder, Preset, RelayMode},
     },
     mosaik_toolkit::{logging, network},
@@ -136,18 +137,43 @@ impl NetworkArgs {
             .with_private_dht(self.private_dht.iter().cloned())
     }
 
-    pub(crate) async fn builder(&self, tags: Vec<Tag>) -> Result<Joining, Failure> {
-        warn_odd_names([self.network.as_str()]);
-        let mut peers = Vec::new();
-        for peer in &self.peers {
-            peers.push(peer.resolve().await.map_err(Failure::new)?);
+    pub(crate) fn seeds(&self) -> Result<Vec<Seed>, Failure> {
+        if self.peers.is_empty() {
+            environment::seeds()
+        } else {
+            Ok(self.peers.clone())
         }
-        let discovery = self.discovery().with_bootstrap(peers).with_tags(tags);
+    }
+
+    pub(crate) fn port(&self) -> Result<Option<u16>, Failure> {
+        self.port
+            .map_or_else(environment::port, |port| Ok(Some(port)))
+    }
+
+    pub(crate) fn builder(&self, tags: Vec<Tag>) -> Result<Joining, Failure> {
+        warn_odd_names([self.network.as_str()]);
+        let discovery = self.discovery().with_tags(tags);
         let name = self.node_name.as_ref().or(COMMAND.get());
         let builder = Network::builder(self.network.as_str())
             .with_name(name.map_or("mosaik", String::as_str))
             .with_preset(self.preset()?)
             .with_discovery(discovery);
+        let external = if self.external_address.is_empty() {
+            environment::external_addresses()?
+        } else {
+            self.external_address.clone()
+        };
+        let builder = external
+            .into_iter()
+            .fold(builder, NetworkBuilder::with_external_address);
+        let builder = self
+            .port()?
+            .into_iter()
+            .fold(builder, NetworkBuilder::with_port);
+        let builder = self
+            .seeds()?
+            .into_iter()
+            .fold(builder, NetworkBuilder::with_seed);
         // The preset's relays need this too, if a proxy inspects TLS.
         let mut builder = match self.relay_authorities()? {
             Some(pem) => builder.with_relay_certificates(pem),
@@ -187,7 +213,7 @@ impl NetworkArgs {
     }
 
     pub(crate) async fn join(&self) -> Result<Network, Failure> {
-        start(self.builder(Vec::new()).await?).await
+        start(self.builder(Vec::new())?).await
     }
 }
 

@@ -1,14 +1,19 @@
 //! The options for joining a network.
 
 use {
-    core::str::FromStr,
     mosaik::{
-        Network, NetworkId, PeerId, discovery,
-        iroh::{EndpointAddr, RelayUrl},
+        Network, NetworkId,
+        discovery::Seed,
+        iroh::RelayUrl,
         network::{NetworkBuilder, Preset, RelayMode},
     },
-    std::{collections::BTreeSet, net::SocketAddr},
+    std::{
+        collections::BTreeSet,
+        net::{SocketAddr, UdpSocket},
+    },
 };
+
+pub use mosaik::network::environment::parse_external_address;
 
 /// Returns the `chosen` preset, or else the one in `MOSAIK_PRESET`, or else `default`.
 pub fn preset(chosen: Option<Preset>, default: Preset) -> Result<Preset, String> {
@@ -23,70 +28,45 @@ pub fn preset(chosen: Option<Preset>, default: Preset) -> Result<Preset, String>
 pub fn builder(
     network: NetworkId,
     preset: Preset,
-    peers: Vec<EndpointAddr>,
+    peers: Vec<Seed>,
     bind: &[SocketAddr],
+    external: &[SocketAddr],
     relays: Vec<RelayUrl>,
 ) -> NetworkBuilder {
     let mut addresses: BTreeSet<_> = bind.iter().copied().collect();
     if addresses.is_empty() && preset == Preset::Isolated {
         // This preset binds loopback, from which peers on other machines cannot be reached.
-        let remote = peers.iter().flat_map(EndpointAddr::ip_addrs);
-        addresses.extend(
-            remote
-                .filter(|to| !to.ip().is_loopback())
-                .map(|to| match to {
-                    SocketAddr::V4(_) => SocketAddr::from(([0; 4], 0)),
-                    SocketAddr::V6(_) => SocketAddr::from(([0u16; 8], 0)),
-                }),
-        );
+        for host in peers.iter().filter_map(Seed::host) {
+            let (v4, v6) = (
+                SocketAddr::from(([0; 4], 0)),
+                SocketAddr::from(([0u16; 8], 0)),
+            );
+            match host.parse::<SocketAddr>() {
+                Ok(to) if to.ip().is_loopback() => {}
+                Ok(to) => addresses.extend([if to.is_ipv4() { v4 } else { v6 }]),
+                Err(_) if host.to_ascii_lowercase().starts_with("localhost:") => {}
+                // A name may come to have addresses of either family.
+                Err(_) => addresses.extend(
+                    [v4, v6]
+                        .into_iter()
+                        .filter(|it| UdpSocket::bind(it).is_ok()),
+                ),
+            }
+        }
     }
 
     let builder = Network::builder(network)
         .with_preset(preset)
-        .with_addresses(addresses)
-        .with_discovery(discovery::Config::builder().with_bootstrap(peers));
+        .with_addresses(addresses);
+    let builder = peers.into_iter().fold(builder, NetworkBuilder::with_seed);
+    let builder = external
+        .iter()
+        .copied()
+        .fold(builder, NetworkBuilder::with_external_address);
     if relays.is_empty() {
         builder
     } else {
         builder.with_relay_mode(RelayMode::custom(relays))
-    }
-}
-
-/// A `--peer` argument: a node's id and, optionally, its address.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
-    /// The node's public key.
-    pub id: PeerId,
-    /// `host:port`; the host is a name or an address.
-    pub address: Option<String>,
-}
-
-impl FromStr for Peer {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (id, address) = text.split_once('@').unzip();
-        let id = id.unwrap_or(text).trim();
-        let parsed = id.to_lowercase().trim_start_matches("0x").parse();
-        Ok(Self {
-            id: parsed.map_err(|error| {
-                format!("`{id}` is not a valid peer id: {error}; expected ID or ID@HOST:PORT")
-            })?,
-            address: address.map(parse_host).transpose()?,
-        })
-    }
-}
-
-impl Peer {
-    /// Resolves the peer's host name, if one was given.
-    pub async fn resolve(&self) -> Result<EndpointAddr, String> {
-        let peer = EndpointAddr::new(self.id);
-        let Some(address) = &self.address else {
-            return Ok(peer);
-        };
-        let found = tokio::net::lookup_host(address).await;
-        let found = found.map_err(|error| format!("{address}: {error}"))?;
-        Ok(found.fold(peer, EndpointAddr::with_ip_addr))
     }
 }
 

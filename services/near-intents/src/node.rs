@@ -15,12 +15,12 @@ use {
     clap::error::ErrorKind,
     mosaik::{
         Group, GroupId, GroupKey, Network,
-        futures::future::try_join_all,
+        discovery::Seed,
         groups::ConsensusConfig,
         iroh::RelayUrl,
         network::{Preset, control},
     },
-    mosaik_toolkit::network::{self, Peer},
+    mosaik_toolkit::network,
     std::{
         net::SocketAddr,
         num::NonZero,
@@ -44,11 +44,14 @@ pub(crate) struct Node {
     #[arg(long)]
     preset: Option<Preset>,
     /// A node through which to join. Repeatable.
-    #[arg(long = "peer", value_name = "ID@HOST:PORT")]
-    peers: Vec<Peer>,
+    #[arg(long = "peer", value_name = "[ID@]HOST:PORT")]
+    peers: Vec<Seed>,
     /// The UDP address to listen on, for the --peer option of other nodes. Repeatable.
     #[arg(long, value_name = "IP:PORT")]
     bind: Vec<SocketAddr>,
+    /// Also announce this address, such as a container's published port. Repeatable.
+    #[arg(long, value_name = "IP:PORT", value_parser = network::parse_external_address)]
+    external_address: Vec<SocketAddr>,
     /// A mosaik relay for peers that cannot be reached directly. Replaces the preset's. Repeatable.
     #[arg(long = "relay", value_name = "URL", value_parser = network::parse_relay)]
     relays: Vec<RelayUrl>,
@@ -94,10 +97,17 @@ impl Node {
     pub(crate) async fn join(&self, market: &Market, role: &str) -> Result<Network, Failure> {
         let preset = network::preset(self.preset, Preset::Local)
             .unwrap_or_else(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n").exit());
-        let peers = try_join_all(self.peers.iter().map(Peer::resolve)).await?;
+        let peers = self.peers.clone();
         let id = self.network.as_str().into();
-        let mut builder = network::builder(id, preset, peers, &self.bind, self.relays.clone())
-            .with_prometheus_addr(self.metrics);
+        let mut builder = network::builder(
+            id,
+            preset,
+            peers,
+            &self.bind,
+            &self.external_address,
+            self.relays.clone(),
+        )
+        .with_prometheus_addr(self.metrics);
         if let Some(directory) = &self.data_dir {
             builder = builder.with_data_dir(directory);
         }

@@ -1,8 +1,9 @@
 //! [`Identity`]: the secret key that a command's node runs with, and where it comes from.
 
 use {
-    super::{HEADING, variable},
+    super::HEADING,
     crate::{
+        environment::variable,
         failure::Failure,
         files::{in_file, read},
         session::meanwhile,
@@ -10,8 +11,9 @@ use {
     clap::{Args, ValueHint},
     core::{fmt, time::Duration},
     mosaik::{
-        Digest, NetworkId, PeerId, SecretKey, discovery::Discovery, primitives::text::strip_bom,
-        tickets::Unproven,
+        NetworkId, PeerId, SecretKey,
+        discovery::Discovery,
+        network::environment::{IDENTITY, IDENTITY_FILE, derive_identity, parse_identity},
     },
     std::{
         fs::{File, TryLockError},
@@ -20,8 +22,6 @@ use {
     tokio::time::{Instant, sleep},
 };
 
-pub(super) const SECRET_ENV: &str = "MOSAIK_IDENTITY";
-pub(super) const FILE_ENV: &str = "MOSAIK_IDENTITY_FILE";
 /// How long a command waits for another process with its identity to exit.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 const TURN_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -47,7 +47,7 @@ impl IdentityArgs {
 
     /// Returns whether the options or the environment name an identity.
     pub(crate) fn is_given(&self) -> bool {
-        self.is_explicit() || variable(FILE_ENV).is_some() || variable(SECRET_ENV).is_some()
+        self.is_explicit() || variable(IDENTITY_FILE).is_some() || variable(IDENTITY).is_some()
     }
 
     /// Returns the identity file that the options or the environment name.
@@ -55,24 +55,24 @@ impl IdentityArgs {
         if self.is_explicit() {
             return self.identity_file.clone();
         }
-        variable(FILE_ENV).map(PathBuf::from)
+        variable(IDENTITY_FILE).map(PathBuf::from)
     }
 
     pub(crate) fn read(&self) -> Result<Option<Identity>, Failure> {
-        let text = variable(SECRET_ENV).filter(|_| !self.is_explicit());
+        let text = variable(IDENTITY).filter(|_| !self.is_explicit());
         let file = self.file();
         let key = match (&self.secret, &file, text) {
             (Some(secret), ..) => secret.0.clone(),
             (None, Some(_), Some(_)) => {
-                let both = format!("{SECRET_ENV} and {FILE_ENV} are both set; unset one");
+                let both = format!("{IDENTITY} and {IDENTITY_FILE} are both set; unset one");
                 return Err(Failure::usage(both));
             }
             (None, Some(file), None) => {
-                parse_saved(&read(file)?).map_err(|why| in_file(file, why))?
+                parse_identity(&read(file)?).map_err(|why| in_file(file, why))?
             }
             (None, None, Some(text)) => {
-                let key = text.to_str().ok_or("not UTF-8").and_then(parse_saved);
-                key.map_err(|why| Failure::usage(format!("{SECRET_ENV}: {why}")))?
+                let key = text.to_str().ok_or("not UTF-8").and_then(parse_identity);
+                key.map_err(|why| Failure::usage(format!("{IDENTITY}: {why}")))?
             }
             (None, None, None) => return Ok(None),
         };
@@ -147,29 +147,5 @@ impl fmt::Debug for Secret {
 }
 
 fn parse_secret(text: &str) -> Result<Secret, &'static str> {
-    if text.trim().is_empty() {
-        // Reject empty text, or all nodes started with an unset shell variable would share a key.
-        return Err("an identity cannot be empty; is a variable unset?");
-    }
-    Ok(Secret(SecretKey::from_bytes(
-        Digest::from(text.as_bytes()).as_bytes(),
-    )))
-}
-
-/// Parses the content of a file or variable. Any text gives a key, so a mixed-up file has to be
-/// recognized here: a key that is derived from a ticket or a key set would be public.
-fn parse_saved(text: &str) -> Result<SecretKey, &'static str> {
-    let text = strip_bom(text).trim();
-    let last_word = text.split_whitespace().last().unwrap_or_default();
-    if Unproven::read(last_word.as_bytes()).is_ok() {
-        Err("this is a ticket, not an identity; pass it with --ticket")
-    } else if text.starts_with('{') || text.contains(char::is_control) {
-        Err("an identity is one line with a secret, as `mosaik id --create` writes it")
-    } else if matches!(text.len(), 56..=63 | 65..=72)
-        && text.bytes().all(|it| it.is_ascii_hexdigit())
-    {
-        Err("this looks like a damaged identity, which has 64 hex digits")
-    } else {
-        parse_secret(text).map(|secret| secret.0)
-    }
+    derive_identity(text).map(Secret)
 }

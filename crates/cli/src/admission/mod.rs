@@ -14,8 +14,9 @@ mod trust;
 
 pub(crate) use {
     identity::IdentityArgs,
+    mosaik::network::environment::bare_token,
     node::AdmissionArgs,
-    presented::{bare_token, refusal},
+    presented::refusal,
     required::{CollectionTickets, FunctionTickets, StreamTickets},
     role::RoleArgs,
     rule::{Rule, parse_claim},
@@ -24,13 +25,3 @@ pub(crate) use {
 
 /// The section of `--help` that lists these options.
 const HEADING: &str = "Identity and tickets";
-
-/// The variables that a command's child processes must not inherit. They give away this node's
-/// secret, and a child could not use that identity while this node runs.
-pub(crate) const PRIVATE_VARIABLES: [&str; 3] =
-    [identity::SECRET_ENV, identity::FILE_ENV, node::TICKET_ENV];
-
-/// Returns an environment variable, unless it is unset or empty.
-fn variable(name: &str) -> Option<std::ffi::OsString> {
-    std::env::var_os(name).filter(|value| !value.is_empty())
-}

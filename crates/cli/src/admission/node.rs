@@ -1,19 +1,20 @@
 //! The options for a command's whole node: its identity, its tickets, and those of its peers.
 
 use {
-    super::{HEADING, IdentityArgs, Rule, presented::Presented, variable},
-    crate::failure::Failure,
+    super::{HEADING, IdentityArgs, Rule, presented::Presented},
+    crate::{environment::variable, failure::Failure},
     clap::{Args, ValueHint},
     core::time::Duration,
     mosaik::{
         Network, NetworkId,
-        network::{NetworkBuilder, control},
+        network::{
+            NetworkBuilder, control,
+            environment::{TICKET_FILE, TICKET_RULE},
+        },
     },
     std::path::{Path, PathBuf},
 };
 
-pub(super) const TICKET_ENV: &str = "MOSAIK_TICKET_FILE";
-const RULE_ENV: &str = "MOSAIK_REQUIRE_NETWORK_TICKET";
 /// How long a node takes at most to list itself in the runtime directory after it has started.
 const LISTING_DELAY: Duration = Duration::from_millis(500);
 
@@ -54,7 +55,7 @@ pub(crate) struct AdmissionArgs {
 impl AdmissionArgs {
     /// Returns the files from `--ticket`, or else from the environment, which lists them like `PATH`.
     pub(crate) fn ticket_files(&self) -> Vec<PathBuf> {
-        match variable(TICKET_ENV) {
+        match variable(TICKET_FILE) {
             Some(list) if self.ticket_files.is_empty() => std::env::split_paths(&list)
                 .filter(|file| !file.as_os_str().is_empty())
                 .collect(),
@@ -63,10 +64,10 @@ impl AdmissionArgs {
     }
 
     fn rules(&self) -> Result<Vec<Rule>, Failure> {
-        match variable(RULE_ENV) {
+        match variable(TICKET_RULE) {
             Some(text) if self.require_network_ticket.is_empty() => {
                 let rule = text.to_string_lossy().parse();
-                let rule = rule.map_err(|why| Failure::usage(format!("{RULE_ENV}: {why}")))?;
+                let rule = rule.map_err(|why| Failure::usage(format!("{TICKET_RULE}: {why}")))?;
                 Ok(vec![rule])
             }
             _ => Ok(self.require_network_ticket.clone()),

@@ -10,14 +10,19 @@ use {
     mosaik::{
         Digest, PeerId,
         discovery::{Discovery, Obstacle},
+        network::environment::bare_token,
         tickets::{Claims, Jwt, Subject, Ticket, Unproven},
     },
     serde_json::Value,
-    std::{path::PathBuf, time::SystemTime},
+    std::{
+        path::PathBuf,
+        time::{Instant, SystemTime},
+    },
 };
 
 /// Short enough that a command with a short `--timeout` still reports a refusal.
-const REFUSAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const REFUSAL_POLL_MIN: Duration = Duration::from_millis(200);
+const REFUSAL_POLL_MAX: Duration = Duration::from_secs(10);
 
 /// A ticket whose claims were read. Only peers can verify its signature.
 struct Token {
@@ -145,8 +150,10 @@ fn replace(tokens: &mut [Token], at: usize, new: Token, discovery: &Discovery) {
 
 /// Reports the first peer that refuses this node, which would otherwise just seem to be alone.
 async fn report_refusal(discovery: &Discovery, has_tickets: bool) {
+    let started = Instant::now();
     loop {
-        tokio::time::sleep(REFUSAL_POLL_INTERVAL).await;
+        let interval = (started.elapsed() / 4).clamp(REFUSAL_POLL_MIN, REFUSAL_POLL_MAX);
+        tokio::time::sleep(interval).await;
         let mut attempts = discovery.attempts().into_iter();
         if let Some(attempt) = attempts.find(|at| at.obstacle == Some(Obstacle::TicketRefusedThere))
         {
@@ -163,15 +170,4 @@ pub(crate) const fn refusal(has_tickets: bool) -> &'static str {
     } else {
         "requires a ticket; present one with --ticket and --identity-file"
     }
-}
-
-/// Returns a token without what copying it may have added.
-pub(crate) fn bare_token(token: &str) -> String {
-    // Remove all whitespace, because mail programs and terminals wrap long tokens.
-    let parts = mosaik::primitives::text::strip_bom(token).split_whitespace();
-    // Tokens are often copied from an `Authorization` header.
-    let parts = parts.skip_while(|word| {
-        word.eq_ignore_ascii_case("bearer") || word.eq_ignore_ascii_case("authorization:")
-    });
-    parts.collect()
 }

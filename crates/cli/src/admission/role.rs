@@ -1,13 +1,11 @@
 //! The options that give a node a role, and say which nodes may be keepers.
 
 use {
-    super::{HEADING, Rule, variable},
-    crate::{failure::Failure, session::Joining},
+    super::{HEADING, Rule},
+    crate::{environment, failure::Failure, session::Joining},
     clap::Args,
     mosaik::{PeerId, keepers::Role, network::NetworkBuilder},
 };
-
-const ROLE_ENV: &str = "MOSAIK_ROLE";
 
 #[derive(Debug, Args)]
 pub(crate) struct RoleArgs {
@@ -33,12 +31,8 @@ fn parse_peer(text: &str) -> Result<PeerId, &'static str> {
 
 impl RoleArgs {
     pub(crate) fn role(&self) -> Result<Option<Role>, Failure> {
-        let Some(text) = variable(ROLE_ENV).filter(|_| self.role.is_none()) else {
-            return Ok(self.role);
-        };
-        let role = text.to_string_lossy().parse();
-        role.map(Some)
-            .map_err(|why| Failure::usage(format!("{ROLE_ENV}: {why}")))
+        self.role
+            .map_or_else(environment::role, |role| Ok(Some(role)))
     }
 
     pub(crate) fn apply(&self, node: Joining) -> Result<Joining, Failure> {

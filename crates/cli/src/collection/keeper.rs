@@ -19,9 +19,16 @@ use {
 
 #[derive(Debug, Args)]
 pub(crate) struct KeepArgs {
-    /// Also store it on disk, in this directory. Each keeper needs its own.
+    /// Also store it on disk, in this directory. Each keeper needs its own [default: `MOSAIK_DATA_DIR`
+    /// if set]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
-    pub(crate) data_dir: Option<PathBuf>,
+    data_dir: Option<PathBuf>,
+}
+
+impl KeepArgs {
+    pub(crate) fn data_dir(&self) -> Option<PathBuf> {
+        self.data_dir.clone().or_else(crate::environment::data_dir)
+    }
 }
 
 #[derive(Debug, Args)]
@@ -91,7 +98,8 @@ pub(crate) async fn keep<C: Collection>(
 ) -> Result<(), Failure> {
     /// Shorter outages are not reported, because every planned change of leader causes one.
     const GRACE: Duration = Duration::from_secs(1);
-    let node = Node::start(args, types, Role::Keeper(keep.data_dir.as_deref())).await?;
+    let directory = keep.data_dir();
+    let node = Node::start(args, types, Role::Keeper(directory.as_deref())).await?;
     let may_fork = args.min_keepers.is_none() && args.role.role()?.is_none();
     if C::KIND != Kind::Map && may_fork && node.reaches_other_machines()? {
         say!(

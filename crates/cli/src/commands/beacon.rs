@@ -11,8 +11,10 @@ use {
     clap::Args,
     mosaik::{
         Network, Tag,
+        discovery::Seed,
         network::{Preset, RelayMode},
     },
+    std::collections::BTreeSet,
 };
 
 pub(crate) const HELP: &str = "\
@@ -44,18 +46,15 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     session::warn_odd_names(args.tags.iter().map(String::as_str));
     let tags = args.tags.iter().map(|tag| Tag::from(tag.as_str()));
     let preset = args.network.preset()?;
-    let mut builder = args.network.builder(tags.collect()).await?;
+    let mut builder = args.network.builder(tags.collect())?;
     if args.no_relay {
         builder = builder.with(|it| it.with_relay_mode(RelayMode::Disabled));
     }
-    let addresses = args.listen.addresses(preset);
-    let is_fixed = !addresses.is_empty();
-    if is_fixed {
-        builder = builder.with(|it| it.with_addresses(addresses));
-    }
-    let network = session::start(builder).await?;
+    let addresses: BTreeSet<_> = args.listen.listen.iter().copied().collect();
+    let is_fixed = !addresses.is_empty() || args.network.port()?.is_some();
+    let network = session::start(builder.with(|it| it.with_addresses(addresses))).await?;
     names::announce(&network, args.tags.iter().map(String::as_str));
-    output::announce(describe(&network, &args));
+    output::announce(describe(&network, &args, &args.network.seeds()?));
     if matches!(preset, Preset::Isolated | Preset::Local) {
         say!("only local processes can join; use --preset lan or internet for other machines");
     }
@@ -70,7 +69,7 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn describe(network: &Network, args: &BeaconArgs) -> String {
+fn describe(network: &Network, args: &BeaconArgs, seeds: &[Seed]) -> String {
     let id = network.local().id();
     let addr = network.local().addr();
     let list = |items: Vec<String>| {
@@ -80,7 +79,10 @@ fn describe(network: &Network, args: &BeaconArgs) -> String {
             items.join(" ")
         }
     };
-    let peers = args.network.peers.iter().map(|peer| peer.id.to_string());
+    let peers = seeds.iter().map(|seed| {
+        seed.id()
+            .map_or_else(|| seed.to_string(), |id| id.to_string())
+    });
     let ips = addr.ip_addrs().map(ToString::to_string);
     let relays = addr.relay_urls().map(ToString::to_string);
     let name = &args.network.network;

@@ -58,7 +58,7 @@ pub(crate) async fn run(args: DhtArgs) -> Result<(), Failure> {
         return Err(Failure::usage("without the DHT there is nothing to list"));
     }
     let discovery = args.network.discovery().with_dht_publishing(false);
-    let builder = args.network.builder(Vec::new()).await?;
+    let builder = args.network.builder(Vec::new())?;
     let preset = args.network.preset_of_programs()?;
     let builder = builder.with(|it| it.with_preset(preset).with_discovery(discovery));
     let network = session::start(builder).await?;

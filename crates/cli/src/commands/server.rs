@@ -4,6 +4,7 @@ use {
     crate::{
         admission::{RoleArgs, Rule},
         args::{ListenArgs, NetworkArgs},
+        environment,
         failure::Failure,
         session::{self, interrupted, say},
     },
@@ -21,7 +22,7 @@ use {
         keepers::{Role, RoleError, Server},
         network::http::HttpServer,
     },
-    std::{io, net::SocketAddr, path::PathBuf},
+    std::{collections::BTreeSet, io, net::SocketAddr, path::PathBuf},
     tokio::{net::TcpListener, sync::watch, time::sleep},
 };
 
@@ -44,9 +45,9 @@ pub(crate) struct ServerArgs {
     network: NetworkArgs,
     #[command(flatten)]
     role: RoleArgs,
-    /// The directory for this server's data and, by default, its identity.
+    /// The directory for this server's data and, by default, its identity [default: `MOSAIK_DATA_DIR`]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
-    data_dir: PathBuf,
+    data_dir: Option<PathBuf>,
     #[command(flatten)]
     listen: ListenArgs,
     /// Serve /livez and /readyz over HTTP.
@@ -75,6 +76,10 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
             "a server needs --role keeper:N, where N is the number of servers",
         ));
     }
+    let directory = args
+        .data_dir
+        .or_else(environment::data_dir)
+        .ok_or_else(|| Failure::usage("a server needs --data-dir DIR or MOSAIK_DATA_DIR"))?;
     let mut listener = None;
     if let Some(address) = args.health {
         let bound = TcpListener::bind(address).await;
@@ -82,13 +87,13 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
         say!("readiness is at http://{}/readyz", bound.local_addr()?);
         listener = Some(bound);
     }
-    let addresses = args.listen.addresses(args.network.preset()?);
-    let node = args.role.apply(args.network.builder(Vec::new()).await?)?;
+    let addresses = BTreeSet::from_iter(args.listen.listen);
+    let node = args.role.apply(args.network.builder(Vec::new())?)?;
     let node = node.with(|it| {
         it.with_addresses(addresses)
             .with_prometheus_addr(args.metrics)
     });
-    let network = session::start(node.with_data_dir(&args.data_dir)).await?;
+    let network = session::start(node.with_data_dir(directory)).await?;
     for address in network.local().addr().ip_addrs() {
         say!("join with --peer {}@{address}", network.local().id());
     }

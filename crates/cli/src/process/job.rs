@@ -7,7 +7,7 @@ use {
 };
 use {
     super::watchdog::{self, Watchdog},
-    crate::{admission::PRIVATE_VARIABLES, failure::Failure, session::complain},
+    crate::{environment, failure::Failure, session::complain},
     core::time::Duration,
     std::{
         collections::BTreeSet,
@@ -31,9 +31,7 @@ pub(crate) fn command(line: &[OsString]) -> Command {
     let (program, args) = line.split_first().expect("clap requires a command");
     let mut command = Command::new(program);
     command.args(args);
-    for name in PRIVATE_VARIABLES {
-        command.env_remove(name);
-    }
+    environment::withhold(&mut command);
     command
 }
 

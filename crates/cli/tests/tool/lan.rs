@@ -15,6 +15,25 @@ fn machines_of_one_local_network_find_each_other_by_name_alone() {
     let Some(machines) = or_skip("network namespaces", machines()) else {
         return;
     };
+    meet(&machines);
+}
+
+#[test]
+fn machines_without_ipv4_find_each_other_by_name_alone() {
+    let Some(machines) = or_skip("network namespaces", machines()) else {
+        return;
+    };
+    for (machine, host) in machines.iter().zip(1..) {
+        machine
+            .ip(&format!(
+                "addr del 10.78.0.{host}/24 dev eth0\naddr add fd78::{host}/64 dev eth0 nodad\n"
+            ))
+            .unwrap();
+    }
+    meet(&machines);
+}
+
+fn meet(machines: &[Namespace; 2]) {
     // Separate runtime directories rule out discovery through the file system.
     let places = [Place::new(), Place::new()];
     let start = |machine: usize, args: &[&str]| {

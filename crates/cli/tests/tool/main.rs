@@ -6,6 +6,8 @@ mod admission;
 mod collateral;
 #[cfg(feature = "relay")]
 mod company;
+#[cfg(target_os = "linux")]
+mod containers;
 mod dashboard;
 mod demo;
 mod deployments;

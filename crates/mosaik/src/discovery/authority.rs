@@ -161,6 +161,11 @@ impl Authority for Keys {
         codec::decode_bounded::<(PeerEntry, IrohSignature)>(entry, usize::MAX)
             .map_or_else(|_| Vec::new(), |(entry, _)| entry.topics())
     }
+
+    fn is_idle(&self, entry: &[u8]) -> bool {
+        codec::decode_bounded::<(PeerEntry, IrohSignature)>(entry, usize::MAX)
+            .is_ok_and(|(entry, _)| entry.is_idle())
+    }
 }
 
 impl Verified {

@@ -37,6 +37,7 @@ const REJOIN_MAX: Duration = Duration::from_secs(10);
 const REJOIN_PEERS: usize = 3;
 /// Mean interval between checks for another process that uses this node's key.
 const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
+const IDLE_DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a starting node waits to learn whether another process is using its key.
 const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_LOST_PEERS: usize = 16;
@@ -258,7 +259,12 @@ impl Driver {
             timers.rejoin = now + timers.rejoin_delay.delay();
         }
         if timers.who_am_i <= now {
-            timers.who_am_i = now + DUPLICATE_CHECK_INTERVAL.mul_f64(0.5 + random_unit());
+            let interval = if self.state.is_idle() {
+                IDLE_DUPLICATE_CHECK_INTERVAL
+            } else {
+                DUPLICATE_CHECK_INTERVAL
+            };
+            timers.who_am_i = now + interval.mul_f64(0.5 + random_unit());
             let linked = self.transport.links().connected();
             if let Some(peer) = linked.get(random_below(linked.len().max(1))) {
                 self.transport.who_am_i(*peer);
@@ -312,6 +318,7 @@ impl Driver {
                     self.link_down(&peer, LinkLoss::Closed);
                 }
             }
+            LinkEvent::Silent(peer) => self.state.handle(Input::Silent(node_key(&peer))),
             LinkEvent::Lost(peer) => {
                 self.linked.remove(&peer);
                 if let Some(entry) = self.state.snapshot().get(&peer) {

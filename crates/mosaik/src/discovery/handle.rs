@@ -2,10 +2,10 @@
 
 use {
     super::{
-        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, SharedKey,
-        StartOrder, TicketVersion,
+        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, Seed,
+        SeedStatus, SharedKey, StartOrder, TicketVersion,
         authority::node_key,
-        bootstrap::{dht, introduce::Introducer, mdns, rendezvous, settling::Settling},
+        bootstrap::{dht, introduce::Introducer, mdns, rendezvous, seeds, settling::Settling},
         driver::Driver,
         duplicate::check::Caller,
         gate::Gate,
@@ -64,6 +64,7 @@ struct Inner {
     config: Config,
     state: Arc<State>,
     introducer: Introducer,
+    seeds: Vec<watch::Receiver<SeedStatus>>,
     rendezvous: Option<rendezvous::Rendezvous>,
     dht: Arc<watch::Sender<DhtStatus>>,
     /// Set if the whole network requires tickets.
@@ -81,7 +82,7 @@ impl Discovery {
     #[expect(clippy::unused_async, reason = "must run inside the runtime")]
     pub(crate) async fn start(
         links: &Links,
-        config: Config,
+        (mut config, seeds): (Config, &[Seed]),
         (validators, tickets): (&[Arc<dyn TicketValidator>], &[Ticket]),
         preset: Preset,
         resumes: bool,
@@ -103,6 +104,9 @@ impl Discovery {
             gate.clone(),
         )?;
         let state = Arc::new(state);
+        config
+            .bootstrap_peers
+            .extend(seeds.iter().filter_map(Seed::fixed));
         let hints = Hints::default();
         let lookup = CatalogLookup::new(state.watch(), hints.clone());
         endpoint
@@ -151,6 +155,10 @@ impl Discovery {
         for address in &config.bootstrap_peers {
             introducer.keep(address.clone());
         }
+        let named = seeds.iter().filter(|seed| seed.fixed().is_none()).cloned();
+        let seeds = named
+            .map(|seed| seeds::follow(seed, endpoint.bound_sockets(), &introducer))
+            .collect();
         let rendezvous = preset
             .has_rendezvous()
             .then(|| rendezvous::start(links, &introducer))
@@ -176,6 +184,7 @@ impl Discovery {
             config,
             state,
             introducer,
+            seeds,
             rendezvous,
             dht,
             own_ticket: OnceLock::new(),
@@ -211,9 +220,32 @@ impl Discovery {
     }
 
     /// Returns a configured bootstrap peer that is not in the catalog.
-    pub(crate) fn silent_seed(&self) -> Option<PeerId> {
+    pub(crate) fn silent_seed(&self) -> Option<String> {
         let mut seeds = self.0.config.bootstrap_peers.iter().map(|seed| seed.id);
-        seeds.find(|seed| *seed != self.links().local_id() && self.entry(seed).is_none())
+        let fixed =
+            seeds.find(|seed| *seed != self.links().local_id() && self.entry(seed).is_none());
+        let named = || {
+            Some(
+                self.seeds()
+                    .into_iter()
+                    .find(SeedStatus::is_silent)?
+                    .seed
+                    .to_string(),
+            )
+        };
+        fixed
+            .map(|seed| seed.fmt_short().to_string())
+            .or_else(named)
+    }
+
+    /// Returns the status of each [`Seed`] that has a DNS name or lacks an id. The other seeds appear only
+    /// in [`attempts`](Self::attempts).
+    pub fn seeds(&self) -> Vec<SeedStatus> {
+        self.0
+            .seeds
+            .iter()
+            .map(|status| status.borrow().clone())
+            .collect()
     }
 
     /// Returns whether this node fails its own network-wide ticket requirement. That can be

@@ -60,6 +60,7 @@ pub use {
     bootstrap::{
         attempts::{Attempt, FoundBy, Obstacle},
         dht::{DhtPeer, DhtStatus},
+        seeds::{InvalidSeed, Seed, SeedStatus},
     },
     catalog::Catalog,
     config::{Config, ConfigBuilder, ConfigBuilderError, IntoConfig},

@@ -249,6 +249,10 @@ impl State {
         tokio::time::Instant::now() + wait
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.core.lock().machine.is_idle(self.clock.now())
+    }
+
     pub(super) fn tick(&self) {
         if !self.is_suspended() {
             self.handle(Input::Tick);

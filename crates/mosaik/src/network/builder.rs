@@ -2,11 +2,17 @@
 
 use {
     super::{
-        error::Error, handle::Network, identity, inspect::Inspector, keepers, relay,
+        environment::{self, Admission},
+        error::Error,
+        handle::Network,
+        identity,
+        inspect::Inspector,
+        keepers, relay,
         store::DamagedData,
+        ticket_file::TicketFile,
     },
     crate::{
-        discovery::{self, Validators},
+        discovery::{self, Seed, Validators},
         functions,
         groups::{self, NodeStore, Warden},
         streams,
@@ -38,6 +44,9 @@ pub struct NetworkConfig {
     pub relay_roots: Vec<CertificateDer<'static>>,
     /// The addresses to bind. If there are none, the preset decides.
     pub addresses: BTreeSet<SocketAddr>,
+    pub(super) port: Option<u16>,
+    pub(super) external: BTreeSet<SocketAddr>,
+    pub(super) seeds: Vec<Seed>,
     /// The node's identity.
     pub secret_key: SecretKey,
     /// Discovery's configuration.
@@ -62,6 +71,7 @@ pub struct NetworkConfig {
     pub(super) name: String,
     /// The tickets in the node's first entry.
     pub(super) tickets: Vec<Ticket>,
+    pub(super) ticket_files: Vec<TicketFile>,
     /// Whether `secret_key` was generated at this start, and is stored nowhere.
     pub(super) is_key_ephemeral: bool,
     /// Set for the network of a zone.
@@ -91,6 +101,10 @@ pub struct NetworkBuilder {
     relay_token: Option<String>,
     relay_certificates: Option<Vec<u8>>,
     addresses: BTreeSet<SocketAddr>,
+    port: Option<u16>,
+    external: BTreeSet<SocketAddr>,
+    seeds: Vec<Seed>,
+    from_env: Admission,
     secret_key: Option<SecretKey>,
     discovery: discovery::ConfigBuilder,
     streams: streams::ConfigBuilder,
@@ -109,6 +123,37 @@ pub struct NetworkBuilder {
 }
 
 impl NetworkBuilder {
+    /// Returns a builder with the settings in these environment variables, so that one image runs anywhere.
+    /// Empty variables count as unset. Later calls override a value, or add to a list.
+    ///
+    /// | variable | value |
+    /// |---|---|
+    /// | `MOSAIK_PEERS` | [seeds](Self::with_seed), separated by commas |
+    /// | `MOSAIK_PORT` | the [UDP port](Self::with_port) |
+    /// | `MOSAIK_EXTERNAL_ADDRESS` | [external addresses](Self::with_external_address), separated by commas |
+    /// | `MOSAIK_DATA_DIR` | the [data directory](Self::with_data_dir) |
+    /// | `MOSAIK_ROLE` | the [role](Self::with_role) |
+    /// | `MOSAIK_IDENTITY`, `MOSAIK_IDENTITY_FILE` | a secret as `mosaik id --create` writes it, unless the data directory has one |
+    /// | `MOSAIK_TICKET_FILE` | files with a JWT each, separated as in `PATH`, which are reloaded when they change |
+    ///
+    /// No other constructor reads them, and derived networks do not inherit them. Do not call this in a
+    /// confidential guest, whose host sets some of them.
+    ///
+    /// If the tool's `MOSAIK_REQUIRE_NETWORK_TICKET` is set, the node starts only with
+    /// [`require_ticket`](Self::require_ticket), so that it is not open by mistake.
+    pub fn from_env(network_id: impl Into<NetworkId>) -> Result<Self, Error> {
+        let mut builder = Self {
+            seeds: environment::seeds()?,
+            port: environment::port()?,
+            external: environment::external_addresses()?.into_iter().collect(),
+            data_dir: environment::path(environment::DATA_DIR),
+            from_env: Admission::read()?,
+            ..Self::default()
+        };
+        builder.keepers.role = environment::role()?;
+        Ok(builder.with_network_id(network_id))
+    }
+
     /// Sets the network to join. Required.
     pub fn with_network_id<VALUE: Into<NetworkId>>(mut self, value: VALUE) -> Self {
         self.network_id = Some(value.into());
@@ -150,6 +195,28 @@ impl NetworkBuilder {
     /// Binds only these addresses. Default: the preset's addresses, with a free port.
     pub fn with_addresses<VALUE: Into<BTreeSet<SocketAddr>>>(mut self, value: VALUE) -> Self {
         self.addresses = value.into();
+        self
+    }
+
+    /// Binds this UDP port on the preset's addresses, and fails if it is taken. Has no effect together with
+    /// [`with_addresses`](Self::with_addresses). Default: derived from the node's key, or any free port.
+    pub const fn with_port(mut self, port: u16) -> Self {
+        self.port = Some(port);
+        self
+    }
+
+    /// Announces a further address that leads to this node, such as a container's published port.
+    pub fn with_external_address(mut self, address: SocketAddr) -> Self {
+        self.external.insert(address);
+        self
+    }
+
+    /// Adds a seed through which to join, such as `"shop.internal:4433".parse()?`.
+    ///
+    /// The node contacts all addresses of the name, which may include its own, and resolves the name
+    /// again while it runs. A name that does not resolve is logged as a warning.
+    pub fn with_seed(mut self, seed: Seed) -> Self {
+        self.seeds.push(seed);
         self
     }
 
@@ -296,10 +363,17 @@ impl NetworkBuilder {
         self
     }
 
-    pub(super) fn config(self) -> Result<NetworkConfig, Error> {
+    pub(super) fn config(mut self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
         let is_gated = !self.validators.0.is_empty() || !self.discovery.validators().is_empty();
         self.keepers.validate(self.data_dir.is_some(), is_gated)?;
+        self.from_env
+            .check_requirement(!self.validators.0.is_empty())?;
+        if self.secret_key.is_none() {
+            self.secret_key = self.from_env.identity(self.data_dir.as_deref())?;
+        }
+        self.tickets
+            .extend(self.from_env.tickets.iter().map(TicketFile::ticket));
         let network_id = self.network_id.ok_or(Error::MissingNetworkId)?;
         let preset = self.preset.map_or_else(Preset::from_env, Ok)?;
         Ok(NetworkConfig {
@@ -316,6 +390,10 @@ impl NetworkBuilder {
                 None => Vec::new(),
             },
             addresses: self.addresses,
+            port: self.port,
+            external: self.external,
+            seeds: self.seeds,
+            ticket_files: self.from_env.tickets,
             is_key_ephemeral: self.secret_key.is_none() && self.data_dir.is_none(),
             guard: None,
             secret_key: match (self.secret_key, &self.data_dir) {

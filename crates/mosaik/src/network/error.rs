@@ -75,4 +75,13 @@ pub enum Error {
     /// The node's role does not fit its other settings.
     #[error("Role error: {0}")]
     Role(#[from] super::keepers::RoleError),
+    /// A variable that [`from_env`](super::NetworkBuilder::from_env) reads is invalid.
+    #[error("{variable}: {problem}")]
+    #[non_exhaustive]
+    Environment {
+        /// The variable's name.
+        variable: &'static str,
+        /// What is wrong with its value.
+        problem: String,
+    },
 }

@@ -146,6 +146,8 @@ impl Network {
             secret_key: &config.secret_key,
             preset,
             addresses: &config.addresses,
+            port: config.port,
+            external: &config.external,
             limits: &config.limits,
             mode: &mode,
             relays: &relays,
@@ -176,7 +178,7 @@ impl Network {
         let dht = config.discovery.dht(config.data_dir.clone());
         let starting = Discovery::start(
             &links,
-            discovery_config,
+            (discovery_config, &config.seeds),
             (validators, &config.tickets),
             config.discovery_preset,
             resumes,
@@ -194,6 +196,9 @@ impl Network {
             }
         };
         discovery.restrict_links(&config.validators.0);
+        for file in config.ticket_files.iter().cloned() {
+            tasks.spawn(file.follow(discovery.clone()));
+        }
         #[cfg(feature = "prometheus")]
         if let Some(exporter) = exporter {
             exporter.serve(&tasks);

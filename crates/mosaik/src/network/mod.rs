@@ -7,6 +7,8 @@ mod builder;
 #[doc(hidden)]
 pub mod control;
 mod derived;
+#[doc(hidden)]
+pub mod environment;
 pub mod error;
 mod handle;
 #[cfg(feature = "tdx")]
@@ -24,6 +26,7 @@ mod relay;
 mod shutdown;
 mod status;
 mod store;
+mod ticket_file;
 
 #[cfg(feature = "zones")]
 pub(crate) use {builder::Guard, store::open_strictly};

@@ -168,6 +168,14 @@ impl PeerEntry {
         ids.map(Topic::from).chain(self.consumed.topics()).collect()
     }
 
+    /// Returns whether the peer has no stream, function, group or consumer.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.streams.is_empty()
+            && self.functions.is_empty()
+            && self.groups.is_empty()
+            && matches!(&self.consumed, Consumed::Listed(streams) if streams.is_empty())
+    }
+
     /// The functions that the peer serves.
     pub const fn functions(&self) -> &BTreeSet<FunctionId> {
         &self.functions

@@ -37,6 +37,10 @@ const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
 /// Maximum number of unidirectional streams per connection. They carry gossip, and the segments of
 /// sub-streams.
 const UNI_STREAMS: u32 = 256;
+/// An overtaken packet counts as lost after this many later ones, or this long. QUIC's defaults of 3 and
+/// 1.125 resend most packets on a path that reorders them, and a longer time would delay every repair.
+const LOST_AFTER_PACKETS: u32 = 64;
+const LOST_AFTER_ROUND_TRIPS: f32 = 1.2;
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the RTT assumed before one is measured. It determines the first retransmission delay,
@@ -54,6 +58,8 @@ pub(crate) struct Settings<'w> {
     pub(crate) secret_key: &'w SecretKey,
     pub(crate) preset: Preset,
     pub(crate) addresses: &'w BTreeSet<SocketAddr>,
+    pub(crate) port: Option<u16>,
+    pub(crate) external: &'w BTreeSet<SocketAddr>,
     pub(crate) limits: &'w Limits,
     pub(crate) mode: &'w RelayMode,
     pub(crate) relays: &'w Relays,
@@ -61,19 +67,19 @@ pub(crate) struct Settings<'w> {
     pub(crate) others: &'w Others,
 }
 
-/// Binds the endpoint. Without explicit addresses, prefers a port derived from the node's key, so
+/// Binds the endpoint. Without addresses or a port, prefers a port derived from the node's key, so
 /// that a restarted node keeps its address.
 pub(crate) async fn bind<E>(settings: &Settings<'_>) -> Result<Endpoint, E>
 where
     E: From<BindError> + From<InvalidSocketAddr>,
 {
-    if settings.addresses.is_empty() {
+    if settings.addresses.is_empty() && settings.port.is_none() {
         let port = port_of(&settings.secret_key.public());
         if let Ok(endpoint) = bind_to::<E>(settings, port).await {
             return Ok(endpoint);
         }
     }
-    bind_to(settings, 0).await
+    bind_to(settings, settings.port.unwrap_or(0)).await
 }
 
 /// Derives a stable port from the peer id, above the range that Linux assigns automatically.
@@ -124,10 +130,15 @@ where
             .bind_addr(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))?
             .bind_addr_with_opts(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), optional)?;
     }
+    for address in settings.external {
+        builder = builder.external_addr(*address);
+    }
     let bound = builder.bind().await;
-    if let (Err(BindError::Sockets { source, .. }), 0) = (&bound, port) {
+    if let Err(BindError::Sockets { source, .. }) = &bound
+        && port == settings.port.unwrap_or(0)
+    {
         // The error's text is part of the API, and names neither the address nor the cause.
-        tracing::error!(addresses = ?settings.addresses, "cannot listen: {source}");
+        tracing::error!(addresses = ?settings.addresses, port = settings.port, "cannot listen: {source}");
     }
     Ok(bound?)
 }
@@ -137,6 +148,11 @@ fn portmapper(preset: Preset) -> PortmapperConfig {
         Preset::Internet => PortmapperConfig::default(),
         _ => PortmapperConfig::Disabled,
     }
+}
+
+/// Returns a little less than iroh's maximum of 5 s. With equal intervals, both ends would send.
+fn keep_alive_interval() -> Duration {
+    Duration::from_millis(5_000 - u64::from(mosaik_primitives::Digest::random().as_bytes()[0]))
 }
 
 /// Configures MTU discovery to probe up to the largest packet size that iroh can receive.
@@ -168,6 +184,9 @@ pub(super) fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
         .max_concurrent_bidi_streams(VarInt::from_u32(substreams))
         .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS))
         .initial_rtt(initial_rtt(preset))
+        .default_path_keep_alive_interval(keep_alive_interval())
+        .packet_threshold(LOST_AFTER_PACKETS)
+        .time_threshold(LOST_AFTER_ROUND_TRIPS)
         .mtu_discovery_config(Some(mtu_discovery()))
         .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
         .build()

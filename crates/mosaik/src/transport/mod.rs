@@ -9,6 +9,7 @@ pub(crate) mod closer;
 mod congestion;
 pub(crate) mod endpoint;
 mod handshake;
+pub(crate) mod identify;
 pub(crate) mod links;
 pub(crate) mod outbound;
 mod path;

@@ -151,13 +151,14 @@ impl Introducer {
 
     /// Handles an address that has this node's own id, as is normal in a shared bootstrap list. If
     /// none of its ports belongs to this node, another process may be using the same key.
-    fn check_own_id(&self, address: &EndpointAddr) {
+    pub(super) fn check_own_id(&self, address: &EndpointAddr) {
         let Some(endpoint) = self.transport.links().endpoint() else {
             return;
         };
         let ports: Vec<u16> = endpoint
             .bound_sockets()
             .iter()
+            .chain(endpoint.addr().ip_addrs())
             .map(SocketAddr::port)
             .collect();
         let mut given = address.ip_addrs().peekable();

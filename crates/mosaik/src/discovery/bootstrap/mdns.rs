@@ -4,89 +4,95 @@
 //! each other. Multicast is best effort. It runs only while this machine has a reachable address,
 //! since otherwise a query would fail and be logged every second.
 //!
-//! mDNS reports a peer only once, so unreachable peers are retried until they disappear.
+//! The records are those of iroh's mDNS lookup, which released nodes use. That lookup never queries
+//! over IPv6, and cannot slow down.
 
 use {
     super::{introduce::Introducer, settling},
     crate::{
-        discovery::{Catalog, FoundBy, driver::random_below},
+        discovery::{Catalog, FoundBy},
         transport::links::Links,
         util::PeerId,
     },
-    futures::{
-        Stream, StreamExt, future,
-        stream::{self, BoxStream},
-    },
-    iroh::{
-        EndpointAddr, Watcher,
-        address_lookup::{AddressLookup, EndpointData, Error, Item},
-    },
-    iroh_mdns_address_lookup::{DiscoveryEvent, MdnsAddressLookup},
+    futures::StreamExt,
+    iroh::{EndpointAddr, Watcher},
     mosaik_primitives::Digest,
-    parking_lot::Mutex,
     std::{
-        collections::BTreeMap,
+        collections::HashSet,
         net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-        ops::Bound,
-        sync::Arc,
         time::Duration,
     },
+    swarm_discovery::{Discoverer, DropGuard, IpClass, Peer, SpawnError},
+    tokio::{runtime::Handle, sync::mpsc, time::MissedTickBehavior},
 };
 
 /// The multicast groups for queries (RFC 6762, section 3).
 const GROUP_V4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(224, 0, 0, 251)), 5353);
-const GROUP_V6: SocketAddr = SocketAddr::new(
-    IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb)),
-    5353,
-);
+const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 /// How long to wait for responses after startup. The first query is sent after 0.7 to 1.4 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_800);
-/// Retry interval for peers that mDNS reported but that are not in the catalog.
+/// A peer that keeps answering is contacted at most once in this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum number of mDNS peers tracked. The rest are found by catalog sync.
-const MAX_PEERS: usize = 1_024;
+/// Maximum number of peers that are taken in that time. The rest are found by catalog sync.
+const MAX_PEERS: usize = 256;
+/// The time between the queries of idle nodes. They still answer a newcomer's query at once.
+const IDLE_CADENCE: Duration = Duration::from_secs(16);
+/// The answers per second among idle nodes: two for each query, as among other nodes.
+const IDLE_RESPONSE_RATE: f32 = 0.125;
+const RELAY_ATTRIBUTE: &str = "relay";
+
+/// The settings of a responder, which is replaced when they change.
+#[derive(PartialEq)]
+struct Responder {
+    address: EndpointAddr,
+    families: IpClass,
+    is_idle: bool,
+}
 
 /// Announces this node on the local network and contacts the peers found there.
 pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
     let Some(endpoint) = links.endpoint() else {
         return;
     };
-    let service = Service::default();
-    match endpoint.address_lookup() {
-        Ok(services) => services.add(service.clone()),
-        // The endpoint is closed already, and so is the network.
-        Err(_) => return,
-    }
-    let mut address = endpoint.watch_addr();
-    let reachable = address.get();
-    let mut reachable = stream::once(future::ready(reachable))
-        .chain(address.stream())
-        .map(|address| {
-            let mut addresses = address.ip_addrs();
-            addresses.any(|address| !address.ip().is_loopback()) && has_route()
-        });
+    let (mut address, mut addresses) = (endpoint.addr(), endpoint.watch_addr().stream());
     links.tasks().spawn(await_responses(introducer));
-    let introducer = introducer.clone();
-    let (local_id, name) = (links.local_id(), service_name(links.network_id()));
+    let (introducer, name) = (introducer.clone(), service_name(links.network_id()));
     links.tasks().spawn(async move {
-        let mut warned = false;
-        // The stream ends when the endpoint closes.
-        while let Some(is_reachable) = reachable.next().await {
-            if !is_reachable {
+        let (sender, mut answers) = mpsc::channel::<EndpointAddr>(MAX_PEERS);
+        let (mut settings, mut running, mut warned) = (None, None, false);
+        let (mut families, mut tried) = (None, HashSet::new());
+        let mut ticks = tokio::time::interval(RETRY_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                Some(peer) = answers.recv() => {
+                    if peer.id != address.id && tried.len() < MAX_PEERS && tried.insert(peer.id) {
+                        // A known peer may have moved.
+                        introducer.hints.put(peer.clone());
+                        introducer.found(peer, FoundBy::Multicast);
+                    }
+                    continue;
+                }
+                Some(new) = addresses.next() => (address, families) = (new, None),
+                _ = ticks.tick() => tried.clear(),
+            }
+            families = families.or_else(|| usable_families(&address));
+            let wanted = families.map(|families| Responder {
+                address: address.clone(),
+                families,
+                is_idle: introducer.state.is_idle(),
+            });
+            if wanted == settings {
                 continue;
             }
-            let builder = MdnsAddressLookup::builder().service_name(&name);
-            match builder.build(local_id) {
-                Ok(mdns) => {
-                    let events = mdns.subscribe().await;
-                    service.set(Some(mdns));
-                    let alone = async { while reachable.next().await == Some(true) {} };
-                    tokio::select! {
-                        () = meet(events, &introducer) => {}
-                        () = alone => {}
-                    }
-                    service.set(None);
-                }
+            drop(running.take());
+            settings = wanted;
+            match settings
+                .as_ref()
+                .map(|it| it.spawn(&name, sender.clone()))
+                .transpose()
+            {
+                Ok(responder) => running = responder,
                 Err(error) if !std::mem::replace(&mut warned, true) => {
                     tracing::warn!(%error, "multicast DNS is not available");
                 }
@@ -96,89 +102,74 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
     });
 }
 
+impl Responder {
+    fn spawn(
+        &self,
+        service: &str,
+        answers: mpsc::Sender<EndpointAddr>,
+    ) -> Result<DropGuard, Box<SpawnError>> {
+        let id = data_encoding::BASE32_NOPAD
+            .encode(self.address.id.as_bytes())
+            .to_ascii_lowercase();
+        let mut discoverer = Discoverer::new_interactive(service.to_owned(), id)
+            .with_ip_class(self.families)
+            .with_callback(move |id, peer| {
+                if let Some(address) = address_of(id, peer) {
+                    // If the queue is full, the peer answers again later.
+                    let _ = answers.try_send(address);
+                }
+            });
+        if self.is_idle {
+            discoverer = discoverer
+                .with_cadence(IDLE_CADENCE)
+                .with_response_rate(IDLE_RESPONSE_RATE);
+        }
+        for address in self.address.ip_addrs() {
+            discoverer = discoverer.with_addrs(address.port(), [address.ip()]);
+        }
+        let running = discoverer.spawn(&Handle::current())?;
+        if let Some(relay) = self.address.relay_urls().next()
+            && let Err(error) =
+                running.set_txt_attribute(RELAY_ATTRIBUTE.to_owned(), Some(relay.to_string()))
+        {
+            tracing::warn!(%error, "multicast DNS cannot announce this node's relay");
+        }
+        Ok(running)
+    }
+}
+
+fn address_of(id: &str, peer: &Peer) -> Option<EndpointAddr> {
+    let id: PeerId = id.parse().ok().filter(|_| !peer.is_expiry())?;
+    let sockets = peer.addrs().iter().copied().map(SocketAddr::from);
+    let address = sockets.fold(EndpointAddr::new(id), EndpointAddr::with_ip_addr);
+    let relay = peer
+        .txt_attribute(RELAY_ATTRIBUTE)
+        .flatten()
+        .and_then(|url| url.parse().ok());
+    Some(
+        relay
+            .into_iter()
+            .fold(address, EndpointAddr::with_relay_url),
+    )
+}
+
 /// Checks for a multicast route without sending packets. A host can have an address but no route.
-fn has_route() -> bool {
-    let is_routable = |from: SocketAddr, to: SocketAddr| {
-        let socket = UdpSocket::bind(from);
-        socket.and_then(|socket| socket.connect(to)).is_ok()
-    };
-    let [v4, v6] = [
-        (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), GROUP_V4),
-        (SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)), GROUP_V6),
-    ];
-    // mDNS sends its queries over IPv4 if it can, so check the IPv6 route only without IPv4.
-    match UdpSocket::bind(v4.0) {
-        Ok(_) => is_routable(v4.0, v4.1),
-        Err(_) => is_routable(v6.0, v6.1),
+fn usable_families(own: &EndpointAddr) -> Option<IpClass> {
+    let mut outside = own
+        .ip_addrs()
+        .filter(|it| !it.ip().is_loopback())
+        .peekable();
+    outside.peek()?;
+    if UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
+        .and_then(|it| it.connect(GROUP_V4))
+        .is_ok()
+    {
+        // This queries over IPv4, and answers over both families.
+        return Some(IpClass::Auto);
     }
-}
-
-/// Contacts each reported peer until it is in the catalog or disappears.
-async fn meet(mut events: impl Stream<Item = DiscoveryEvent> + Unpin, introducer: &Introducer) {
-    let mut reported: BTreeMap<PeerId, EndpointAddr> = BTreeMap::new();
-    let mut retry = tokio::time::interval(RETRY_INTERVAL);
-    loop {
-        tokio::select! {
-            event = events.next() => match event {
-                Some(DiscoveryEvent::Discovered { endpoint_info, .. }) => {
-                    let address = endpoint_info.into_endpoint_addr();
-                    introducer.found(address.clone(), FoundBy::Multicast);
-                    if reported.len() < MAX_PEERS || reported.contains_key(&address.id) {
-                        reported.insert(address.id, address);
-                    }
-                }
-                Some(DiscoveryEvent::Expired { endpoint_id }) => {
-                    reported.remove(&endpoint_id);
-                }
-                Some(_) => {}
-                None => return,
-            },
-            _ = retry.tick() => {
-                // Only a limited number of peers can be contacted at once. Start at a random peer,
-                // so that unresponsive peers cannot always use up that limit.
-                if let Some(first) = reported.keys().nth(random_below(reported.len().max(1))).copied() {
-                    let rest = reported.range((Bound::Included(first), Bound::Unbounded));
-                    for (_, address) in rest.chain(reported.range(..first)) {
-                        introducer.found(address.clone(), FoundBy::Multicast);
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// An address lookup service that delegates to mDNS while mDNS is running.
-#[derive(Clone, Debug, Default)]
-struct Service(Arc<Mutex<Served>>);
-
-#[derive(Debug, Default)]
-struct Served {
-    mdns: Option<MdnsAddressLookup>,
-    published: Option<EndpointData>,
-}
-
-impl Service {
-    fn set(&self, mdns: Option<MdnsAddressLookup>) {
-        let mut served = self.0.lock();
-        if let (Some(mdns), Some(data)) = (&mdns, &served.published) {
-            mdns.publish(data);
-        }
-        served.mdns = mdns;
-    }
-}
-
-impl AddressLookup for Service {
-    fn publish(&self, data: &EndpointData) {
-        let mut served = self.0.lock();
-        served.published = Some(data.clone());
-        if let Some(mdns) = &served.mdns {
-            mdns.publish(data);
-        }
-    }
-
-    fn resolve(&self, peer: PeerId) -> Option<BoxStream<'static, Result<Item, Error>>> {
-        self.0.lock().mdns.as_ref()?.resolve(peer)
-    }
+    let joined = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))
+        .and_then(|it| it.join_multicast_v6(&GROUP_V6, 0));
+    (outside.any(SocketAddr::is_ipv6) && joined.is_ok()).then_some(IpClass::V6Only)
 }
 
 /// Delays the end of startup discovery until mDNS peers have had time to respond. The wait ends

@@ -8,7 +8,7 @@ use {
     crate::{
         discovery::{authority::node_key, state::State},
         transport::{
-            close::NotAllowed,
+            close::{NotAllowed, Success},
             links::{AlpnServer, Links},
         },
         util::{Backoff, PeerId},
@@ -20,6 +20,7 @@ use {
         TopicId,
         api::{Event, GossipReceiver, GossipSender},
         net::Gossip as Layer,
+        proto::{HyparviewConfig, PlumtreeConfig},
     },
     mosaik_protocol::catalog::Input,
     parking_lot::Mutex,
@@ -30,6 +31,10 @@ use {
 /// Upper bound on iroh-gossip's framing overhead per message.
 const FRAMING_BYTES: usize = 1_024;
 const QUEUE_CAPACITY: usize = 256;
+/// How often old messages and unused connections are freed.
+const EVICT_INTERVAL: Duration = Duration::from_secs(10);
+/// How often standby peers are exchanged, which takes a new connection.
+const SHUFFLE_INTERVAL: Duration = Duration::from_mins(5);
 /// The layer is restarted after this many neighbours have left. iroh-gossip 0.101 never frees the
 /// addresses and send queues of some departed peers, about 1 kB on average.
 const MAX_DEPARTURES: usize = 4_096;
@@ -121,7 +126,17 @@ fn serve(
     active_view: &ActiveView,
     transport: &Transport,
 ) -> Layer {
+    let broadcast = PlumtreeConfig {
+        cache_evict_interval: EVICT_INTERVAL,
+        ..PlumtreeConfig::default()
+    };
+    let membership = HyparviewConfig {
+        shuffle_interval: SHUFFLE_INTERVAL,
+        ..HyparviewConfig::default()
+    };
     let layer = Layer::builder()
+        .membership_config(membership)
+        .broadcast_config(broadcast)
         .max_message_size(links.limits().gossip_bytes + FRAMING_BYTES)
         .spawn(endpoint.clone());
     links.serve_alpn(iroh_gossip::ALPN, server(&layer, active_view, transport));
@@ -283,8 +298,11 @@ impl Task {
     }
 
     async fn run_topic(&mut self, sender: &GossipSender, mut receiver: GossipReceiver) -> End {
+        let (mut sweeps, mut unused) = (tokio::time::interval(EVICT_INTERVAL), HashSet::new());
+        sweeps.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while self.departures < MAX_DEPARTURES {
             tokio::select! {
+                _ = sweeps.tick() => unused = self.close_unused(&unused),
                 command = self.commands.recv() => {
                     let sent = match command {
                         Some(Command::Broadcast(bytes)) => sender.broadcast(bytes).await,
@@ -316,6 +334,21 @@ impl Task {
             }
         }
         End::Departures
+    }
+
+    /// Closes the connections that lead to no neighbour, if they were `unused` last time too, and returns
+    /// the new ones. iroh-gossip 0.101 never closes any, and each costs keep-alive packets.
+    fn close_unused(&self, unused: &HashSet<usize>) -> HashSet<usize> {
+        let mut connections = self.transport.links().connections_of(iroh_gossip::ALPN);
+        connections.retain(|it| !self.active_view.lock().contains(&it.remote_id()));
+        let reason = ApplicationClose::from(Success);
+        for connection in connections.extract_if(.., |it| unused.contains(&it.stable_id())) {
+            connection.close(reason.error_code, &reason.reason);
+        }
+        connections
+            .iter()
+            .map(iroh::endpoint::Connection::stable_id)
+            .collect()
     }
 
     async fn arrived(&mut self, event: Event) {
@@ -364,6 +397,37 @@ mod tests {
         let (done, flushed) = oneshot::channel();
         gossip.acknowledge(done);
         flushed.await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn only_neighbours_stay_connected() {
+        let (id, mut nodes) = (Digest::random(), Vec::new());
+        for at in 0..10 {
+            nodes.push(
+                Network::builder(id)
+                    .with_preset(Preset::Isolated)
+                    .build()
+                    .await
+                    .unwrap(),
+            );
+            nodes[at].discovery().dial(nodes[0].local().addr()).await;
+        }
+        let is_tidy = |node: &Network| {
+            let connections = node.discovery().links().connections_of(iroh_gossip::ALPN);
+            let peers: HashSet<_> = connections
+                .iter()
+                .map(iroh::endpoint::Connection::remote_id)
+                .collect();
+            !peers.is_empty() && peers == node.discovery().gossip().neighbors()
+        };
+        let tidy = async {
+            while !nodes.iter().all(is_tidy) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        tokio::time::timeout(testkit::seconds(120), tidy)
+            .await
+            .unwrap();
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

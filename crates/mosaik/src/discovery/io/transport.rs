@@ -42,7 +42,7 @@ use {
 
 /// Capacity of the driver's input queue. Excess messages are dropped, and their senders retry.
 const INBOX_CAPACITY: usize = 1_024;
-/// How long the connection to a peer is kept open after the peer was last probed.
+/// How long the connection to a peer stays in use after a probe that is not answered.
 const LINK_LINGER: Duration = Duration::from_secs(10);
 /// Time limit for a whole sub-stream exchange, including a long message's body.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -87,7 +87,7 @@ struct Inner {
     inbox: mpsc::Sender<Arrived>,
     incoming: Buffer,
     outgoing: Buffer,
-    /// Handles that stop the connections to recently probed peers from being closed as idle.
+    /// Keeps connections in use until a probe is answered, so that dead ones are closed.
     held: Mutex<HashMap<PeerId, (LinkUse, Instant)>>,
 }
 
@@ -290,6 +290,8 @@ impl Transport {
     fn datagram(&self, peer: PeerId, bytes: &[u8]) {
         match Datagram::decode(bytes) {
             Some(Datagram::Probe(nonce)) => {
+                // A connection that carries probes must not be closed as unused.
+                drop(self.0.links.hold(&peer));
                 let answer = Datagram::Answer(nonce).encode();
                 // Reply with an unreliable datagram. If it is lost, the peer probes again.
                 self.0
@@ -297,6 +299,7 @@ impl Transport {
                     .send_datagram(&peer, DatagramKind::Discovery, &answer);
             }
             Some(Datagram::Answer(nonce)) => {
+                self.0.held.lock().remove(&peer);
                 let input = Input::ProbeAck {
                     peer: node_key(&peer),
                     nonce,
@@ -396,12 +399,13 @@ impl Transport {
     /// Probes a peer, connecting first if there is no link.
     pub(in crate::discovery) fn probe(&self, peer: PeerId, nonce: u64) {
         let datagram = Datagram::Probe(nonce).encode();
+        self.hold(peer);
         if self
             .0
             .links
             .send_datagram(&peer, DatagramKind::Discovery, &datagram)
         {
-            return self.hold(peer);
+            return;
         }
         let Some(reservation) = self.0.outgoing.take(peer, 0) else {
             return;
@@ -411,10 +415,7 @@ impl Transport {
             let input = match transport.open(peer, Greeting::Probe).await {
                 // Report the peer as alive, but record no round-trip time, because this exchange
                 // included connection setup.
-                Ok(_) => {
-                    transport.hold(peer);
-                    Input::Heard(node_key(&peer))
-                }
+                Ok(_) => Input::Heard(node_key(&peer)),
                 Err(_) => Input::Unreachable(node_key(&peer)),
             };
             transport.arrived(input);

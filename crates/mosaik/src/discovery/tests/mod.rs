@@ -9,6 +9,7 @@ mod meeting;
 #[cfg(unix)]
 mod processes;
 mod refusal;
+mod seeds;
 mod settling;
 
 use {

@@ -111,6 +111,17 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
         let problem = error("duplicate identity", &report.node, detail, remedy);
         report.problems.push(problem);
     }
+    for seed in discovery.seeds() {
+        let Some(why) = seed.problem else { continue };
+        let detail = format!("{}: {why}", seed.seed);
+        let remedy = "Check the name, that its nodes run, and that their UDP port is open.";
+        let problem = warning("unreachable seed", &report.network, detail, remedy);
+        // A node that the seed leads to may be the only one that runs.
+        let is_cut_off = seed.peers.is_empty() && discovery.catalog().signed_peers_count() == 0;
+        report
+            .problems
+            .push(problem.error_if(is_cut_off && report.uptime_ms >= WAITING_MS));
+    }
     if let Some(relay) = status.failed_relays.first() {
         let detail = format!("{}: {}", relay.url, relay.problem.as_deref().unwrap_or("?"));
         let remedy = "Peers behind NAT may not reach this node; run `mosaik doctor`.";

@@ -221,6 +221,8 @@ impl Fanout {
             self.head += 1;
         } else {
             if self.open.capacity() - self.open.len() < frame.len() {
+                // Otherwise growing the buffer would copy all of its items.
+                self.seal();
                 self.open.reserve(
                     CHUNK_BYTES
                         .min(self.capacity.items * frame.len())

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        addressee,
         ask::Ended,
         conn::{Conn, LinkUse},
         header::{Answer, Header, Protocol, ReadBodyError, ReadHeaderError, read_exact},
@@ -17,6 +18,7 @@ use {
                 DifferentNetwork, HandshakeTimeout, InvalidAlpn, ProtocolViolation, Reason,
                 Success, TooManyConnections,
             },
+            identify,
         },
         util::PeerId,
     },
@@ -248,11 +250,25 @@ impl Links {
         };
         while let Some(incoming) = endpoint.accept().await {
             // Late packets of a handshake that has failed look like the start of a new one.
-            if incoming.decrypt().is_none() {
+            let Some(initial) = incoming.decrypt() else {
                 self.0.meter.refused("undecryptable");
                 incoming.ignore();
                 continue;
+            };
+            let protocols: Vec<_> = initial
+                .alpns()
+                .into_iter()
+                .flatten()
+                .map_while(Result::ok)
+                .collect();
+            if protocols
+                .iter()
+                .any(|it| addressee::names_another(it, &self.local_id()))
+            {
+                incoming.ignore();
+                continue;
             }
+            let only_asks_id = protocols.iter().any(|it| it == identify::MARK);
             let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
                 self.0.meter.refused("handshakes");
                 incoming.refuse();
@@ -267,15 +283,21 @@ impl Links {
             let links = self.clone();
             self.0
                 .tasks
-                .spawn(async move { links.handshake(incoming, permit).await });
+                .spawn(async move { links.handshake(incoming, permit, only_asks_id).await });
         }
     }
 
     /// Completes one connection's handshake, and hands it to its protocol.
-    async fn handshake(self, incoming: iroh::endpoint::Incoming, permit: OwnedSemaphorePermit) {
+    async fn handshake(
+        self,
+        incoming: iroh::endpoint::Incoming,
+        permit: OwnedSemaphorePermit,
+        only_asks_id: bool,
+    ) {
         let handshake = tokio::time::timeout(self.0.limits.handshake_timeout, incoming).await;
         let connection = match handshake {
             Ok(Ok(connection)) => connection,
+            _ if only_asks_id => return,
             Ok(Err(error)) => {
                 tracing::debug!(%error, "incoming handshake failed");
                 self.0.meter.refused("handshake-failed");

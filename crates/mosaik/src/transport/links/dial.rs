@@ -2,6 +2,7 @@
 
 use {
     super::{
+        addressee,
         conn::{Conn, LinkUse},
         error::LinkError,
         table::Links,
@@ -14,7 +15,7 @@ use {
     futures::{FutureExt, StreamExt, future::Shared, stream::FuturesUnordered},
     iroh::{
         Endpoint, EndpointAddr,
-        endpoint::{ConnectError, ConnectOptions, Connection},
+        endpoint::{ConnectError, ConnectOptions, ConnectingError, Connection, ConnectionError},
     },
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
@@ -29,6 +30,9 @@ const STAGGER_FACTOR: u32 = 4;
 /// The delay between parallel handshakes is made up of many sleeps of this length. On a
 /// busy machine every sleep runs late, so the total delay grows with the load, as intended.
 const STEP: Duration = Duration::from_millis(50);
+
+/// How long a dial waits for the right node after another one has answered.
+const ADDRESSEE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Outcome = Result<Arc<Conn>, LinkError>;
 
@@ -130,21 +134,43 @@ async fn connect(
     endpoint: &Endpoint,
     addr: EndpointAddr,
 ) -> Result<Connection, ConnectError> {
-    let begin = || async {
+    let addr = &addr;
+    let begin = |names_addressee: bool| async move {
         let begun = Instant::now();
         let [newest, older @ ..] = LINK_ALPNS;
-        let options = ConnectOptions::new().with_additional_alpns(older.map(Vec::from).into());
+        let mut protocols = older.map(Vec::from).to_vec();
+        protocols.extend(names_addressee.then(|| addressee::mark(&addr.id)));
+        let options = ConnectOptions::new().with_additional_alpns(protocols);
         let connecting = endpoint.connect_with_opts(addr.clone(), newest, options);
         let connection = connecting.await?.await?;
         dials.took(begun.elapsed());
         Ok(connection)
     };
-    let mut attempts = FuturesUnordered::from_iter([begin()]);
-    for _ in 1..MAX_HANDSHAKES {
+    // The first handshake names no addressee, so that a wrong id gives an error instead of silence.
+    let mut attempts = FuturesUnordered::from_iter([begin(false)]);
+    let outcome = loop {
         tokio::select! {
-            Some(outcome) = attempts.next() => return outcome,
-            () = dials.stagger() => attempts.push(begin()),
+            Some(outcome) = attempts.next() => break outcome,
+            () = dials.stagger(), if attempts.len() < MAX_HANDSHAKES => attempts.push(begin(true)),
         }
+    };
+    if outcome.as_ref().is_err_and(may_be_another_node) {
+        return tokio::time::timeout(ADDRESSEE_TIMEOUT, begin(true))
+            .await
+            .unwrap_or(outcome);
     }
-    attempts.next().await.expect("a handshake is pending")
+    outcome
+}
+
+const fn may_be_another_node(error: &ConnectError) -> bool {
+    matches!(
+        error,
+        ConnectError::Connecting {
+            source: ConnectingError::ConnectionError {
+                source: ConnectionError::TransportError(_),
+                ..
+            },
+            ..
+        }
+    )
 }

@@ -92,6 +92,17 @@ impl Drop for GuestPermit {
 }
 
 impl Links {
+    /// Returns the open connections, incoming and outgoing, of a protocol other than mosaik's.
+    pub(crate) fn connections_of(&self, alpn: &[u8]) -> Vec<Connection> {
+        let all = self.0.others.0.lock();
+        let all = all
+            .values()
+            .flatten()
+            .filter_map(WeakConnectionHandle::upgrade);
+        all.filter(|it| it.alpn() == alpn && it.close_reason().is_none())
+            .collect()
+    }
+
     /// Passes a connection to its protocol and counts it while open. Closes it if over a limit.
     pub(super) async fn host(&self, connection: Connection, server: &AlpnServer) {
         let peer = connection.remote_id();

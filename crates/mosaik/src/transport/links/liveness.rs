@@ -4,11 +4,13 @@
 //! pinged after [`PING_AFTER`] without traffic, and counts as lost after
 //! [`SILENCE_TIMEOUT`] and one round trip. Time during which this process was paused does not count,
 //! and scheduling delays extend the timeout, so a CPU-starved process does not drop its peers.
+//!
+//! An unused connection is not pinged, but is reported if QUIC's keep-alive packets stop.
 
 use {
     super::{
         conn::Conn,
-        table::{DatagramKind, Links, close},
+        table::{DatagramKind, LinkEvent, Links, close},
     },
     crate::{
         transport::{
@@ -21,10 +23,15 @@ use {
     core::time::Duration,
     mosaik_primitives::{lag::Lag, time as clock},
     std::{collections::HashMap, sync::Arc},
-    tokio::time::{Instant, MissedTickBehavior},
+    tokio::time::Instant,
 };
 
 const TICK: Duration = Duration::from_millis(250);
+/// The tick while no connection has been used for [`RECENTLY`].
+const IDLE_TICK: Duration = Duration::from_secs(1);
+const RECENTLY: Duration = Duration::from_millis(600);
+/// iroh sends a keep-alive packet after 5 s without traffic.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(5_500);
 /// A peer is pinged after this long without a packet from it.
 const PING_AFTER: Duration = Duration::from_millis(450);
 /// A connection counts as lost after this long without a packet from the peer.
@@ -39,26 +46,28 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Idle timeout for the redundant connection that is left when both sides dial at once.
 const DUPLICATE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
+#[derive(Default)]
 struct Watched {
     received: u64,
+    /// Whether the connection was in use. Silence counts anew when that changes.
+    was_used: bool,
     /// Time since the last received packet, excluding pauses of this process.
     silent: Duration,
 }
 
 pub(super) async fn watch(links: Links) {
     let mut watched: HashMap<usize, Watched> = HashMap::new();
-    let mut ticks = tokio::time::interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let start = Instant::now();
-    let mut last = start;
+    let (mut last, mut tick) = (start, TICK);
     let mut lag = Lag::default();
     loop {
-        let now = ticks.tick().await;
-        // Cap the elapsed time at one tick, so that peers are not blamed for this process's pauses.
-        let ran = now.saturating_duration_since(last).min(TICK);
+        tokio::time::sleep_until(last + tick).await;
+        let now = Instant::now();
         let on_clock = |at: Instant| clock::Instant::ZERO + at.duration_since(start);
-        lag.woke(on_clock(last + TICK), on_clock(now));
-        let max_wait = SILENCE_TIMEOUT + lag.grace(on_clock(now));
+        lag.woke(on_clock(last + tick), on_clock(now));
+        let grace = lag.grace(on_clock(now));
+        // Only the planned time counts, so that peers are not blamed for this process's pauses.
+        let ran = core::mem::replace(&mut tick, IDLE_TICK);
         last = now;
         let conns = links.connections();
         let mut next = HashMap::with_capacity(watched.len());
@@ -67,18 +76,42 @@ pub(super) async fn watch(links: Links) {
             if let Some(routes) = &conn.routes {
                 routes.drop_abandoned_segments();
             }
-            if conn.in_use() {
-                let id = conn.connection.stable_id();
-                if let Some(state) = check(conn, watched.remove(&id), ran, max_wait) {
-                    next.insert(id, state);
-                } else {
-                    links.0.meter.lost.increment(1);
-                    // Also close the peer's newer connections if iroh has no path for them.
-                    links.close_unroutable(&conn.peer(), |_| false);
-                }
+            let (id, is_used) = (conn.connection.stable_id(), conn.in_use());
+            let received = conn.connection.stats().udp_rx.datagrams;
+            let before = watched.remove(&id).unwrap_or_default();
+            let mut silent = if (before.received, before.was_used) == (received, is_used) {
+                before.silent + ran
             } else {
-                close_if_unused(&links, conn, now);
+                Duration::ZERO
+            };
+            if is_used || now.saturating_duration_since(conn.idle_since()) < RECENTLY {
+                tick = TICK;
             }
+            if !is_used {
+                if is_overdue(conn, silent, KEEP_ALIVE_TIMEOUT + grace) {
+                    silent = Duration::ZERO;
+                    links.announce(LinkEvent::Silent(conn.peer()), &links.0.table.lock());
+                }
+                close_if_unused(&links, conn, now);
+            } else if is_overdue(conn, silent, SILENCE_TIMEOUT + grace) {
+                tracing::debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
+                conn.set_lost();
+                close(&conn.connection, UnexpectedClose::REASON);
+                links.0.meter.lost.increment(1);
+                // Also close the peer's newer connections if iroh has no path for them.
+                links.close_unroutable(&conn.peer(), |_| false);
+                continue;
+            } else if silent >= PING_AFTER + grace / 2 {
+                send_ping(conn);
+            }
+            next.insert(
+                id,
+                Watched {
+                    received,
+                    was_used: is_used,
+                    silent,
+                },
+            );
         }
         watched = next;
     }
@@ -162,28 +195,8 @@ impl Links {
     }
 }
 
-/// Checks a connection in use. Returns `None` if it is lost.
-fn check(
-    conn: &Arc<Conn>,
-    before: Option<Watched>,
-    ran: Duration,
-    max_wait: Duration,
-) -> Option<Watched> {
-    let received = conn.connection.stats().udp_rx.datagrams;
-    let silent = match before {
-        Some(before) if before.received == received => before.silent + ran,
-        _ => Duration::ZERO,
-    };
-    if silent >= max_wait && silent >= max_wait + round_trip(conn) {
-        tracing::debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
-        conn.set_lost();
-        close(&conn.connection, UnexpectedClose::REASON);
-        return None;
-    }
-    if silent >= PING_AFTER {
-        send_ping(conn);
-    }
-    Some(Watched { received, silent })
+fn is_overdue(conn: &Conn, silent: Duration, timeout: Duration) -> bool {
+    silent >= timeout && silent >= timeout + round_trip(conn)
 }
 
 /// Returns how long the answer to a ping takes.

@@ -27,6 +27,7 @@
 //! Discovery and retries are left to the callers.
 
 mod accept;
+mod addressee;
 mod admission;
 mod ask;
 mod conn;

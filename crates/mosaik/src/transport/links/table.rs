@@ -61,6 +61,8 @@ pub(crate) enum LinkEvent {
     Closed(PeerId),
     /// The peer fell silent: its process or the path to it is gone.
     Lost(PeerId),
+    /// An unused connection has missed a keep-alive packet. It stays open.
+    Silent(PeerId),
 }
 
 /// A sub-stream that the peer accepted.
@@ -489,7 +491,7 @@ impl Links {
 
     /// Sends an event. Takes the table's lock guard as proof that the lock is held, so that
     /// events are sent in the same order as the changes that they describe.
-    fn announce(&self, event: LinkEvent, _changed: &MutexGuard<'_, Table>) {
+    pub(super) fn announce(&self, event: LinkEvent, _changed: &MutexGuard<'_, Table>) {
         // Sending fails only if nobody is subscribed. Later subscribers read the table instead.
         let _ = self.0.events.send(event);
     }

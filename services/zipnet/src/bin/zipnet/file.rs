@@ -9,8 +9,7 @@ use {
         str::FromStr,
         time::Duration,
     },
-    mosaik::{PeerId, iroh::RelayUrl, network::Preset, tickets::Revocations},
-    mosaik_toolkit::network::Peer,
+    mosaik::{PeerId, discovery::Seed, iroh::RelayUrl, network::Preset, tickets::Revocations},
     serde::{Deserialize, Deserializer, de},
     std::path::{Path, PathBuf},
     toml::de::DeTable,
@@ -71,7 +70,7 @@ struct Window {
 pub(crate) struct NetworkSection {
     pub(crate) name: Option<Parsed<Name>>,
     pub(crate) preset: Option<Parsed<Preset>>,
-    pub(crate) peers: Vec<Parsed<Peer>>,
+    pub(crate) peers: Vec<Parsed<Seed>>,
     pub(crate) relays: Vec<Parsed<RelayUrl>>,
 }
 

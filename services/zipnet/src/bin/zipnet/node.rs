@@ -6,10 +6,11 @@ use {
     mosaik::{
         Network, SecretKey,
         deployments::BindError,
+        discovery::Seed,
         network::Preset,
         tickets::{Jwt, Ticket},
     },
-    mosaik_toolkit::network::{self, Peer},
+    mosaik_toolkit::network,
     std::{net::SocketAddr, path::PathBuf},
     zipnet::{Error, Role, Untyped},
 };
@@ -26,11 +27,14 @@ pub(crate) struct Node {
     #[arg(long)]
     preset: Option<Preset>,
     /// A node through which to join, besides those in the file. Repeatable
-    #[arg(long = "peer", value_name = "ID@HOST:PORT")]
-    peers: Vec<Peer>,
+    #[arg(long = "peer", value_name = "[ID@]HOST:PORT")]
+    peers: Vec<Seed>,
     /// The UDP address to listen on. Repeatable [default: a free port]
     #[arg(long, value_name = "IP:PORT")]
     bind: Vec<SocketAddr>,
+    /// Also announce this address, such as a container's published port. Repeatable.
+    #[arg(long, value_name = "IP:PORT", value_parser = network::parse_external_address)]
+    external_address: Vec<SocketAddr>,
     /// Serve Prometheus metrics at this address
     #[arg(long, value_name = "IP:PORT")]
     metrics: Option<SocketAddr>,
@@ -66,22 +70,25 @@ impl Node {
         let section = &file.network;
         let in_file = section.preset.as_ref().map(|preset| preset.0);
         let preset = network::preset(self.preset.or(in_file), Preset::Local)?;
-        let mut peers = Vec::new();
-        for peer in section.peers.iter().map(|peer| &peer.0).chain(&self.peers) {
-            // All servers can share one file, which lists each of them.
-            if key.as_ref().is_none_or(|key| key.public() != peer.id) {
-                peers.push(peer.resolve().await.unwrap_or_else(|why| {
-                    // The other peers may be enough.
-                    eprintln!("zipnet: cannot resolve {}", text::printable(&why));
-                    peer.id.into()
-                }));
-            }
-        }
+        let peers = section.peers.iter().map(|peer| &peer.0).chain(&self.peers);
+        // All servers can share one file, which lists each of them.
+        let is_other = |peer: &&Seed| {
+            key.as_ref()
+                .is_none_or(|key| Some(key.public()) != peer.id())
+        };
+        let peers = peers.filter(is_other).cloned().collect();
         let name = section.name.as_ref();
         let id = name.map_or(zipnet::UNIVERSE, |name| name.0.0.as_str().into());
         let relays = section.relays.iter().map(|url| url.0.clone()).collect();
-        let mut builder = network::builder(id, preset, peers, &self.bind, relays)
-            .with_prometheus_addr(self.metrics);
+        let mut builder = network::builder(
+            id,
+            preset,
+            peers,
+            &self.bind,
+            &self.external_address,
+            relays,
+        )
+        .with_prometheus_addr(self.metrics);
         if let Some(key) = key {
             builder = builder.with_secret_key(key);
         }

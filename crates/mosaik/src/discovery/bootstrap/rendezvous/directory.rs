@@ -6,6 +6,7 @@
 use {
     super::note::{EXPIRY, Note},
     crate::util::{NetworkId, PeerId},
+    mosaik_primitives::Digest,
     rustix::{
         fd::{AsFd, BorrowedFd, OwnedFd},
         fs::{self, AtFlags, Dir, FileType, Mode, OFlags},
@@ -25,6 +26,8 @@ use {
 /// Maximum number of directory entries read per scan.
 const MAX_NAMES: usize = 4_096;
 const OWNER_ONLY: Mode = Mode::RWXU;
+/// Marks a note that its writer keeps locked. Released versions do not lock theirs.
+const HELD: Mode = Mode::SVTX;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DirectoryError {
@@ -219,9 +222,13 @@ impl Directory {
     }
 
     /// Returns the peers that have an address file in this directory, in no particular order.
-    pub(super) fn peers(&self) -> Result<Vec<PeerId>, Errno> {
+    pub(super) fn peers(&self, except: &BTreeSet<Digest>) -> Result<Vec<PeerId>, Errno> {
         let mut peers = Vec::new();
         for name in self.names()? {
+            // Parsing an id is costly, because it checks the key.
+            if Digest::from_hex(&name).is_some_and(|id| except.contains(&id)) {
+                continue;
+            }
             match name.parse::<PeerId>() {
                 Ok(peer) if peer.to_string() == name => peers.push(peer),
                 _ => self.remove_leftover(&name),
@@ -272,12 +279,29 @@ impl Directory {
         if FileType::from_raw_mode(status.st_mode) != FileType::RegularFile {
             return None;
         }
+        let file = File::from(file);
+        // A writer also unlocks a note that it has replaced, which then has no name.
+        if Mode::from_raw_mode(status.st_mode).contains(HELD)
+            && file.try_lock_shared().is_ok()
+            && fs::fstat(&file).ok()?.st_nlink > 0
+        {
+            self.remove(peer);
+            return None;
+        }
         let mut bytes = Vec::new();
-        File::from(file)
-            .take(Note::MAX_BYTES as u64 + 1)
+        file.take(Note::MAX_BYTES as u64 + 1)
             .read_to_end(&mut bytes)
             .ok()?;
         Some(bytes)
+    }
+
+    /// Makes the note of `peer` last only while the returned file is open. A process id cannot show
+    /// that a container has ended, since its next process has the same one.
+    pub(super) fn hold(&self, peer: &PeerId) -> std::io::Result<File> {
+        let file = self.open_file(&peer.to_string(), OFlags::empty())?;
+        file.try_lock()?;
+        fs::fchmod(&file, Mode::RUSR | Mode::WUSR | HELD)?;
+        Ok(file)
     }
 
     /// Atomically replaces the file in which `peer` advertises its addresses.
@@ -387,16 +411,16 @@ pub(in crate::discovery) mod tests {
         directory.write(&peer(2), b"two").unwrap();
         assert_eq!(directory.read(&peer(1)).unwrap(), b"another");
         assert_eq!(directory.read(&peer(3)), None);
-        let mut peers = directory.peers().unwrap();
+        let mut peers = directory.peers(&BTreeSet::new()).unwrap();
         peers.sort();
         let mut expected = [peer(1), peer(2)];
         expected.sort();
         assert_eq!(peers, expected);
         directory.remove(&peer(1));
         directory.remove(&peer(1));
-        assert_eq!(directory.peers().unwrap(), [peer(2)]);
+        assert_eq!(directory.peers(&BTreeSet::new()).unwrap(), [peer(2)]);
         scratch.location().remove_if_empty();
-        assert_eq!(directory.peers().unwrap(), [peer(2)]);
+        assert_eq!(directory.peers(&BTreeSet::new()).unwrap(), [peer(2)]);
         directory.remove(&peer(2));
         scratch.location().remove_if_empty();
         assert!(directory.write(&peer(1), b"into nowhere").is_err());

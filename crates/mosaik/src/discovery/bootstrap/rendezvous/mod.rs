@@ -11,7 +11,7 @@
 //! owner-only; symlinks and other users' files are rejected (see [`directory`]). Nodes refresh
 //! their notes and remove stale ones. If two processes share a key, the earlier one keeps its note.
 //!
-//! Notes need no locks or change notifications: the directory is small, and a new node polls it
+//! Notes need no change notifications: the directory is small, and a new node polls it
 //! frequently at first and contacts the existing nodes.
 
 #[cfg(unix)]

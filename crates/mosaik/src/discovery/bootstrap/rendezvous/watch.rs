@@ -19,9 +19,11 @@ use {
     },
     bytes::Bytes,
     iroh::{Endpoint, EndpointAddr, SecretKey},
+    mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::{
         collections::{BTreeMap, HashMap, HashSet},
+        fs::File,
         net::{Ipv4Addr, Ipv6Addr, SocketAddr},
         sync::Arc,
         time::Duration,
@@ -67,7 +69,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) -> Opt
         state: Arc::clone(&introducer.state),
         own: Mutex::new(OwnNotes {
             left: false,
-            notes: locations.iter().map(|_| None).collect(),
+            notes: locations.iter().map(|_| OwnNote::default()).collect(),
         }),
         locations,
     });
@@ -125,7 +127,13 @@ struct OwnNotes {
     /// Set when this node leaves and removes its notes, so that they are not written again.
     left: bool,
     /// The last note written to each location.
-    notes: Vec<Option<Bytes>>,
+    notes: Vec<OwnNote>,
+}
+
+#[derive(Default)]
+struct OwnNote {
+    bytes: Option<Bytes>,
+    lock: Option<File>,
 }
 
 /// Each peer's note file, raw and decoded, so that an unchanged file is not verified again.
@@ -154,11 +162,13 @@ impl Watcher {
                 return;
             };
             seen = now_seen;
+            let mut is_idle = false;
             match unknown {
                 Ok(unknown) => {
                     if due {
                         written = Some((address, Instant::now()));
                     }
+                    is_idle = unknown.is_empty() && self.introducer.state.is_idle();
                     self.meet(unknown);
                 }
                 Err(error) => {
@@ -172,7 +182,12 @@ impl Watcher {
             if started.elapsed() > FAST_POLL_PERIOD || self.knows_many() {
                 poll.double();
             }
-            tokio::time::sleep(poll.delay()).await;
+            tokio::time::sleep(if is_idle {
+                REFRESH_INTERVAL
+            } else {
+                poll.delay()
+            })
+            .await;
         }
     }
 
@@ -226,7 +241,14 @@ impl NoteFiles {
             bytes.ok_or("too many addresses for the rendezvous file")
         });
         let note = note.transpose()?;
-        let me = self.secret.public();
+        let catalog = self.state.snapshot();
+        let known = catalog
+            .signed_peers()
+            .map(|peer| *peer.id())
+            .chain([self.secret.public()]);
+        let known = known
+            .map(|peer| Digest::from_bytes(*peer.as_bytes()))
+            .collect();
         let mut unknown = BTreeMap::new();
         let mut present = HashSet::new();
         let mut failed = Ok(());
@@ -234,14 +256,12 @@ impl NoteFiles {
             let mut scan = || -> Result<(), String> {
                 let directory = location.open().map_err(|error| error.to_string())?;
                 self.keep_note(&directory, ours, note.as_ref())?;
-                for peer in directory.peers().map_err(|error| error.to_string())? {
-                    if peer == me {
-                        continue;
-                    }
-                    present.insert(peer);
-                    if let Some(address) = self.examine(&directory, &peer, seen)
-                        && !self.state.knows(&peer)
-                    {
+                let mut peers = directory.peers(&known).map_err(|error| error.to_string())?;
+                present.extend(peers.iter().copied());
+                // Each note has a signature to check, and only a few peers will be contacted.
+                while !peers.is_empty() && unknown.len() <= FEW_PEERS {
+                    let peer = peers.swap_remove(random_below(peers.len()));
+                    if let Some(address) = self.examine(&directory, &peer, seen) {
                         unknown.insert(peer, address);
                     }
                 }
@@ -262,7 +282,7 @@ impl NoteFiles {
     fn keep_note(
         &self,
         directory: &Directory,
-        ours: &mut Option<Bytes>,
+        OwnNote { bytes: ours, lock }: &mut OwnNote,
         new: Option<&Bytes>,
     ) -> Result<(), String> {
         let me = self.secret.public();
@@ -293,6 +313,8 @@ impl NoteFiles {
         let written = directory.write(&me, &note);
         written.map_err(|error| error.to_string())?;
         *ours = Some(note);
+        // Without file locks, the note still expires.
+        *lock = directory.hold(&me).ok();
         Ok(())
     }
 
@@ -302,7 +324,7 @@ impl NoteFiles {
         for (location, ours) in self.locations.iter().zip(&own.notes) {
             let me = self.secret.public();
             if let Ok(directory) = location.open()
-                && directory.read(&me).as_deref() == ours.as_deref()
+                && directory.read(&me).as_deref() == ours.bytes.as_deref()
             {
                 directory.remove(&me);
             }

@@ -29,7 +29,7 @@ impl Member {
         }
         if let Some(seed) = silent_seed {
             tracing::info!(
-                group = ?self.config.group_id(), seed = %seed.fmt_short(), ?timeout,
+                group = ?self.config.group_id(), %seed, ?timeout,
                 "waiting for a bootstrap peer, which may know the group",
             );
         }

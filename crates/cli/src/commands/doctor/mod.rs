@@ -2,6 +2,8 @@
 //!
 //! The diagnosis is a pure function of [`Facts`], which are collected from a running node.
 
+mod examine;
+
 use {
     crate::{
         args::{NetworkArgs, parse_time},
@@ -12,9 +14,10 @@ use {
     },
     clap::Args,
     core::time::Duration,
+    examine::examine,
     mosaik::{
-        Network, NetworkId, PeerId,
-        discovery::{Attempt, DhtStatus, Discovery, FoundBy, Obstacle},
+        NetworkId, PeerId,
+        discovery::{Attempt, DhtStatus, FoundBy, Obstacle, SeedStatus},
         iroh::EndpointAddr,
         network::Preset,
     },
@@ -23,7 +26,6 @@ use {
         collections::{BTreeMap, BTreeSet},
         io::{self, Write},
     },
-    tokio::time::{Instant, sleep},
 };
 
 pub(crate) const HELP: &str = "\
@@ -34,13 +36,8 @@ Exits with 0 if at least one peer was reached, including every peer given with -
 
 /// Advice for a peer whose address is unknown.
 const LOCATE: &str = "If the peer is running, give its address: --peer ID@HOST:PORT";
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long to keep searching once the result seems final, because more peers may appear,
-/// or a peer that refused this node may still admit it.
-const GRACE: Duration = Duration::from_millis(500);
-/// How long to wait for a connection to a relay, or for the reason why there is none, counted from
-/// the start of the search. The wait applies even if peers have already been reached.
-const RELAY_TIMEOUT: Duration = Duration::from_secs(8);
+/// Advice for a peer that only others reach.
+const ANNOUNCE: &str = "Other nodes know the peer. Behind NAT or a published port, it needs --external-address or a relay";
 /// Lists of addresses, networks and peers are truncated to this length.
 const MAX_LISTED: usize = 8;
 
@@ -59,10 +56,11 @@ pub(crate) struct DoctorArgs {
 /// Joins the network and prints the diagnosis.
 pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     let preset = args.network.preset_of_programs()?;
-    let builder = args.network.builder(Vec::new()).await?;
+    let seeds = args.network.seeds()?;
+    let builder = args.network.builder(Vec::new())?;
     let network = session::start(builder.with(|it| it.with_preset(preset))).await?;
     let facts = tokio::select! {
-        facts = examine(&network, &args, preset) => Ok(facts),
+        facts = examine(&network, &args, preset, &seeds) => Ok(facts),
         () = output::reader_left() => Err(Failure::unread()),
         () = interrupted() => Err(Failure::interrupted()),
     };
@@ -88,7 +86,12 @@ struct Facts {
     id: NetworkId,
     preset: Preset,
     own: EndpointAddr,
+    /// The peers in the catalog.
+    known: BTreeSet<PeerId>,
+    /// The peers that have answered this node.
     reached: BTreeSet<PeerId>,
+    relayed: BTreeSet<PeerId>,
+    seeds: Vec<SeedStatus>,
     /// Peers named with `--peer`.
     wanted: Vec<PeerId>,
     attempts: Vec<Attempt>,
@@ -103,85 +106,18 @@ struct Facts {
     here: BTreeMap<NetworkId, BTreeSet<PeerId>>,
 }
 
-async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts {
-    let collect = |here| {
-        let discovery = network.discovery();
-        let attempts = discovery.attempts();
-        let refuses = |peer: &PeerId| {
-            let mut attempts = attempts.iter();
-            attempts.any(|at| at.address.id == *peer && at.obstacle.is_some())
-        };
-        let catalog = discovery.catalog();
-        let known = catalog.peers().map(|peer| *peer.id());
-        let status = network.status();
-        let home = status.relay.filter(|relay| relay.is_connected);
-        let failed = status.failed_relays.into_iter();
-        let failed = failed.filter_map(|relay| Some(format!("{}: {}", relay.url, relay.problem?)));
-        Facts {
-            name: args.network.network.clone(),
-            id: *network.network_id(),
-            preset,
-            own: network.local().addr(),
-            reached: known.filter(|peer| !refuses(peer)).collect(),
-            wanted: args.network.peers.iter().map(|peer| peer.id).collect(),
-            attempts,
-            dht: discovery.dht().borrow().clone(),
-            relays: args
-                .network
-                .relays
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-            connected_relay: home.map(|relay| relay.url.to_string()),
-            failed_relays: failed.collect(),
-            here,
-        }
-    };
-    let started = Instant::now();
-    let mut since = None;
-    let mut located = BTreeSet::new();
-    while started.elapsed() < args.wait {
-        // For a peer given by id only, try the address that other nodes have reported.
-        for peer in args
-            .network
-            .peers
-            .iter()
-            .filter(|peer| peer.address.is_none())
-        {
-            let address = network
-                .discovery()
-                .catalog()
-                .get(&peer.id)
-                .map(|at| at.address().clone());
-            if let Some(address) = address
-                && located.insert(peer.id)
-            {
-                network.discovery().dial(address.clone()).await;
-                // Detach the task, because its outcome can be read from `Discovery::attempts`.
-                tokio::spawn(network.discovery().sync_with(address));
-            }
-        }
-        let facts = collect(BTreeMap::new());
-        let is_relay_due = facts.awaits_relay() && started.elapsed() < RELAY_TIMEOUT;
-        if is_relay_due || !facts.is_certain() {
-            since = None;
-        } else if since.get_or_insert_with(Instant::now).elapsed() > GRACE {
-            break;
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-    let here = tokio::task::spawn_blocking(Discovery::networks_on_this_machine).await;
-    let mut here = here.unwrap_or_default();
-    here.retain(|_, peers| {
-        peers.remove(&network.local().id());
-        !peers.is_empty()
-    });
-    collect(here)
-}
-
 impl Facts {
     fn is_healthy(&self) -> bool {
-        !self.reached.is_empty() && self.wanted.iter().all(|peer| self.reached.contains(peer))
+        !self.reached.is_empty()
+            && self.wanted.iter().all(|peer| self.reached.contains(peer))
+            && self.failed_seed().is_none()
+    }
+
+    /// Returns a seed without an id at which some node was not reached.
+    fn failed_seed(&self) -> Option<&SeedStatus> {
+        self.seeds
+            .iter()
+            .find(|it| it.seed.id().is_none() && (it.peers.is_empty() || it.problem.is_some()))
     }
 
     /// Returns whether the search can stop, because it succeeded or every `--peer` has answered.
@@ -284,6 +220,7 @@ fn diagnose(facts: &Facts) -> Diagnosis {
         look_at_dht(facts),
         look_at_relay(facts),
     ];
+    steps.extend(facts.seeds.iter().map(look_at_seed));
     steps.extend(look_at_peers(facts));
     Diagnosis {
         is_healthy: facts.is_healthy(),
@@ -372,7 +309,7 @@ fn look_at_multicast(facts: &Facts) -> Step {
             name,
             State::Nothing,
             "no peer on the local network answered. Guest and data centre networks often block \
-             multicast; in that case, use --peer ID@HOST:PORT",
+             multicast; in that case, use --peer HOST:PORT",
         ),
         found => step(name, State::Works, format!("{} answered", counted(found))),
     }
@@ -441,19 +378,34 @@ fn look_at_relay(facts: &Facts) -> Step {
     step(name, State::Off, "not used with this preset")
 }
 
-/// Returns diagnostic steps for unreached peers and for peers given with `--peer`.
+fn look_at_seed(status: &SeedStatus) -> Step {
+    let (state, text) = match (&status.problem, status.peers.len()) {
+        (Some(problem), _) => (State::Fails, problem.clone()),
+        (None, 0) => (State::Fails, "no answer yet".to_owned()),
+        (None, found) => (State::Works, format!("{} answered", counted(found))),
+    };
+    step("seed", state, format!("{}: {text}", status.seed))
+}
+
+/// Returns diagnostic steps for unreached and relayed peers, and for peers given with `--peer`.
 fn look_at_peers(facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     for attempt in &facts.attempts {
         let peer = attempt.address.id;
         let is_wanted = facts.wanted.contains(&peer);
         if facts.reached.contains(&peer) {
-            if is_wanted {
+            if facts.relayed.contains(&peer) && (is_wanted || steps.len() < MAX_LISTED) {
+                steps.push(step(
+                    "peer",
+                    State::Works,
+                    format!("{peer} is reachable, but only through a relay"),
+                ));
+            } else if is_wanted {
                 steps.push(step("peer", State::Works, format!("{peer} is reachable")));
             }
             continue;
         }
-        if steps.len() == MAX_LISTED && !is_wanted {
+        if steps.len() >= MAX_LISTED && !is_wanted {
             continue;
         }
         let at: Vec<String> = attempt
@@ -468,7 +420,13 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
         }
         let at = some_of(&at);
         let text = match &attempt.obstacle {
+            Some(obstacle @ Obstacle::Unreachable(_)) if facts.known.contains(&peer) => {
+                format!("{peer} at {at}: {obstacle}. {ANNOUNCE}")
+            }
             Some(obstacle) => format!("{peer} at {at}: {obstacle}. {}", advice(obstacle)),
+            None if facts.known.contains(&peer) => {
+                format!("{peer} at {at}: no answer yet. {ANNOUNCE}")
+            }
             None => format!("{peer} at {at}: no answer yet"),
         };
         steps.push(step("peer", State::Fails, text));
@@ -503,7 +461,17 @@ fn advice(obstacle: &Obstacle) -> &'static str {
 fn conclude(facts: &Facts) -> String {
     let reached = facts.reached.len();
     if facts.is_healthy() {
-        return format!("reached: {}", counted(reached));
+        return match facts.known.difference(&facts.reached).count() {
+            0 => format!("reached: {}", counted(reached)),
+            others => format!(
+                "reached: {}; not reached: {}",
+                counted(reached),
+                counted(others)
+            ),
+        };
+    }
+    if let Some(seed) = facts.failed_seed() {
+        return look_at_seed(seed).text;
     }
     let missing: Vec<&PeerId> = facts
         .wanted
@@ -641,7 +609,10 @@ mod tests {
             id: NetworkId::from("weather"),
             preset: Preset::Internet,
             own,
+            known: BTreeSet::new(),
             reached: BTreeSet::new(),
+            relayed: BTreeSet::new(),
+            seeds: Vec::new(),
             wanted: Vec::new(),
             attempts: Vec::new(),
             dht,

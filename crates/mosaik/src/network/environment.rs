@@ -1,0 +1,192 @@
+//! The `MOSAIK_*` variables that `NetworkBuilder::from_env` and the tool read. Not a stable API.
+
+pub use super::ticket_file::bare_token;
+use {
+    super::{
+        Error, identity,
+        keepers::Role,
+        ticket_file::{TicketFile, read_text},
+    },
+    crate::{discovery::Seed, tickets::Unproven},
+    core::{fmt::Display, net::SocketAddr, num::NonZero},
+    iroh::SecretKey,
+    mosaik_primitives::{Digest, text::strip_bom},
+    std::{
+        env,
+        path::{Path, PathBuf},
+    },
+};
+
+pub const PEERS: &str = "MOSAIK_PEERS";
+pub const PORT: &str = "MOSAIK_PORT";
+pub const EXTERNAL_ADDRESS: &str = "MOSAIK_EXTERNAL_ADDRESS";
+pub const DATA_DIR: &str = "MOSAIK_DATA_DIR";
+pub const ROLE: &str = "MOSAIK_ROLE";
+pub const IDENTITY: &str = "MOSAIK_IDENTITY";
+pub const IDENTITY_FILE: &str = "MOSAIK_IDENTITY_FILE";
+pub const TICKET_FILE: &str = "MOSAIK_TICKET_FILE";
+pub const TICKET_RULE: &str = "MOSAIK_REQUIRE_NETWORK_TICKET";
+
+fn invalid(variable: &'static str, problem: impl Display) -> Error {
+    let problem = problem.to_string();
+    Error::Environment { variable, problem }
+}
+
+/// Returns a variable without the spaces and line ends that files of variables leave around it.
+pub fn path(variable: &str) -> Option<PathBuf> {
+    let value = env::var_os(variable)?;
+    let path = value.to_str().map_or_else(
+        || PathBuf::from(&value),
+        |text| strip_bom(text).trim().into(),
+    );
+    (!path.as_os_str().is_empty()).then_some(path)
+}
+
+fn parse<T, E: Display>(
+    variable: &'static str,
+    parse: impl Fn(&str) -> Result<T, E>,
+) -> Result<Option<T>, Error> {
+    let Some(value) = path(variable) else {
+        return Ok(None);
+    };
+    let text = value
+        .to_str()
+        .ok_or_else(|| invalid(variable, "not UTF-8"))?;
+    parse(text).map(Some).map_err(|why| invalid(variable, why))
+}
+
+fn list<T, E: Display>(
+    variable: &'static str,
+    item: fn(&str) -> Result<T, E>,
+) -> Result<Vec<T>, Error> {
+    let items = parse(variable, |text| {
+        text.split(',')
+            .flat_map(str::split_whitespace)
+            .map(item)
+            .collect::<Result<_, _>>()
+    });
+    Ok(items?.unwrap_or_default())
+}
+
+pub fn seeds() -> Result<Vec<Seed>, Error> {
+    list(PEERS, str::parse)
+}
+
+pub fn role() -> Result<Option<Role>, Error> {
+    parse(ROLE, str::parse)
+}
+
+pub fn port() -> Result<Option<u16>, Error> {
+    let port = parse(PORT, |text| match text.parse::<NonZero<u16>>() {
+        Ok(port) => Ok(Some(port.get())),
+        // Kubernetes sets this variable in every pod if a Service is named `mosaik`.
+        Err(_) if text.starts_with("tcp://") || text.starts_with("udp://") => Ok(None),
+        Err(_) => Err(format!("{text:?} is not a port from 1 to 65535")),
+    });
+    Ok(port?.flatten())
+}
+
+pub fn external_addresses() -> Result<Vec<SocketAddr>, Error> {
+    list(EXTERNAL_ADDRESS, parse_external_address)
+}
+
+pub fn parse_external_address(text: &str) -> Result<SocketAddr, String> {
+    let address = text.trim().parse::<SocketAddr>().ok();
+    let address = address.filter(|it| it.port() != 0 && !it.ip().is_unspecified());
+    address.ok_or_else(|| {
+        format!(
+            "{text:?} is not an IP address and port that peers can dial, such as 192.0.2.7:4433"
+        )
+    })
+}
+
+pub fn derive_identity(text: &str) -> Result<SecretKey, &'static str> {
+    if text.trim().is_empty() {
+        // Reject empty text, or all nodes started with an unset shell variable would share a key.
+        return Err("an identity cannot be empty; is a variable unset?");
+    }
+    Ok(SecretKey::from_bytes(
+        Digest::from(text.as_bytes()).as_bytes(),
+    ))
+}
+
+/// Parses a saved identity. Any text gives a key, so a mixed-up file has to be
+/// recognized here: a key that is derived from a ticket or a key set would be public.
+pub fn parse_identity(text: &str) -> Result<SecretKey, &'static str> {
+    let text = strip_bom(text).trim();
+    let last_word = text.split_whitespace().last().unwrap_or_default();
+    if Unproven::read(last_word.as_bytes()).is_ok() {
+        Err("this is a ticket, not an identity; pass it with --ticket")
+    } else if text.starts_with('{') || text.contains(char::is_control) {
+        Err("an identity is one line with a secret, as `mosaik id --create` writes it")
+    } else if matches!(text.len(), 56..=63 | 65..=72)
+        && text.bytes().all(|it| it.is_ascii_hexdigit())
+    {
+        Err("this looks like a damaged identity, which has 64 hex digits")
+    } else {
+        derive_identity(text)
+    }
+}
+
+/// The variables whose effect depends on a builder's other settings.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    identity: Option<SecretKey>,
+    pub(super) tickets: Vec<TicketFile>,
+    has_rule: bool,
+}
+
+impl Admission {
+    pub(super) fn read() -> Result<Self, Error> {
+        let in_file = |variable, file: &Path, why: String| {
+            invalid(variable, format_args!("{}: {why}", file.display()))
+        };
+        let identity = match (parse(IDENTITY, parse_identity)?, path(IDENTITY_FILE)) {
+            (Some(_), Some(_)) => {
+                return Err(invalid(
+                    IDENTITY,
+                    format_args!("{IDENTITY_FILE} is set too; unset one"),
+                ));
+            }
+            (None, Some(file)) => Some(
+                read_text(&file)
+                    .and_then(|text| Ok(parse_identity(&text)?))
+                    .map_err(|why| in_file(IDENTITY_FILE, &file, why))?,
+            ),
+            (key, None) => key,
+        };
+        let files = path(TICKET_FILE).unwrap_or_default();
+        let files = env::split_paths(&files).filter(|file| !file.as_os_str().is_empty());
+        let tickets = files
+            .map(|file| TicketFile::read(&file).map_err(|why| in_file(TICKET_FILE, &file, why)));
+        Ok(Self {
+            identity,
+            tickets: tickets.collect::<Result<_, _>>()?,
+            has_rule: path(TICKET_RULE).is_some(),
+        })
+    }
+
+    pub(super) fn check_requirement(&self, requires_ticket: bool) -> Result<(), Error> {
+        if self.has_rule && !requires_ticket {
+            return Err(invalid(
+                TICKET_RULE,
+                "only the tool applies this rule; a program must call `require_ticket`",
+            ));
+        }
+        Ok(())
+    }
+
+    /// A variable must not turn the member in `data_dir` into another node.
+    pub(super) fn identity(&self, data_dir: Option<&Path>) -> Result<Option<SecretKey>, Error> {
+        match (&self.identity, data_dir) {
+            (Some(_), Some(directory))
+                if identity::stored_id(directory, false)
+                    .map_err(Error::DataDir)?
+                    .is_some() =>
+            {
+                Ok(None)
+            }
+            (key, _) => Ok(key.clone()),
+        }
+    }
+}
