@@ -29,7 +29,7 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
 }
 
 /// Builds a package of the workspace in `directory`, and returns the path of its program.
-fn build(directory: &Path, profile: &str, package: &str) -> Result<PathBuf> {
+pub(crate) fn build(directory: &Path, profile: &str, package: &str) -> Result<PathBuf> {
     let output = cargo::fresh()
         .args([
             "build",

@@ -2,11 +2,13 @@
 //!
 //! CI runs `test`, `tidy`, `outside` and the programs that `examples` lists. `release` and `image` run
 //! before a release (see `CONTRIBUTING.md`). `compare` measures mosaik beside other systems (see
-//! `BENCHMARKS.md`). mdBook calls `book-links`. The other commands are long test runs (see
+//! `BENCHMARKS.md`). `container` builds an OCI image of the tool.
+//! mdBook calls `book-links`. The other commands are long test runs (see
 //! `docs/testing.md`).
 
 mod cargo;
 mod compare;
+mod container;
 mod examples;
 mod files;
 mod fuzz;
@@ -29,7 +31,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--lib | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK] | compare [OPTION...]>";
+     | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | container [TOOL] | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
 const SOAK_RUNS: u32 = 20;
@@ -57,6 +59,7 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
     match *words {
         ["test", ref filters @ ..] => test::run(root, filters),
         ["compare", ref options @ ..] => compare::run(root, options),
+        ["container"] | ["container", _] => container::run(root, first),
         ["tidy"] => run_tidy(root),
         ["outside"] => outside::check(root, false).map_err(Error::other),
         ["book-links"] => manual::book::preprocess(root),

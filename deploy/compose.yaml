@@ -1,0 +1,67 @@
+# Three servers and a worker. docs/containers.md says how to build the image and create the identities.
+name: shop
+
+x-node: &node
+  image: localhost/mosaik:latest
+  pull_policy: never
+  restart: unless-stopped
+  stop_grace_period: 30s
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+
+x-server: &server
+  <<: *node
+  networks:
+    default:
+      # One name for the addresses of all servers.
+      aliases: [servers]
+  healthcheck:
+    test: [CMD, wget, -q, -O, "-", "http://127.0.0.1:8080/readyz"]
+    interval: 5s
+    start_period: 1m
+
+x-server-environment: &server-environment
+  MOSAIK_PEERS: servers:4433
+  MOSAIK_PORT: "4433"
+  MOSAIK_ROLE: keeper:3
+  MOSAIK_DATA_DIR: /data/node
+
+# No service depends on another's health: at the first start, no server is ready before all three run.
+services:
+  server-0:
+    <<: *server
+    command: server -n shop --node-name server-0 --health 127.0.0.1:8080
+    environment:
+      <<: *server-environment
+      MOSAIK_IDENTITY: ${IDENTITY_0:?create .env as docs/containers.md shows}
+    volumes: ["data-0:/data"]
+  server-1:
+    <<: *server
+    command: server -n shop --node-name server-1 --health 127.0.0.1:8080
+    environment:
+      <<: *server-environment
+      MOSAIK_IDENTITY: ${IDENTITY_1:?create .env as docs/containers.md shows}
+    volumes: ["data-1:/data"]
+  server-2:
+    <<: *server
+    command: server -n shop --node-name server-2 --health 127.0.0.1:8080
+    environment:
+      <<: *server-environment
+      MOSAIK_IDENTITY: ${IDENTITY_2:?create .env as docs/containers.md shows}
+    volumes: ["data-2:/data"]
+  worker:
+    <<: *node
+    command: queue work -n shop jobs -- cat
+    environment:
+      MOSAIK_PEERS: servers:4433
+      MOSAIK_ROLE: client
+    healthcheck:
+      test: [CMD, mosaik, inspect, --check]
+      interval: 15s
+      start_period: 1m
+
+volumes:
+  data-0:
+  data-1:
+  data-2:

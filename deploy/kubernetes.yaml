@@ -1,0 +1,150 @@
+# Three servers and a worker. docs/containers.md says how to build the image and create the identities.
+apiVersion: v1
+kind: Service
+metadata:
+  name: servers
+spec:
+  clusterIP: None
+  # Servers become ready only after they have found each other by this name.
+  publishNotReadyAddresses: true
+  selector: { app: mosaik-server }
+  ports:
+    - { name: mosaik, port: 4433, protocol: UDP }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: server
+spec:
+  serviceName: servers
+  replicas: 3
+  # At the first start, no server is ready before all three run. Updates still go one at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: { app: mosaik-server }
+  template:
+    metadata:
+      labels: { app: mosaik-server }
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 65532
+        # Otherwise each start would open the private data directory to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: mosaik-server }
+      containers:
+        - name: server
+          image: localhost/mosaik:latest
+          imagePullPolicy: IfNotPresent
+          args: [server, --network=shop, --node-name=$(POD), "--health=[::]:8080", "--metrics=[::]:9464"]
+          env:
+            - name: POD
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            - { name: MOSAIK_PEERS, value: "servers:4433" }
+            - { name: MOSAIK_PORT, value: "4433" }
+            - { name: MOSAIK_ROLE, value: "keeper:3" }
+            - { name: MOSAIK_DATA_DIR, value: /data/node }
+            # A server that loses its volume stays the same keeper, and catches up by itself.
+            - { name: MOSAIK_IDENTITY_FILE, value: /identities/$(POD) }
+          ports:
+            - { name: mosaik, containerPort: 4433, protocol: UDP }
+            - { name: health, containerPort: 8080 }
+            - { name: metrics, containerPort: 9464 }
+          # Opening a large store takes time.
+          startupProbe:
+            httpGet: { path: /livez, port: health }
+            periodSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: { path: /livez, port: health }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: health }
+            periodSeconds: 2
+          resources:
+            requests: { cpu: 100m, memory: 256Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: identities, mountPath: /identities, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - name: identities
+          secret: { secretName: server-identities }
+        - name: tmp
+          emptyDir: {}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 16Gi }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: servers
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: mosaik-server }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: worker
+spec:
+  replicas: 1
+  selector:
+    matchLabels: { app: mosaik-worker }
+  template:
+    metadata:
+      labels: { app: mosaik-worker }
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: { type: RuntimeDefault }
+      containers:
+        - name: worker
+          image: localhost/mosaik:latest
+          imagePullPolicy: IfNotPresent
+          args: [queue, work, --network=shop, jobs, --, cat]
+          env:
+            - { name: MOSAIK_PEERS, value: "servers:4433" }
+            - { name: MOSAIK_ROLE, value: client }
+          # Not a liveness probe, because it also fails while the servers are away.
+          readinessProbe:
+            exec:
+              command: [mosaik, inspect, --check]
+            # A node reports missing servers only after a few seconds.
+            initialDelaySeconds: 12
+            periodSeconds: 15
+            timeoutSeconds: 10
+          resources:
+            requests: { cpu: 50m, memory: 64Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - name: tmp
+          emptyDir: {}
