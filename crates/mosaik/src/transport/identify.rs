@@ -14,7 +14,9 @@ use {
     noq::crypto::rustls::QuicClientConfig,
     rustls::{
         CertificateError, DigitallySignedStruct, SignatureScheme,
+        client::ResolvesClientCert,
         client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        sign::CertifiedKey,
     },
     rustls_pki_types::{CertificateDer, ServerName, UnixTime},
     std::{
@@ -41,7 +43,7 @@ pub(crate) async fn identify(from: IpAddr, address: SocketAddr) -> io::Result<Pe
             .map_err(io::Error::other)?
             .dangerous()
             .with_custom_certificate_verifier(shown.clone())
-            .with_no_client_auth();
+            .with_client_cert_resolver(Arc::new(NoKey));
     tls.alpn_protocols = LINK_ALPNS
         .into_iter()
         .chain([MARK])
@@ -69,6 +71,24 @@ pub(crate) async fn identify(from: IpAddr, address: SocketAddr) -> io::Result<Pe
         Ok(_) => io::Error::other("the handshake was refused"),
         Err(_) => io::Error::new(io::ErrorKind::TimedOut, "no answer over UDP"),
     })
+}
+
+/// Offers a raw public key, as nodes require. The handshake ends before it is needed.
+#[derive(Debug)]
+struct NoKey;
+
+impl ResolvesClientCert for NoKey {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        None
+    }
+
+    fn only_raw_public_keys(&self) -> bool {
+        true
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
 }
 
 /// Notes the server's key, and accepts none.

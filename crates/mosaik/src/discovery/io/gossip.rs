@@ -416,7 +416,7 @@ mod tests {
             let connections = node.discovery().links().connections_of(iroh_gossip::ALPN);
             let peers: HashSet<_> = connections
                 .iter()
-                .map(iroh::endpoint::Connection::remote_id)
+                .map(<iroh::endpoint::Connection>::remote_id)
                 .collect();
             !peers.is_empty() && peers == node.discovery().gossip().neighbors()
         };

@@ -18,8 +18,8 @@ pub(super) const MIN_WINDOW_BYTES: u64 = 14_720;
 const FEW_PACKETS_BYTES: u64 = 3 * 1_472;
 /// The window is this many times the data that the path holds.
 const WINDOW_GAIN: f64 = 2.0;
-/// The same while the sender keeps a queue on purpose.
-const QUEUED_WINDOW_GAIN: f64 = 2.15;
+/// The same on a path that reorders packets.
+const REORDERED_WINDOW_GAIN: f64 = 2.4;
 /// The window also covers this much delay by timers and delayed acknowledgements.
 const SLACK: Duration = Duration::from_millis(4);
 /// The pacing gain with which the rate doubles in each round trip.
@@ -55,11 +55,12 @@ const CONTENDED_ROUNDS: u32 = 8;
 const REORDERED_ROUNDS: u32 = 4;
 /// After a congested round, the window is limited to this share of what the round delivered.
 const BACKOFF: f64 = 0.8;
-/// Each other round raises that limit by this share and these bytes. The fixed part lets a slow sender
+/// Each other round raises that limit by this share and up to these bytes. The fixed part lets a slow sender
 /// catch up with a fast one.
 const RECOVERY: f64 = 0.02;
 const RECOVERY_BYTES: u64 = 12_000;
-/// The fixed part on a path without a queue, in bytes per second. More would keep overrunning a policer.
+/// The fixed part in bytes per second, with and without a queue. More would keep overrunning a policer.
+const QUEUED_RECOVERY_RATE: f64 = 300_000.0;
 const RECOVERY_RATE: f64 = 15_000.0;
 /// Draining ends after this many rounds at the latest, because the queue may be another sender's.
 const DRAIN_ROUNDS: u32 = 4;
@@ -232,8 +233,8 @@ impl Bbr {
 
     fn target_window(&self) -> u64 {
         let slack = (self.bandwidth() * SLACK.as_secs_f64()) as u64;
-        let gain = if self.reordered_rounds > 0 || self.is_contended() {
-            QUEUED_WINDOW_GAIN
+        let gain = if self.reordered_rounds > 0 {
+            REORDERED_WINDOW_GAIN
         } else {
             WINDOW_GAIN
         };
@@ -302,11 +303,12 @@ impl Bbr {
             self.loss_limit = limit.max(self.window / 4).max(MIN_WINDOW_BYTES);
             self.round.precedes_backoff = true;
         } else if round.is_saturated || self.loss_limit < 2 * round.acked_bytes {
-            let fixed = if self.queued_rounds > 0 || self.reordered_rounds > 0 {
-                RECOVERY_BYTES
+            let rate = if self.queued_rounds > 0 || self.reordered_rounds > 0 {
+                QUEUED_RECOVERY_RATE
             } else {
-                (RECOVERY_RATE * self.min_rtt().as_secs_f64()) as u64
+                RECOVERY_RATE
             };
+            let fixed = RECOVERY_BYTES.min((rate * self.min_rtt().as_secs_f64()) as u64);
             let step = (RECOVERY * self.loss_limit as f64) as u64 + fixed;
             self.loss_limit = self.loss_limit.saturating_add(step);
         }
