@@ -67,7 +67,9 @@ fn read<T: Default>(name: &str, parse: fn() -> Result<T, Error>) -> Result<T, Fa
 
 /// Returns a variable, unless it is unset, empty or another process's.
 pub(crate) fn variable(name: &str) -> Option<OsString> {
-    std::env::var_os(name).filter(|value| !value.is_empty() && applies(name))
+    let raw = std::env::var_os(name).filter(|value| !value.is_empty() && applies(name))?;
+    // A blank identity or rule must be refused, not ignored.
+    Some(library::path(name).map_or(raw, PathBuf::into_os_string))
 }
 
 pub(crate) fn seeds() -> Result<Vec<Seed>, Failure> {

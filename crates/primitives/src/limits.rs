@@ -67,7 +67,8 @@ pub struct Limits {
     /// One item is always accepted, whatever its size. Default: 8 MiB.
     pub consumer_bytes: usize,
     /// Encoded size of the items that a producer buffers, in bytes. One item is always accepted,
-    /// whatever its size. Default: 8 MiB.
+    /// whatever its size. A lossless producer also keeps up to twice as much that it has sent, until the
+    /// consumer confirms it. Default: 8 MiB.
     pub producer_bytes: usize,
     /// Maximum number of nodes in the expression tree of a subscription's filter. Default: 1,024.
     pub criteria_nodes: usize,

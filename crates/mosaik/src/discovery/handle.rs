@@ -228,7 +228,7 @@ impl Discovery {
             Some(
                 self.seeds()
                     .into_iter()
-                    .find(SeedStatus::is_silent)?
+                    .find(|seed| seed.is_silent(&self.0.state.snapshot()))?
                     .seed
                     .to_string(),
             )

@@ -111,7 +111,8 @@ impl Capacity {
     /// Returns how many bytes a consumer may leave unconfirmed. A single large item may exceed
     /// this limit.
     fn unconfirmed_bytes(self) -> usize {
-        self.bytes.max(UNCONFIRMED_BYTES_MIN)
+        // On a long path, one lost confirmation would stall a smaller window for a round trip.
+        self.bytes.saturating_mul(2).max(UNCONFIRMED_BYTES_MIN)
     }
 }
 

@@ -46,8 +46,11 @@ pub struct SeedStatus {
 
 impl SeedStatus {
     /// Returns whether nodes that this node has not met may be behind the seed.
-    pub(in crate::discovery) fn is_silent(&self) -> bool {
-        self.peers.is_empty() || self.problem.is_some()
+    pub(in crate::discovery) fn is_silent(&self, catalog: &Catalog) -> bool {
+        match self.seed.id() {
+            Some(id) => catalog.get_signed(&id).is_none(),
+            None => self.peers.is_empty() || self.problem.is_some(),
+        }
     }
 }
 
@@ -121,7 +124,14 @@ impl Follower {
     /// Resolves the name and contacts its addresses. Drops `first` once a peer has sent its catalog.
     async fn round(&mut self, first: &mut Option<Step>) -> Result<(), String> {
         let before = core::mem::take(&mut self.met);
-        let routes = resolve::routes(self.seed.host().unwrap_or_default(), &self.bound).await?;
+        let routes = resolve::routes(self.seed.host().unwrap_or_default(), &self.bound).await;
+        if let (Err(_), Some(id)) = (&routes, self.seed.id())
+            && !self.introducer.state.knows(&id)
+        {
+            // A relay or multicast DNS may find the node by its id alone.
+            self.introducer.found(id.into(), FoundBy::Address);
+        }
+        let routes = routes?;
         if let Some(id) = self.seed.id() {
             let peer = routes
                 .keys()
