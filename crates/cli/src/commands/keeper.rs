@@ -22,6 +22,8 @@ use {
     tokio::time::sleep,
 };
 
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(45);
+
 pub(crate) const HELP: &str = "\
 Run this on a keeper's machine, as the same user. A node is given by its --node-name or by the first
 digits of its id. Start a new keeper before you add it:
@@ -78,13 +80,13 @@ struct Asked {
 
 pub(crate) async fn run(args: KeeperArgs) -> Result<(), Failure> {
     unless_interrupted(async {
-        let asked = Asked::find(&args).await?;
+        let asked = Asked::find(&args, None).await?;
         match &args.command {
             Command::List => asked.list(),
             Command::Add { new } => asked.change(Some(new), None).await,
             Command::Replace { old, new } => asked.change(Some(new), Some(old)).await,
             Command::Retire { old } => asked.change(None, Some(old)).await,
-            Command::Recover { yes } => asked.recover(*yes).await,
+            Command::Recover { yes } => asked.recover(&args, *yes).await,
         }
     })
     .await
@@ -110,7 +112,8 @@ const fn state(group: &KeptGroup) -> &'static str {
 }
 
 impl Asked {
-    async fn find(args: &KeeperArgs) -> Result<Self, Failure> {
+    /// Returns the best keeper of this machine to ask, or `only` that one.
+    async fn find(args: &KeeperArgs, only: Option<Digest>) -> Result<Self, Failure> {
         let filter = NodeArgs {
             network: args.network.clone(),
             node: None,
@@ -138,6 +141,7 @@ impl Asked {
         }
         let best = keepers
             .into_iter()
+            .filter(|it| only.is_none() || it.node.node == only)
             .max_by_key(|Self { node, registry, .. }| {
                 let is_listed = registry
                     .nodes
@@ -259,21 +263,47 @@ impl Asked {
         Ok(())
     }
 
-    async fn recover(&self, is_confirmed: bool) -> Result<(), Failure> {
+    /// Recovers the stored groups that the registry lists only once it has a leader again.
+    async fn recover_newest(&self, args: &KeeperArgs) -> Result<(), Failure> {
+        let stored = self.node.groups.iter().map(|it| it.id);
+        let mut pending: Vec<_> = stored.filter(|id| !self.is_kept(*id)).collect();
+        while !pending.is_empty() {
+            sleep(Duration::from_millis(200)).await;
+            let now = Self::find(args, self.node.node).await?;
+            if now.registry.problem.is_some() {
+                continue;
+            }
+            pending.retain(|id| now.is_kept(*id));
+            for group in now.node.groups.iter().filter(|it| it.joined) {
+                if group.leader.is_some() && group.stall.is_none() {
+                    pending.retain(|id| *id != group.id);
+                } else if pending.contains(&group.id)
+                    && group.lineage.is_some()
+                    && group.not_alone.is_none()
+                {
+                    self.target.recover(group.id).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_kept(&self, id: Digest) -> bool {
+        self.registry
+            .groups
+            .iter()
+            .any(|it| it.group.id == id && it.exists)
+    }
+
+    async fn recover(&self, args: &KeeperArgs, is_confirmed: bool) -> Result<(), Failure> {
         if self.registry.is_refused {
             return self.check();
         }
-        let is_kept = |id| {
-            self.registry
-                .groups
-                .iter()
-                .any(|it| it.group.id == id && it.exists)
-        };
         let groups = self
             .node
             .groups
             .iter()
-            .filter(|it| it.joined && is_kept(it.id));
+            .filter(|it| it.joined && self.is_kept(it.id));
         let stalled = groups.filter(|it| it.leader.is_none() || it.stall.is_some());
         let (stalled, blank): (Vec<_>, Vec<_>) = stalled.partition(|it| it.lineage.is_some());
         for group in blank {
@@ -305,8 +335,10 @@ impl Asked {
         for group in stalled {
             self.target.recover(group.id).await?;
         }
+        let newest = tokio::time::timeout(RECOVERY_TIMEOUT, self.recover_newest(args)).await;
+        newest.map_err(|_| Failure::new("some stored groups have not recovered; see `mosaik group status`, and run this again"))??;
         say!(
-            "the groups continue from this keeper. Replace the lost ones with `mosaik keeper replace`"
+            "the groups continue from this keeper. Replace those that have lost their identity with `mosaik keeper replace`"
         );
         Ok(())
     }

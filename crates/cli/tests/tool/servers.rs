@@ -135,6 +135,29 @@ fn one_command_adds_replaces_retires_or_recovers_keepers_for_all_groups() {
     assert_eq!(shell.output("map ls MAP"), ["milk\t2", "tea\t1"]);
 }
 
+#[test]
+fn one_recovery_covers_the_newest_collection_after_two_disks_are_lost() {
+    let shell = Shell(Place::new());
+    let start = || ["a", "b", "c"].map(|name| server(&shell, name, 3));
+    let mut servers = start();
+    shell.output(&format!("map set {CLIENT} prices tea 1"));
+    wait_kept(&shell, &servers, 2);
+    servers.iter_mut().for_each(Process::kill);
+    for name in ["a", "b"] {
+        fs::remove_dir_all(shell.0.file(name)).unwrap();
+    }
+    servers = start();
+    says(&servers[2], "see `mosaik keeper recover`");
+    until("the recovery is accepted", || {
+        shell
+            .start("keeper recover --yes --data-dir c")
+            .wait(seconds(60))
+            .success()
+    });
+    wait_kept(&shell, &servers, 2);
+    assert_eq!(shell.output("map ls MAP"), ["tea\t1"]);
+}
+
 /// Starts a program's node that is a client of `server`.
 fn program(runtime: &Runtime, server: &Process) -> Network {
     let line = says(server, "join with --peer");

@@ -80,7 +80,7 @@ impl FromStr for Preset {
     type Err = UnknownPreset;
 
     fn from_str(name: &str) -> Result<Self, UnknownPreset> {
-        match name.to_ascii_lowercase().as_str() {
+        match name.trim().to_ascii_lowercase().as_str() {
             "isolated" => Ok(Self::Isolated),
             "local" => Ok(Self::Local),
             "lan" => Ok(Self::Lan),
@@ -116,6 +116,7 @@ mod tests {
             assert_eq!(preset.to_string().parse(), Ok(preset));
         }
         assert_eq!("LAN".parse(), Ok(Preset::Lan));
+        assert_eq!(" lan\r".parse(), Ok(Preset::Lan));
         assert!(
             "wan"
                 .parse::<Preset>()

@@ -534,7 +534,7 @@ pub enum StartError {
     #[error("configuration: {0}")]
     Config(#[from] ConfigError),
     /// The store belongs to another node.
-    #[error("the store belongs to {0}")]
+    #[error("the store belongs to {0}; start with that identity, or with an empty data directory")]
     OtherPeer(PeerKey),
     /// A stored entry cannot be read. The store is damaged; nothing was changed.
     #[error("stored entry {index}: {error}")]

@@ -39,7 +39,7 @@ fn misconfigured_nodes_exit_with_the_cause() {
 #[test]
 fn invalid_network_options_exit_with_code_2() {
     for (option, cause) in [
-        ("--peer=host:1", "ID@HOST:PORT"),
+        ("--peer=host", "ID@HOST:PORT"),
         ("--relay=host", "a relay URL"),
         ("--bind=127.0.0.1:0", "MOSAIK_PRESET"),
     ] {

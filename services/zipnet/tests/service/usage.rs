@@ -40,7 +40,7 @@ fn a_configuration_error_names_its_line() {
             "shorter than",
         ),
         (first_server, "\"12ab\",", "64 hexadecimal digits"),
-        ("peers = []", "peers = [\"host:1\"]", "ID@HOST:PORT"),
+        ("peers = []", "peers = [\"host\"]", "ID@HOST:PORT"),
         ("# preset = \"lan\"", "preset = \"moon\"", "moon"),
     ] {
         let line = 1 + config.lines().position(|line| line.contains(good)).unwrap();

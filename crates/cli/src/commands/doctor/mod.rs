@@ -305,6 +305,11 @@ fn look_at_multicast(facts: &Facts) -> Step {
         return step(name, State::Off, text);
     }
     match facts.found_by(FoundBy::Multicast) {
+        0 if !facts.reached.is_empty() => step(
+            name,
+            State::Nothing,
+            "no answer came before the peers were reached; they may have found this node first",
+        ),
         0 => step(
             name,
             State::Nothing,

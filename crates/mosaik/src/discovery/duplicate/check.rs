@@ -141,7 +141,7 @@ impl Caller {
             }
             // Let this node join the network only when the queue is empty, that is, when no other
             // process that may have its key remains to be checked.
-            if self.wanted.is_empty() {
+            if self.wanted.is_empty() && !self.state.has_left() {
                 self.state.comes_first();
             }
         }

@@ -198,7 +198,7 @@ impl Keeper {
             self.role.keepers().unwrap_or_default(),
         );
         Err(self.miscount().unwrap_or_else(|| match status.lineage {
-            Some(_) if status.leader.is_none() => Obstacle::waiting("the keepers' registry has no leader", "Start or reconnect a majority of the keepers."),
+            Some(_) if status.leader.is_none() => Obstacle::waiting("the keepers' registry has no leader", "Start or reconnect a majority of the keepers. If a majority has lost its data, see `mosaik keeper recover`."),
             lineage if lineage.is_some() || running >= of as usize => Obstacle::passing("the keepers' registry is starting"),
             _ => Obstacle::waiting(
                 format!("the keepers' registry has not formed: {running} of {of} keepers are present"),

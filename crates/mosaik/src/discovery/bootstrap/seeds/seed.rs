@@ -53,7 +53,7 @@ impl FromStr for Seed {
         let text = strip_bom(text).trim();
         let (id, host) = match text.split_once('@') {
             Some((id, host)) => (Some(id.trim()), Some(host.trim())),
-            None if text.contains([':', '.']) => (None, Some(text)),
+            None if text.contains([':', '.']) || is_word(text) => (None, Some(text)),
             None => (Some(text), None),
         };
         Ok(Self {
@@ -61,6 +61,11 @@ impl FromStr for Seed {
             host: host.map(parse_host).transpose()?,
         })
     }
+}
+
+/// Returns whether `text` is rather a host without its port than a damaged id.
+fn is_word(text: &str) -> bool {
+    text.len() < 32 && !text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn parse_id(text: &str) -> Result<PeerId, InvalidSeed> {
