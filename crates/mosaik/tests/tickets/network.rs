@@ -148,6 +148,10 @@ impl Pair {
     async fn new(validator: impl TicketValidator) -> Self {
         let guard = start_node(isolated(network_id()).require_ticket(validator)).await;
         let visitor = node_knowing(*guard.network_id(), &guard).await;
+        Self::of(guard, visitor)
+    }
+
+    fn of(guard: Network, visitor: Network) -> Self {
         let config = |consensus| CollectionConfig::default().with_consensus(consensus);
         Self {
             set: SetWriter::writer_with_config(&guard, "set", config(quick())),
@@ -252,9 +256,17 @@ async fn timed_everything_ends_within_5_s_of_losing_the_ticket_and_resumes_with_
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_without_a_ticket_gets_nothing_even_if_the_program_lists_it() {
-    let pair = Pair::new(Office::new().jwt()).await;
+    let id = network_id();
+    let guard = start_node(isolated(id).require_ticket(Office::new().jwt())).await;
+    let pair = Pair::of(guard, start_node(isolated(id)).await);
     let (guard, visitor) = (&pair.guard, &pair.visitor);
     let mut events = [guard.consumer.events(), visitor.consumer.events()];
+    // Meet only now: a refused visitor gets no later entries, and earlier events are not replayed.
+    visitor
+        .node
+        .discovery()
+        .dial(guard.node.local().addr())
+        .await;
     // An inserted entry bypasses discovery's check, so the guard contacts the visitor too.
     assert!(guard.node.discovery().insert(visitor.node.discovery().me()));
     for events in &mut events {
