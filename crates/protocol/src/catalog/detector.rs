@@ -50,7 +50,12 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 /// Time between probes of an idle peer. They only keep the connection open.
 const IDLE_INTERVAL: Duration = Duration::from_secs(24);
-/// No node counts as idle at first, because most are about to offer something.
+/// Up to this many nodes, probes and broadcasts cost next to nothing.
+pub(super) const FEW_NODES: usize = 8;
+/// Among more nodes, the time between the first probes of an idle peer. Those need a handshake, which
+/// is slow while many nodes start.
+const FIRST_IDLE_REPEAT: Duration = Duration::from_secs(2);
+/// A new node does not count as idle for this long, because most are about to offer something.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
@@ -86,7 +91,7 @@ pub(super) struct Detector {
     probe_interval: Duration,
     suspect_after: Duration,
     refute_within: Duration,
-    /// Extra time added to the timeouts while this node itself is lagging.
+    /// Extra time added to the timeouts while this node or the network is lagging.
     pub(super) grace: Duration,
     pub(super) rings: Rings,
     watches: BTreeMap<NodeKey, Watch>,
@@ -212,6 +217,7 @@ impl Detector {
     pub(super) fn probe(&mut self, now: Instant, prng: &mut Prng) -> Vec<(NodeKey, u64)> {
         let interval = self.interval();
         let (rtts, grace) = (&self.rtts, self.grace);
+        let is_small = self.rings.len() <= FEW_NODES;
         let mut probes = Vec::new();
         self.watches.retain(|peer, watch| {
             if watch.next_probe > now {
@@ -234,7 +240,9 @@ impl Detector {
             }
             watch.outstanding.push_back((nonce, now));
             let rtt = rtts.get(peer).copied().unwrap_or_default();
-            let retry_after = if watch.misses > MAX_FAST_PROBES {
+            let retry_after = if watch.is_idle && watch.heard.is_none() && !is_small {
+                FIRST_IDLE_REPEAT
+            } else if watch.misses > MAX_FAST_PROBES {
                 interval
             } else if watch.reported {
                 REPEAT_MAX
@@ -268,7 +276,8 @@ impl Detector {
     pub(super) fn heard(&mut self, now: Instant, peer: NodeKey, prng: &mut Prng) {
         let interval = prng.jittered(self.interval(), 0.1);
         if let Some(watch) = self.watches.get_mut(&peer) {
-            if !watch.is_idle || now.since(watch.chosen) < IDLE_AFTER {
+            let is_new = self.rings.len() <= FEW_NODES && now.since(watch.chosen) < IDLE_AFTER;
+            if !watch.is_idle || is_new {
                 watch.next_probe = now + interval;
             } else if watch.silent_since.is_some() {
                 // Other traffic does not postpone this probe, since it may use another connection.

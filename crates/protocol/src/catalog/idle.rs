@@ -1,7 +1,11 @@
 //! Decides when a node is idle, and how much less it then sends.
 
 use {
-    super::{detector::IDLE_AFTER, machine::Catalog, types::Authority},
+    super::{
+        detector::{FEW_NODES, IDLE_AFTER},
+        machine::Catalog,
+        types::Authority,
+    },
     core::time::Duration,
     mosaik_primitives::time::Instant,
 };
@@ -11,8 +15,7 @@ const SYNC_FACTOR: u32 = 4;
 /// are about twice what reaches every node.
 const SYNCS_PER_PURGE: u32 = 15;
 const MAX_SLOW_NODES: usize = 128;
-/// Up to this many nodes, broadcasting announcements costs next to nothing.
-const FEW_NODES: usize = 8;
+
 /// A program that asks for more frequent announcements wants them to arrive.
 const RARE_ANNOUNCEMENTS: Duration = Duration::from_secs(45);
 

@@ -5,6 +5,7 @@ use {
         clocks::Clocks,
         crowd::PartialView,
         detector::Detector,
+        false_alarms::FalseAlarms,
         io::{
             Config, ConfigError, Counters, Departure, Event, Input, LinkLoss, Output, Outputs,
             Refusal,
@@ -78,6 +79,7 @@ pub struct Catalog<A> {
     /// Total time for which this node was stalled, for example by CPU starvation.
     stalled: Duration,
     lag: Lag,
+    pub(super) false_alarms: FalseAlarms,
     planned: Instant,
     next_announcement: Instant,
     pub(super) broadcast_due: Option<Instant>,
@@ -109,6 +111,7 @@ impl<A: Authority> Catalog<A> {
             epoch: config.epoch,
             stalled: Duration::ZERO,
             lag: Lag::default(),
+            false_alarms: FalseAlarms::default(),
             planned: Instant::FAR_FUTURE,
             next_announcement: Instant::FAR_FUTURE,
             broadcast_due: None,
@@ -260,7 +263,7 @@ impl<A: Authority> Catalog<A> {
         if now >= self.planned {
             self.lag.woke(self.planned, now);
         }
-        self.detector.grace = self.lag.grace(now);
+        self.detector.grace = self.lag.grace(now) + self.false_alarms.grace(now);
         if now > self.planned + STALL_THRESHOLD {
             self.stalled += now.since(self.planned + STALL_THRESHOLD);
         }

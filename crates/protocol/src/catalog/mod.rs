@@ -35,6 +35,7 @@ mod clocks;
 mod compare;
 mod crowd;
 mod detector;
+mod false_alarms;
 mod fingerprint;
 mod idle;
 mod io;

@@ -247,6 +247,7 @@ impl<A: Authority> Catalog<A> {
         let running = self.running(now);
         let refuted = self.detector.announced(running, peer, version, incarnation);
         if let Some(announcement) = announcement.filter(|_| refuted) {
+            self.false_alarms.record(now, *peer);
             self.flood(route.from, peer, &Gossip::Announcement(announcement), out);
         }
         // Rebroadcast a change that came directly from its author. The author's own broadcast may

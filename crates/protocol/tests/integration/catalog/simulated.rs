@@ -362,3 +362,32 @@ fn node_restarted_with_an_earlier_clock_is_rediscovered() {
         }
     }
 }
+
+#[test]
+fn false_alarms_die_down_in_a_slow_network_and_detection_recovers() {
+    for seed in 60..64 {
+        let mut world = network(seed, 20, Duration::from_millis(100));
+        world.run_for(secs(15));
+        for slow in 0..20 {
+            world.pause(slow, Duration::from_millis(1_900));
+            world.run_for(secs(1));
+        }
+        let refuted = world
+            .nodes
+            .iter()
+            .filter(|node| node.catalog.counters().refutations > 0)
+            .count();
+        assert!(
+            (3..=6).contains(&refuted),
+            "seed {seed}: {refuted} of 20 were suspected"
+        );
+        world.run_for(secs(40));
+        let killed = world.now;
+        world.kill(1);
+        world.run_for(secs(3));
+        assert!(
+            world.departures(1, killed).iter().all(Option::is_some),
+            "seed {seed}"
+        );
+    }
+}

@@ -37,7 +37,7 @@ const FAST_POLL_PERIOD: Duration = Duration::from_secs(3);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 /// How many peers to contact at a time in a network of more than [`FEW_PEERS`]. The others are
 /// learned from the contacted peers' catalogs.
-const MAX_CONTACTS: usize = 4;
+const MAX_CONTACTS: usize = 2;
 /// A contact stops counting towards [`MAX_CONTACTS`] after this long, so that unresponsive peers do
 /// not hold up the search.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
