@@ -296,6 +296,11 @@ impl Detector {
         heard.is_some_and(|heard| now.since(heard) <= within)
     }
 
+    pub(super) fn unanswered_for(&self, now: Instant, peer: &NodeKey) -> Duration {
+        let since = self.watches.get(peer).and_then(|watch| watch.silent_since);
+        since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
     pub(super) fn is_watched(&self, peer: &NodeKey) -> bool {
         self.watches.contains_key(peer)
     }

@@ -14,7 +14,7 @@ const MAX_PEERS: usize = 12;
 const GRACE_PER_PEER: Duration = Duration::from_secs(2);
 const MEMORY: Duration = Duration::from_secs(30);
 
-/// The peers that have last refuted a suspicion, newest first. Each counts once.
+/// The live peers that were last suspected, or slow enough for that, newest first. Each counts once.
 #[derive(Debug, Default)]
 pub(super) struct FalseAlarms(VecDeque<(NodeKey, Instant)>);
 

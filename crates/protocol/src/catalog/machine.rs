@@ -4,7 +4,7 @@ use {
     super::{
         clocks::Clocks,
         crowd::PartialView,
-        detector::Detector,
+        detector::{Detector, FEW_NODES},
         false_alarms::FalseAlarms,
         io::{
             Config, ConfigError, Counters, Departure, Event, Input, LinkLoss, Output, Outputs,
@@ -174,11 +174,15 @@ impl<A: Authority> Catalog<A> {
             }
             Input::ProbeAck { peer, nonce } => {
                 let running = self.running(now);
+                self.answered_after(now, peer, self.detector.unanswered_for(running, &peer));
                 self.detector.ack(running, peer, nonce, &mut self.prng);
                 self.heard(now, peer, out);
             }
             Input::Heard(peer) => self.heard(now, peer, out),
-            Input::RttSample { peer, rtt } => self.detector.sample(peer, rtt),
+            Input::RttSample { peer, rtt } => {
+                self.answered_after(now, peer, rtt);
+                self.detector.sample(peer, rtt);
+            }
         }
         self.run_due(now, out);
         self.planned = self.plan(now);
@@ -269,9 +273,19 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
+    /// Counts a late answer as a false alarm, before the suspicion is flooded. Few nodes cannot overload
+    /// each other with floods.
+    fn answered_after(&mut self, now: Instant, peer: NodeKey, delay: Duration) {
+        if delay > self.config.suspect_after && self.len() > FEW_NODES && self.get(&peer).is_some()
+        {
+            self.false_alarms.record(now, peer);
+        }
+    }
+
     /// Records that `peer` is alive. If it is suspected or down, notifies it so that it can refute.
     fn heard(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
         let running = self.running(now);
+        self.answered_after(now, peer, self.detector.unanswered_for(running, &peer));
         self.detector.heard(running, peer, &mut self.prng);
         if !self.left {
             self.notify_suspect(peer, out);

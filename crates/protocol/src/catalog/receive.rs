@@ -2,6 +2,7 @@
 
 use {
     super::{
+        detector::FEW_NODES,
         io::{Departure, Event, Output, Outputs, Refusal},
         machine::Catalog,
         message::{Carried, Dated, Gossip, Message, Request},
@@ -245,6 +246,14 @@ impl<A: Authority> Catalog<A> {
         let (version, incarnation) = (record.version, slot.latest.incarnation);
         let announcement = slot.announcement();
         let running = self.running(now);
+        if merged == Merged::Discovered
+            && incarnation > 0
+            && self.counters.down > 0
+            && self.len() > FEW_NODES
+        {
+            // The peer's refutation has come only after it was dropped.
+            self.false_alarms.record(now, *peer);
+        }
         let refuted = self.detector.announced(running, peer, version, incarnation);
         if let Some(announcement) = announcement.filter(|_| refuted) {
             self.false_alarms.record(now, *peer);

@@ -35,6 +35,8 @@ const QUEUE_CAPACITY: usize = 256;
 const EVICT_INTERVAL: Duration = Duration::from_secs(10);
 /// How often standby peers are exchanged, which takes a new connection.
 const SHUFFLE_INTERVAL: Duration = Duration::from_mins(5);
+/// How long a standby peer has to answer. With the default of 0.5 s, a busy node dials all of them.
+const NEIGHBOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// The layer is restarted after this many neighbours have left. iroh-gossip 0.101 never frees the
 /// addresses and send queues of some departed peers, about 1 kB on average.
 const MAX_DEPARTURES: usize = 4_096;
@@ -132,6 +134,7 @@ fn serve(
     };
     let membership = HyparviewConfig {
         shuffle_interval: SHUFFLE_INTERVAL,
+        neighbor_request_timeout: NEIGHBOR_TIMEOUT,
         ..HyparviewConfig::default()
     };
     let layer = Layer::builder()

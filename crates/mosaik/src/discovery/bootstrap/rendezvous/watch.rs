@@ -39,7 +39,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 /// learned from the contacted peers' catalogs.
 const MAX_CONTACTS: usize = 2;
 /// A contact stops counting towards [`MAX_CONTACTS`] after this long, so that unresponsive peers do
-/// not hold up the search.
+/// not hold up the search for the first peer.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// If there are at most this many peers in the catalog, and at most this many others in the
 /// directory, all of those are contacted, because they may not know each other yet.
@@ -197,8 +197,9 @@ impl Watcher {
 
     fn meet(&mut self, mut unknown: Vec<EndpointAddr>) {
         // Wait for running contacts. On a busy machine, more handshakes would only slow them down.
+        let has_peers = self.introducer.state.snapshot().signed_peers_count() > 0;
         self.contacts.retain(|(peer, since)| {
-            since.elapsed() < CONTACT_TIMEOUT && self.introducer.is_contacting(peer)
+            (has_peers || since.elapsed() < CONTACT_TIMEOUT) && self.introducer.is_contacting(peer)
         });
         let meet = if unknown.len() > FEW_PEERS || self.knows_many() {
             MAX_CONTACTS.saturating_sub(self.contacts.len())
