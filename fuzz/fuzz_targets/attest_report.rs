@@ -5,7 +5,14 @@
 use mosaik_attest::{
     cca::{self, PlatformKey},
     snp::{self, Report, Requirements},
+    testing::cca::Device,
 };
+use std::sync::LazyLock;
+
+static VALID: LazyLock<(Vec<u8>, [PlatformKey; 1])> = LazyLock::new(|| {
+    let device = Device::new().with_content_types();
+    (device.token(&[0; 64]), [device.platform_key()])
+});
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     if let Ok(report) = Report::parse(bytes) {
@@ -23,4 +30,17 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         key: vec![4; 65],
     };
     assert!(cca::verify(bytes, &[key]).is_err());
+    // Only panics matter in the files that users supply.
+    let _ = PlatformKey::all_from_json(bytes);
+    let _ = str::from_utf8(bytes).map(str::parse::<cca::Measurement>);
+
+    // Random bytes rarely get past the wrapper, so also use them to damage a valid token.
+    let (original, keys) = &*VALID;
+    let mut token = original.clone();
+    for &[high, low, byte] in bytes.as_chunks().0.iter().take(8) {
+        token[usize::from(u16::from_be_bytes([high, low])) % original.len()] = byte;
+    }
+    if let Ok(claims) = cca::verify(&token, keys) {
+        assert_eq!(Ok(claims), cca::verify(original, keys));
+    }
 });

@@ -14,7 +14,7 @@
 //! |---|---|
 //! | [`tdx`] | Intel Trust Domain Extensions |
 //! | [`snp`] | AMD Secure Encrypted Virtualization with Secure Nested Paging |
-//! | [`cca`] | Arm Confidential Compute Architecture; checked with vectors only |
+//! | [`cca`] | Arm Confidential Compute Architecture |
 //! | [`tsm`] | requesting evidence through the kernel; the only I/O in this crate |
 //! | `testing` | a simulated vendor, its devices and its server on loopback; requires the `testing` feature |
 //!
@@ -24,6 +24,7 @@
 pub mod cca;
 mod chain;
 mod channel;
+mod policy;
 mod refusal;
 pub mod snp;
 mod statement;

@@ -124,6 +124,13 @@ pub enum Refusal {
     #[error("the host hides the processor's id, so the policy's deny list cannot be applied")]
     HiddenProcessor,
 
+    /// The CCA token has a profile whose claims this version cannot interpret.
+    #[error("the token has the unknown profile {0:?}")]
+    UnknownProfile(String),
+    /// The policy has no key for the CCA platform with this instance id.
+    #[error("the token comes from the platform {0}, which is not among the trusted platform keys")]
+    UnknownPlatformKey(String),
+
     /// The processor's firmware is older than every version that the vendor lists.
     #[error("the processor's firmware is below every level that the vendor lists")]
     BelowAllLevels,
@@ -219,6 +226,8 @@ impl Refusal {
             Self::MemoryFaults => "memory_faults",
             Self::PrivilegeLevel(_) => "privilege_level",
             Self::OtherProcessor(_) => "other_processor",
+            Self::UnknownProfile(_) => "unknown_profile",
+            Self::UnknownPlatformKey(_) => "unknown_platform_key",
             Self::OtherKey => "other_key",
             Self::NoVlekAuthority => "no_vlek_authority",
             Self::HiddenProcessor => "hidden_processor",

@@ -23,6 +23,8 @@ pub enum Platform {
     Tdx,
     /// AMD Secure Encrypted Virtualization with Secure Nested Paging.
     Snp,
+    /// Arm Confidential Compute Architecture.
+    Cca,
 }
 
 impl Platform {
@@ -31,11 +33,12 @@ impl Platform {
         match self {
             Self::Tdx => 1,
             Self::Snp => 2,
+            Self::Cca => 3,
         }
     }
 
     fn from_tag(tag: u8) -> Option<Self> {
-        [Self::Tdx, Self::Snp]
+        [Self::Tdx, Self::Snp, Self::Cca]
             .into_iter()
             .find(|platform| platform.tag() == tag)
     }
@@ -46,6 +49,7 @@ impl fmt::Display for Platform {
         f.write_str(match self {
             Self::Tdx => "Intel TDX",
             Self::Snp => "AMD SEV-SNP",
+            Self::Cca => "Arm CCA",
         })
     }
 }

@@ -34,7 +34,7 @@ pub enum Error {
     /// The program does not run in a confidential virtual machine, or the kernel lacks support.
     #[error(
         "this machine does not support attestation ({0}); it takes a confidential guest with Linux 6.7 or newer, \
-         the driver tdx_guest or sev_guest loaded, and configfs mounted at /sys/kernel/config"
+         the driver tdx_guest, sev_guest or arm_cca_guest loaded, and configfs mounted at /sys/kernel/config"
     )]
     Unsupported(io::Error),
     /// The program lacks permission to request evidence.
@@ -86,7 +86,7 @@ pub trait Source: Send + Sync + 'static {
     /// for it (the kernel's `auxblob`).
     ///
     /// On SEV-SNP, these are a certificate table as defined by the GHCB specification. They are
-    /// unverified, and empty if the host supplies none, as is always the case on TDX.
+    /// unverified, and empty if the host supplies none, as is always the case on TDX and CCA.
     fn evidence_with_certificates(
         &self,
         report_data: &[u8; 64],
@@ -126,6 +126,7 @@ impl Request {
         match provider.trim() {
             "tdx_guest" => Ok(Platform::Tdx),
             "sev_guest" => Ok(Platform::Snp),
+            "arm_cca_guest" => Ok(Platform::Cca),
             other => Err(Error::UnknownPlatform(other.to_owned())),
         }
     }
@@ -179,10 +180,10 @@ impl Request {
             return Err(Error::Disturbed);
         }
         if evidence.is_empty() {
-            return Err(if is_snp {
-                Refusal::Malformed("the report is empty".to_owned()).into()
-            } else {
+            return Err(if platform == Platform::Tdx {
                 Error::NoQuote
+            } else {
+                Refusal::Malformed("the report is empty".to_owned()).into()
             });
         }
         Ok(Answer {
@@ -287,9 +288,10 @@ mod tests {
     /// from `inblob`.
     struct Kernel {
         root: tempfile::TempDir,
+        provider: &'static str,
         /// The number of writes by other programs.
         foreign_writes: u64,
-        /// The lowest privilege level of an SEV-SNP guest. `None` means TDX.
+        /// The lowest privilege level of an SEV-SNP guest, if this is one.
         floor: Option<u8>,
         certificates: Option<Vec<u8>>,
     }
@@ -299,6 +301,7 @@ mod tests {
             let root = tempfile::TempDir::with_prefix(name).unwrap();
             Self {
                 root,
+                provider: "tdx_guest\n",
                 foreign_writes: 0,
                 floor: None,
                 certificates: None,
@@ -313,7 +316,7 @@ mod tests {
             let (mut writes, floor) = (self.foreign_writes + 1, self.floor);
             let mut kernel = None;
             let answered = Reader::at(self.root.path()).evidence_after(data, |request| {
-                fs::write(request.join("provider"), "tdx_guest\n").unwrap();
+                fs::write(request.join("provider"), self.provider).unwrap();
                 fs::write(request.join("generation"), "0\n").unwrap();
                 fs::write(request.join("inblob"), "").unwrap();
                 if let Some(floor) = floor {
@@ -371,6 +374,17 @@ mod tests {
         kernel.certificates = Some(vec![9; MAX_CERTIFICATES + 1]);
         let refused = kernel.answer(&[7; 64], |asked| asked).unwrap_err();
         assert!(matches!(refused, Error::Unreadable(Refusal::TooLarge(_))));
+    }
+
+    #[test]
+    fn a_realm_gets_its_token_without_levels_or_certificates() {
+        let mut kernel = Kernel::new("cca");
+        kernel.provider = "arm_cca_guest\n";
+        let answer = kernel.answer(&[7; 64], |asked| asked).unwrap();
+        assert_eq!(
+            (answer.platform, answer.evidence),
+            (Platform::Cca, vec![7; 64])
+        );
     }
 
     #[test]

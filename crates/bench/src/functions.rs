@@ -10,7 +10,7 @@ use {
     core::time::Duration,
     mosaik::{
         Bytes, Network,
-        functions::{Caller, FunctionDef, Handler},
+        functions::{Caller, FunctionDef, Handler, Preference},
         futures::future::join_all,
     },
     std::{sync::mpsc, thread, time::Instant},
@@ -40,6 +40,12 @@ pub(crate) const FIGURES: &[Figure] = &[
         "10,000 calls of 1 ms at once, two handlers for 32 each",
         "calls/s",
     ),
+    Figure::new(
+        "calls-nearest",
+        "calls that leave their location, of 100,000 with 200 at a time",
+        "calls",
+    )
+    .with_goal(Goal::AtMost(0.0)),
 ];
 
 const MEGABYTE: f64 = 1e6;
@@ -61,6 +67,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
         "calls-10m" => runtime.block_on(large(window)),
         "calls-killed" => Outcome::alone(runtime.block_on(killed())),
         "calls-crowded" => Outcome::alone(runtime.block_on(crowded())),
+        "calls-nearest" => Outcome::alone(runtime.block_on(nearest())),
         _ => return None,
     })
 }
@@ -234,4 +241,47 @@ async fn crowded() -> f64 {
     drop((handlers, caller));
     nodes::close(others.into_iter().chain([hub]).collect()).await;
     rate
+}
+
+/// Counts the calls that reach a handler in another location, although both handlers have the same round trip.
+async fn nearest() -> f64 {
+    let start = async |peer, place: &str| {
+        nodes::builder(peer)
+            .with_location(place.parse().expect("the location is valid"))
+            .build()
+            .await
+            .expect("loopback can be bound")
+    };
+    let hub = start(None, "eu/a").await;
+    let others = [
+        start(Some(&hub), "eu/a").await,
+        start(Some(&hub), "eu/b").await,
+    ];
+    let strays = Counter::default();
+    let handlers = [0, 1].map(|distance| {
+        let strays = strays.clone();
+        others[distance]
+            .functions()
+            .handler_of(WAIT)
+            .serve(move |_, _| {
+                strays.add(distance);
+                async { Ok(()) }
+            })
+    });
+    let caller = hub
+        .functions()
+        .caller_of(WAIT)
+        .idempotent(true)
+        .prefer(Preference::Nearest)
+        .build();
+    in_time("both handlers", caller.when().available().minimum_of(2)).await;
+    let calls = (0..200).map(async |_| {
+        for _ in 0..500 {
+            caller.call(None).await.expect("none is lost");
+        }
+    });
+    in_time("all are answered", join_all(calls)).await;
+    drop((handlers, caller));
+    nodes::close(others.into_iter().chain([hub]).collect()).await;
+    strays.get() as f64
 }

@@ -4,7 +4,7 @@ use {
     core::time::Duration,
     mosaik::{
         Network, discovery,
-        network::Preset,
+        network::{NetworkBuilder, Preset},
         primitives::Digest,
         streams::{Consumer, Producer},
     },
@@ -37,6 +37,10 @@ const IDLE_STREAMS: usize = 512;
 pub(crate) const CHILD: &str = "--memory-of";
 
 pub(crate) async fn start(peer: Option<&Network>) -> Network {
+    builder(peer).build().await.expect("loopback can be bound")
+}
+
+pub(crate) fn builder(peer: Option<&Network>) -> NetworkBuilder {
     let mut discovery = discovery::Config::builder();
     if let Some(peer) = peer {
         discovery = discovery.with_bootstrap(peer.local().addr());
@@ -44,9 +48,6 @@ pub(crate) async fn start(peer: Option<&Network>) -> Network {
     Network::builder(NETWORK)
         .with_preset(Preset::Isolated)
         .with_discovery(discovery)
-        .build()
-        .await
-        .expect("loopback can be bound")
 }
 
 pub(crate) async fn close(nodes: Vec<Network>) {

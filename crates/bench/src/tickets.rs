@@ -13,8 +13,8 @@ use {
         network::Preset,
         tdx::{self, CollateralStore, Quote, TICKET_CLASS, Tdx},
         tee::{
-            snp,
-            testing::{Publication, Vendor},
+            cca, snp,
+            testing::{Publication, Vendor, cca::Device},
         },
         tickets::{
             ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder, Ticket, admitted_of,
@@ -46,6 +46,12 @@ pub(crate) const FIGURES: &[Figure] = &[
     )
     .with_goal(Goal::AtMost(1_000.0)),
     Figure::new(
+        "tickets-cca",
+        "uncached check of a simulated CCA token, on P-384",
+        "µs",
+    )
+    .with_goal(Goal::AtMost(5_000.0)),
+    Figure::new(
         "tickets-beside",
         "8 B items while 1,000 new peers' TDX tickets are validated",
         "items/s",
@@ -71,6 +77,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
         "tickets-check" => false,
         "tickets-known" => true,
         "tickets-tdx" => return Some(check_tdx(window)),
+        "tickets-cca" => return Some(check_cca(window)),
         "tickets-snp" => return Some(check_snp(window)),
         "tickets-beside" => return Some(runtime.block_on(beside(window)).0),
         "tickets-thousand" => return Some(runtime.block_on(beside(window)).1),
@@ -133,10 +140,24 @@ fn check_snp(window: Duration) -> Outcome {
     // Verify as of the start of 2026, when the sample's certificate was valid.
     let then = SystemTime::UNIX_EPOCH + Duration::from_hours(490_896);
     let requirements = snp::Requirements::DEFAULT;
-    let (started, mut rounds) = (Instant::now(), 0);
-    while started.elapsed() < window {
+    time_each(window, || {
         let report = snp::Report::parse(&evidence).expect("the report parses");
         snp::verify(&report, then.into(), &requirements).expect("the report is valid");
+    })
+}
+
+fn check_cca(window: Duration) -> Outcome {
+    let device = Device::new();
+    let (token, keys) = (device.token(&[0; 64]), [device.platform_key()]);
+    time_each(window, || {
+        drop(cca::verify(&token, &keys).expect("the token is valid"));
+    })
+}
+
+fn time_each(window: Duration, check: impl Fn()) -> Outcome {
+    let (started, mut rounds) = (Instant::now(), 0);
+    while started.elapsed() < window {
+        check();
         rounds += 1;
     }
     Outcome::alone(started.elapsed().as_secs_f64() * 1e6 / f64::from(rounds))

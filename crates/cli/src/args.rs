@@ -8,7 +8,7 @@ use {
     },
     core::time::Duration,
     mosaik::{
-        discovery::Seed,
+        discovery::{Location, Seed},
         iroh::RelayUrl,
         network::{Preset, environment::parse_external_address},
     },
@@ -38,6 +38,9 @@ pub(crate) struct NetworkArgs {
     /// `MOSAIK_EXTERNAL_ADDRESS` for a service]
     #[arg(long, value_name = "IP:PORT", value_parser = parse_external_address)]
     pub(crate) external_address: Vec<SocketAddr>,
+    /// Where this node runs, such as eu/frankfurt/a [default: `MOSAIK_LOCATION` if set]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) location: Option<Location>,
     /// This node's name in `mosaik inspect`, `top` and `dashboard` [default: the command's name]
     #[arg(long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) node_name: Option<String>,

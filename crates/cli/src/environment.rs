@@ -7,7 +7,7 @@ use {
     crate::failure::Failure,
     clap::ArgMatches,
     mosaik::{
-        discovery::Seed,
+        discovery::{Location, Seed},
         keepers::Role,
         network::{
             Error,
@@ -74,6 +74,10 @@ pub(crate) fn variable(name: &str) -> Option<OsString> {
 
 pub(crate) fn seeds() -> Result<Vec<Seed>, Failure> {
     read(library::PEERS, library::seeds)
+}
+
+pub(crate) fn location() -> Result<Option<Location>, Failure> {
+    read(library::LOCATION, library::location)
 }
 
 pub(crate) fn port() -> Result<Option<u16>, Failure> {

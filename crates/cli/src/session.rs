@@ -158,6 +158,13 @@ impl NetworkArgs {
             .with_name(name.map_or("mosaik", String::as_str))
             .with_preset(self.preset()?)
             .with_discovery(discovery);
+        let location = self
+            .location
+            .clone()
+            .map_or_else(environment::location, |it| Ok(Some(it)))?;
+        let builder = location
+            .into_iter()
+            .fold(builder, NetworkBuilder::with_location);
         let external = if self.external_address.is_empty() {
             environment::external_addresses()?
         } else {

@@ -68,6 +68,37 @@ fn measuring_a_kernel_requires_a_host_profile() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("--profile"));
 }
 
+#[test]
+fn a_cca_token_verifies_only_with_its_platforms_key() {
+    let [token, keys, quote] = [
+        "cca-2023-profile.cbor",
+        "cca-platform-key.json",
+        "tdx-quote-with-log.bin",
+    ]
+    .map(|it| file(&format!("attestation/{it}")));
+    let shown = json(&["inspect", text(&token)]);
+    assert!(shown["measurement"].is_string() && shown["genuine"].is_null());
+    assert_eq!(
+        json(&["verify", text(&token), "--platform-keys", text(&keys)])["genuine"],
+        true
+    );
+    let directory = testkit::TempDir::new("cca");
+    let keys = directory.file("keys");
+    for (evidence, content, cause) in [
+        (&token, "\u{feff}[]\r\n", "not among the trusted"),
+        (&token, "```json\n[]", "Markdown fence"),
+        (&token, "{}", "entry 1 needs"),
+        (&quote, "[]", "only to CCA tokens"),
+    ] {
+        std::fs::write(&keys, content).unwrap();
+        let output = attest(&["verify", text(evidence), "--platform-keys", text(&keys)]);
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause),
+            "{output:?}"
+        );
+    }
+}
+
 mod snp {
     use {
         super::{attest, json, text},

@@ -63,10 +63,10 @@ mod util;
 #[cfg(feature = "zones")]
 pub mod zones;
 
-#[cfg(feature = "tee")]
-pub use tee::snp::NetworkSnpExt;
 #[cfg(feature = "tdx")]
 pub use tee::tdx::{self, NetworkTdxExt};
+#[cfg(feature = "tee")]
+pub use tee::{cca::NetworkCcaExt, snp::NetworkSnpExt};
 
 pub use {
     bytes::{Bytes, BytesMut},

@@ -4,6 +4,8 @@
 
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
 mod attestation;
+#[cfg(feature = "tee-testing")]
+mod cca;
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
 mod challenges;
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
@@ -19,6 +21,7 @@ mod functions;
 mod groups;
 mod inspection;
 mod keepers;
+mod locations;
 mod networks;
 mod node;
 #[cfg(target_os = "linux")]

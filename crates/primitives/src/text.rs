@@ -46,6 +46,37 @@ pub fn decode(bytes: &[u8]) -> Result<String, InvalidText> {
     }
 }
 
+/// Finds the first comment or Markdown fence in text that should be JSON. Returns its line and the
+/// remedy, which a parser's "expected value" does not give.
+pub fn json_stray(json: &[u8]) -> Option<(usize, &'static str)> {
+    let (mut line, mut is_quoted, mut is_escaped) = (1, false, false);
+    for at in 0..json.len() {
+        match json[at..] {
+            _ if core::mem::take(&mut is_escaped) => {}
+            [b'\n', ..] => line += 1,
+            [b'\\', ..] => is_escaped = is_quoted,
+            [b'"', ..] => is_quoted = !is_quoted,
+            _ if is_quoted => {}
+            [b'/', b'/' | b'*', ..] | [b'#', ..] => {
+                return Some((line, "JSON allows no comments; remove the comment"));
+            }
+            [b'`', b'`', b'`', ..] => {
+                return Some((line, "a Markdown fence (```) is not JSON; remove it"));
+            }
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Returns a parser's error, with the [`json_stray`] that is its likely cause.
+pub fn json_error(json: impl AsRef<[u8]>, error: impl core::fmt::Display) -> String {
+    match json_stray(json.as_ref()) {
+        Some((line, remedy)) => format!("{error} (line {line}: {remedy})"),
+        None => error.to_string(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -62,5 +93,25 @@ mod tests {
         assert_eq!(decode(text.as_bytes()).as_deref(), Ok(text));
         assert_eq!(decode(b"").as_deref(), Ok(""));
         assert_eq!(decode(b"a\nZ\xfcrich"), Err(InvalidText(2)));
+    }
+
+    #[test]
+    fn comments_and_fences_are_named_outside_strings() {
+        let json = r#"{"a": "\"http://b/*#```\\"}"#;
+        assert_eq!(json_error(json, "other"), "other");
+        for (stray, cause) in [
+            ("// a", "comment"),
+            ("/* a */", "comment"),
+            ("# a", "comment"),
+            ("```json", "fence"),
+        ] {
+            for (text, line) in [
+                (format!("{stray}\r\n{json}"), 1),
+                (format!("{json}\r\n{stray}"), 2),
+            ] {
+                let found = json_stray(text.as_bytes()).unwrap();
+                assert!(found.0 == line && found.1.contains(cause), "{text}");
+            }
+        }
     }
 }

@@ -1,12 +1,12 @@
-//! Reads the part of CBOR (RFC 8949) that tokens use: definite lengths, no floating-point numbers.
+//! Reads and writes the part of CBOR (RFC 8949) that tokens use: definite lengths, no floating-point numbers.
 
-use crate::Refusal;
+use {crate::Refusal, std::collections::BTreeSet};
 
 /// Maximum nesting depth, with a margin above the three levels that tokens need.
 const MAX_DEPTH: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Value<'a> {
+pub(crate) enum Value<'a> {
     Integer(i64),
     Bytes(&'a [u8]),
     Text(&'a str),
@@ -16,7 +16,7 @@ pub(super) enum Value<'a> {
 }
 
 fn malformed() -> Refusal {
-    Refusal::Malformed("invalid or unsupported CBOR in the token".into())
+    Refusal::Malformed("the token is truncated, or its CBOR is invalid or unsupported".into())
 }
 
 /// Decodes exactly one value, rejecting trailing bytes.
@@ -67,24 +67,65 @@ fn read_value<'a>(rest: &mut &'a [u8], depth: usize) -> Option<Value<'a>> {
         5 => {
             let entries =
                 (0..number).map(|_| Some((read_value(rest, depth)?, read_value(rest, depth)?)));
-            Value::Map(entries.collect::<Option<_>>()?)
+            let entries: Vec<_> = entries.collect::<Option<_>>()?;
+            // Parsers disagree on the value of a duplicate key.
+            let mut seen = BTreeSet::new();
+            let mut keys = entries.iter().filter_map(|(key, _)| key.integer());
+            keys.all(|key| seen.insert(key))
+                .then_some(Value::Map(entries))?
         }
         6 => Value::Tagged(number, Box::new(read_value(rest, depth)?)),
         _ => return None,
     })
 }
 
+/// Returns the shortest head for an item.
+fn head(kind: u8, number: u64) -> Vec<u8> {
+    let (size, extra) = match number {
+        0..24 => (number as u8, 0),
+        24..0x100 => (24, 1),
+        0x100..0x1_0000 => (25, 2),
+        0x1_0000..0x1_0000_0000 => (26, 4),
+        _ => (27, 8),
+    };
+    [&[kind << 5 | size], &number.to_be_bytes()[8 - extra..]].concat()
+}
+
 impl<'a> Value<'a> {
-    /// Looks up an integer key in a map. Returns `None` for a duplicate key, because parsers may
-    /// disagree on its value.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let (kind, number, content) = match self {
+            Self::Integer(number @ 0..) => (0, *number as u64, Vec::new()),
+            Self::Integer(number) => (1, !*number as u64, Vec::new()),
+            Self::Bytes(bytes) => (2, bytes.len() as u64, bytes.to_vec()),
+            Self::Text(text) => (3, text.len() as u64, text.as_bytes().to_vec()),
+            Self::Array(all) => (
+                4,
+                all.len() as u64,
+                all.iter().flat_map(Self::encode).collect(),
+            ),
+            Self::Map(all) => {
+                let items = all.iter().flat_map(|(key, value)| [key, value]);
+                (5, all.len() as u64, items.flat_map(Self::encode).collect())
+            }
+            Self::Tagged(tag, value) => (6, *tag, value.encode()),
+        };
+        [head(kind, number), content].concat()
+    }
+
+    pub(super) fn array(&self) -> Option<&[Self]> {
+        match self {
+            Self::Array(all) => Some(all),
+            _ => None,
+        }
+    }
+
+    /// Looks up an integer key in a map.
     pub(super) fn get(&self, key: i64) -> Option<&Self> {
         let Self::Map(entries) = self else {
             return None;
         };
         let is_it = |entry: &&(Self, Self)| entry.0 == Self::Integer(key);
-        let mut found = entries.iter().filter(is_it);
-        let (_, value) = found.next()?;
-        found.next().is_none().then_some(value)
+        entries.iter().find(is_it).map(|(_, value)| value)
     }
 
     pub(super) fn bytes(&self) -> Option<&'a [u8]> {

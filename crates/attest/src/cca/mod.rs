@@ -1,14 +1,21 @@
 //! Verifies realm attestation tokens of the Arm Confidential Compute Architecture.
 //!
-//! **Tested with test vectors only.** No evidence from real hardware is public; the vectors come
-//! from other projects and use synthetic keys.
+//! **Tested with published and simulated tokens only.** No evidence from real hardware is public.
 //!
 //! A token has two parts (Realm Management Monitor specification, appendix A7.2): the platform
 //! token, signed with the platform's key, and the realm token, signed with a key that the platform
 //! vouches for. There is no common root of trust, so [`verify`] takes the trusted [`PlatformKey`]s.
 
-mod cbor;
-mod signed;
-mod verify;
+pub(crate) mod cbor;
+mod key;
+mod measurement;
+mod policy;
+pub(crate) mod signed;
+pub(crate) mod token;
 
-pub use verify::{Claims, PlatformKey, verify};
+pub use {
+    key::PlatformKey,
+    measurement::Measurement,
+    policy::{Admission, Cca},
+    token::{Claims, Token, verify},
+};

@@ -9,8 +9,9 @@ use {
 };
 
 /// CBOR tag of `COSE_Sign1`.
-const SIGN1: u64 = 18;
+pub(crate) const SIGN1: u64 = 18;
 
+#[derive(Debug)]
 pub(super) struct Signed<'a> {
     protected: &'a [u8],
     payload: &'a [u8],
@@ -41,7 +42,7 @@ impl<'a> Signed<'a> {
         })
     }
 
-    pub(super) fn verify(&self, key: &[u8]) -> Result<Value<'a>, Refusal> {
+    pub(super) fn verify(&self, key: &[u8]) -> Result<(), Refusal> {
         let algorithm: &'static dyn VerificationAlgorithm =
             match read(self.protected)?.get(1).and_then(Value::integer) {
                 Some(-7) => &ECDSA_P256_SHA256_FIXED,
@@ -52,16 +53,9 @@ impl<'a> Signed<'a> {
                     ));
                 }
             };
-        // Build the `Sig_structure` array: context, protected header, empty external data, payload.
-        let mut message = vec![0x84];
-        append(&mut message, 3, b"Signature1");
-        append(&mut message, 2, self.protected);
-        append(&mut message, 2, &[]);
-        append(&mut message, 2, self.payload);
         let key = UnparsedPublicKey::new(algorithm, key);
-        let verdict = key.verify(&message, self.signature);
-        verdict.map_err(|_| Refusal::Signature)?;
-        read(self.payload)
+        let verdict = key.verify(&covered(self.protected, self.payload), self.signature);
+        verdict.map_err(|_| Refusal::Signature)
     }
 
     pub(super) fn unverified(&self) -> Result<Value<'a>, Refusal> {
@@ -69,20 +63,13 @@ impl<'a> Signed<'a> {
     }
 }
 
-/// Appends a CBOR string of major type `kind`, using the shortest length encoding.
-fn append(out: &mut Vec<u8>, kind: u8, content: &[u8]) {
-    let kind = kind << 5;
-    match content.len() {
-        length @ 0..24 => out.push(kind | length as u8),
-        length @ 24..256 => out.extend([kind | 0x18, length as u8]),
-        length @ 256..65_536 => {
-            out.push(kind | 0x19);
-            out.extend((length as u16).to_be_bytes());
-        }
-        length => {
-            out.push(kind | 0x1a);
-            out.extend((length as u32).to_be_bytes());
-        }
-    }
-    out.extend_from_slice(content);
+/// Returns the bytes that a signature covers (`Sig_structure`, without external data).
+pub(crate) fn covered(protected: &[u8], payload: &[u8]) -> Vec<u8> {
+    Value::Array(vec![
+        Value::Text("Signature1"),
+        Value::Bytes(protected),
+        Value::Bytes(&[]),
+        Value::Bytes(payload),
+    ])
+    .encode()
 }

@@ -4,10 +4,11 @@ use {
     super::{Authorities, Claims, Report, Requirements, RevocationLists},
     crate::{
         Platform, Refusal, Statement, Ticket,
+        policy::{Identity, common_rules},
         tdx::{IntoMeasurement, Measurement},
         validity::Validity,
     },
-    chrono::{DateTime, TimeDelta, Utc},
+    chrono::{DateTime, Utc},
     mosaik_primitives::{Digest, UniqueId},
     std::collections::BTreeSet,
 };
@@ -19,7 +20,7 @@ use {
 /// use [`Snp::any_genuine`] to admit every guest on genuine hardware.
 #[derive(Clone, Debug, Default)]
 pub struct Snp {
-    identity: Option<Identity>,
+    identity: Option<Identity<Self>>,
     authorities: Authorities,
     measurements: BTreeSet<Measurement>,
     is_anything_admitted: bool,
@@ -27,13 +28,6 @@ pub struct Snp {
     denied: BTreeSet<String>,
     revocations: Option<RevocationLists>,
     validity: Validity,
-}
-
-/// What a policy's signature is derived from, in place of its own rules.
-#[derive(Clone, Debug)]
-enum Identity {
-    Name(String),
-    Earlier(Box<Snp>),
 }
 
 /// The result of a successful ticket check.
@@ -84,6 +78,8 @@ impl Snp {
         self
     }
 
+    common_rules!();
+
     /// Sets the security requirements for the processor and the guest.
     #[must_use]
     pub const fn with_requirements(mut self, requirements: Requirements) -> Self {
@@ -109,28 +105,6 @@ impl Snp {
         self
     }
 
-    /// Gives the policy a name, so that its rules can change while groups, collections and
-    /// functions keep their ids and their data.
-    ///
-    /// The [signature](Self::signature) then depends only on the name and the
-    /// [authorities](Self::with_authorities). Each node enforces its own rules, and two members
-    /// work together only if each admits the other.
-    #[must_use]
-    pub fn named(mut self, name: impl Into<String>) -> Self {
-        self.identity = Some(Identity::Name(name.into()));
-        self
-    }
-
-    /// Keeps the ids, and so the data, of an `earlier` policy that had no name. Use it in place of
-    /// [`named`](Self::named), and keep `earlier` unchanged from then on.
-    ///
-    /// The rules of `earlier` are not enforced. The authorities are still those of this policy.
-    #[must_use]
-    pub fn succeeding(mut self, earlier: Self) -> Self {
-        self.identity = Some(Identity::Earlier(Box::new(earlier)));
-        self
-    }
-
     /// Enables revocation checks. A processor is rejected if AMD has revoked its certificate
     /// authority, or if `lists` has no valid list for its product line.
     ///
@@ -138,27 +112,6 @@ impl Snp {
     #[must_use]
     pub fn with_revocation_lists(mut self, lists: RevocationLists) -> Self {
         self.revocations = Some(lists);
-        self
-    }
-
-    /// Rejects tickets whose evidence is older than `max_age`.
-    #[must_use]
-    pub const fn max_age(mut self, max_age: TimeDelta) -> Self {
-        self.validity.max_age = Some(max_age);
-        self
-    }
-
-    /// Rejects evidence produced before `not_before`.
-    #[must_use]
-    pub const fn not_before(mut self, not_before: DateTime<Utc>) -> Self {
-        self.validity.not_before = Some(not_before);
-        self
-    }
-
-    /// Rejects tickets whose lifetime exceeds `max_lifetime`. The default is 30 days.
-    #[must_use]
-    pub const fn max_lifetime(mut self, max_lifetime: TimeDelta) -> Self {
-        self.validity.max_lifetime = Some(max_lifetime);
         self
     }
 

@@ -127,7 +127,9 @@ impl EventLog {
         let start = text::strip_bom_bytes(log).trim_ascii_start();
         match start {
             // The last two are the byte order marks of UTF-16.
-            [b'[' | b'{', ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Self::from_json(log),
+            [b'[' | b'{' | b'/' | b'#' | b'`', ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
+                Self::from_json(log)
+            }
             _ => Self::from_ccel(log),
         }
     }
@@ -192,7 +194,7 @@ impl EventLog {
         }
         let json = text::decode(json).map_err(|why| malformed(&why.to_string()))?;
         let listed: Vec<JsonEvent> = serde_json::from_str(text::strip_bom(&json))
-            .map_err(|why| malformed(&why.to_string()))?;
+            .map_err(|why| malformed(&text::json_error(&json, why)))?;
         let events = listed.iter().zip(1..).map(|(event, number): (_, usize)| {
             let invalid = |what| malformed(&format!("event {number} has {what}"));
             if event.imr >= 4 {

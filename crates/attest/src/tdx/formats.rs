@@ -5,7 +5,7 @@ use {
     super::{Collateral, MAX_COLLATERAL},
     crate::Refusal,
     dcap_qvl::QuoteCollateralV3,
-    mosaik_primitives::text::strip_bom_bytes,
+    mosaik_primitives::text::{json_error, strip_bom_bytes},
     serde_json::value::RawValue,
     std::collections::BTreeMap,
 };
@@ -79,7 +79,7 @@ impl Collateral {
         let json = strip_bom_bytes(json).trim_ascii();
         let all = if json.starts_with(b"[") {
             let all: Vec<&RawValue> =
-                serde_json::from_slice(json).map_err(|why| unreadable(&why))?;
+                serde_json::from_slice(json).map_err(|why| unreadable(&json_error(json, why)))?;
             let all = all
                 .iter()
                 .map(|json| Self::from_object(json.get().as_bytes()));
@@ -87,7 +87,9 @@ impl Collateral {
         } else if json.starts_with(&[0xff, 0xfe]) || json.starts_with(&[0xfe, 0xff]) {
             return Err(malformed("the collateral is in UTF-16; save it as UTF-8"));
         } else {
-            let object = Object(serde_json::from_slice(json).map_err(|why| unreadable(&why))?);
+            let object = Object(
+                serde_json::from_slice(json).map_err(|why| unreadable(&json_error(json, why)))?,
+            );
             if object.find(&["tcbInfo", "enclaveIdentity"]).is_some() {
                 return Err(malformed(
                     "this is one answer of Intel's service, and collateral consists of four; \
@@ -114,11 +116,11 @@ impl Collateral {
     /// so peers are limited to this form.
     pub(super) fn from_object(json: &[u8]) -> Result<Self, Refusal> {
         check_size(json, MAX_COLLATERAL)?;
-        Self::new(serde_json::from_slice(json).map_err(|why| unreadable(&why))?)
+        Self::new(serde_json::from_slice(json).map_err(|why| unreadable(&json_error(json, why)))?)
     }
 }
 
-fn unreadable(why: &serde_json::Error) -> Refusal {
+fn unreadable(why: &impl core::fmt::Display) -> Refusal {
     malformed(format!("the collateral cannot be read: {why}"))
 }
 

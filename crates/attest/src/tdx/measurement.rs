@@ -2,6 +2,7 @@
 
 use {
     super::Quote,
+    crate::policy::digits,
     core::{fmt, str::FromStr},
     hex::FromHexError,
     mosaik_primitives::{Digest, UniqueId},
@@ -18,7 +19,7 @@ impl Measurement {
         Self(bytes)
     }
 
-    /// Parses 96 hexadecimal digits.
+    /// Parses 96 hexadecimal digits, with or without `0x` and surrounding spaces.
     ///
     /// Panics on other input, or fails to compile in a `const`. Use [`str::parse`] for run-time
     /// input.
@@ -31,7 +32,7 @@ impl Measurement {
                 _ => panic!("a measurement consists of hexadecimal digits"),
             }
         }
-        let text = input.as_bytes();
+        let text = digits(input);
         assert!(text.len() == 96, "a measurement has 96 hexadecimal digits");
         let mut bytes = [0; 48];
         let mut at = 0;
@@ -65,7 +66,7 @@ impl FromStr for Measurement {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let mut bytes = [0; 48];
-        hex::decode_to_slice(text, &mut bytes)?;
+        hex::decode_to_slice(digits(text), &mut bytes)?;
         Ok(Self(bytes))
     }
 }
@@ -85,7 +86,11 @@ impl Serialize for Measurement {
 impl<'de> Deserialize<'de> for Measurement {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        text.parse().map_err(D::Error::custom)
+        text.parse().map_err(|why| {
+            D::Error::custom(format_args!(
+                "a measurement has 96 hexadecimal digits ({why})"
+            ))
+        })
     }
 }
 

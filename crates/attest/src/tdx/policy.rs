@@ -5,8 +5,13 @@ use {
         Claims, CollateralStore, IntoMeasurement, Measurements, MeasurementsCriteria, Quote,
         Requirements, gaps,
     },
-    crate::{Channel, KeyOrigin, Platform, Refusal, Statement, Ticket, tsm, validity::Validity},
-    chrono::{DateTime, TimeDelta, Utc},
+    crate::{
+        Channel, KeyOrigin, Platform, Refusal, Statement, Ticket,
+        policy::{Identity, common_rules},
+        tsm,
+        validity::Validity,
+    },
+    chrono::{DateTime, Utc},
     mosaik_primitives::{Digest, UniqueId},
     parking_lot::Mutex,
     std::collections::BTreeSet,
@@ -39,14 +44,7 @@ pub struct Tdx {
     denied: BTreeSet<String>,
     collateral: Option<CollateralStore>,
     validity: Validity,
-    identity: Option<Identity>,
-}
-
-/// What a policy's signature is derived from, in place of its own rules.
-#[derive(Clone, Debug)]
-enum Identity {
-    Name(String),
-    Earlier(Box<Tdx>),
+    identity: Option<Identity<Self>>,
 }
 
 /// Returns the local guest's measurements as first read. A quote takes about a second, and only
@@ -195,26 +193,7 @@ impl Tdx {
         self
     }
 
-    /// Rejects tickets whose evidence is older than `max_age`.
-    #[must_use]
-    pub const fn max_age(mut self, max_age: TimeDelta) -> Self {
-        self.validity.max_age = Some(max_age);
-        self
-    }
-
-    /// Rejects evidence produced before `not_before`.
-    #[must_use]
-    pub const fn not_before(mut self, not_before: DateTime<Utc>) -> Self {
-        self.validity.not_before = Some(not_before);
-        self
-    }
-
-    /// Rejects tickets whose lifetime exceeds `max_lifetime`. The default is 30 days.
-    #[must_use]
-    pub const fn max_lifetime(mut self, max_lifetime: TimeDelta) -> Self {
-        self.validity.max_lifetime = Some(max_lifetime);
-        self
-    }
+    common_rules!();
 
     /// Sets the security requirements for the processor and the guest.
     #[must_use]
@@ -239,29 +218,6 @@ impl Tdx {
     #[must_use]
     pub fn deny_processor(mut self, processor: impl Into<String>) -> Self {
         self.denied.insert(processor.into().to_ascii_lowercase());
-        self
-    }
-
-    /// Gives the policy a name, so that its rules can change while groups, collections and
-    /// functions keep their ids and their data.
-    ///
-    /// The [signature](Self::signature) then depends only on the name and the trust anchor. Each
-    /// node enforces its own rules, and two members work together only if each admits the other. To
-    /// change an image, first allow the new one on every node, then replace the nodes, and then
-    /// remove the old one.
-    #[must_use]
-    pub fn named(mut self, name: impl Into<String>) -> Self {
-        self.identity = Some(Identity::Name(name.into()));
-        self
-    }
-
-    /// Keeps the ids, and so the data, of an `earlier` policy that had no name. Use it in place of
-    /// [`named`](Self::named), and keep `earlier` unchanged from then on.
-    ///
-    /// The rules of `earlier` are not enforced. The trust anchor is still that of this policy.
-    #[must_use]
-    pub fn succeeding(mut self, earlier: Self) -> Self {
-        self.identity = Some(Identity::Earlier(Box::new(earlier)));
         self
     }
 

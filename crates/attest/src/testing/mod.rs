@@ -4,8 +4,9 @@
 //! creates [`Device`]s that sign arbitrary measurements. This provides no security. Only policies
 //! that explicitly trust the vendor's root ([`TrustAnchor::Test`](crate::tdx::TrustAnchor::Test))
 //! accept the evidence. A [`CollateralServer`] serves collateral as Intel's service does. The
-//! module [`snp`] simulates AMD's processors.
+//! modules [`snp`] and [`cca`] simulate AMD's and Arm's processors.
 
+pub mod cca;
 mod der;
 mod device;
 mod server;

@@ -1,5 +1,6 @@
 //! Verifies evidence from a simulated vendor, and predicts measurements.
 
+mod cca;
 mod channels;
 mod collateral;
 mod event_logs;

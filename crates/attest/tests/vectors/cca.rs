@@ -1,11 +1,11 @@
-//! Verifies a third-party CCA token with synthetic keys. No real hardware evidence is public.
+//! Verifies third-party CCA tokens with synthetic keys. No real hardware evidence is public.
 
 use {
     mosaik_attest::{
         Refusal,
         cca::{PlatformKey, verify},
     },
-    testkit::vectors::cca_token,
+    testkit::vectors::{cca_token, file, read},
 };
 
 fn key() -> PlatformKey {
@@ -48,14 +48,20 @@ fn tokens_of_unknown_platforms_are_refused() {
 
 #[test]
 fn every_changed_byte_and_every_truncation_is_refused() {
-    let keys = [key()];
-    let mut token = cca_token();
-    for at in 0..token.len() {
-        token[at] ^= 1 << (at % 8);
-        assert!(verify(&token, &keys).is_err(), "byte {at}");
-        token[at] ^= 1 << (at % 8);
-    }
-    for length in 0..token.len() {
-        assert!(verify(&token[..length], &keys).is_err(), "{length} bytes");
+    let mut keys =
+        PlatformKey::all_from_json(&read(&file("attestation/cca-platform-key.json"))).unwrap();
+    keys.push(key());
+    let profiles =
+        ["first", "2023"].map(|it| read(&file(&format!("attestation/cca-{it}-profile.cbor"))));
+    for mut token in profiles.into_iter().chain([cca_token()]) {
+        verify(&token, &keys).unwrap();
+        for at in 0..token.len() {
+            token[at] ^= 1 << (at % 8);
+            assert!(verify(&token, &keys).is_err(), "byte {at}");
+            token[at] ^= 1 << (at % 8);
+        }
+        for length in 0..token.len() {
+            assert!(verify(&token[..length], &keys).is_err(), "{length} bytes");
+        }
     }
 }

@@ -112,6 +112,7 @@ impl Function<'_> {
     fn caller(&self, shapes: Shapes) -> Caller<Value, Value, Value> {
         let timeout = self.args.timeout.timeout.unwrap_or(NO_TIMEOUT);
         let builder = self.network.functions().caller::<Value, Value, Value>();
+        let builder = builder.prefer(mosaik::functions::Preference::Nearest);
         let tickets = &self.args.tickets;
         let builder = tickets
             .of_callers()

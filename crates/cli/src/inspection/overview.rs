@@ -81,6 +81,7 @@ pub(crate) struct Node {
     pub(crate) version: Option<String>,
     pub(crate) commit: Option<String>,
     pub(crate) uptime_s: Option<u64>,
+    pub(crate) location: Option<String>,
     pub(crate) tags: Vec<String>,
     pub(crate) addresses: Vec<String>,
     /// The number of connected peers.

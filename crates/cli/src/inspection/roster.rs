@@ -205,6 +205,9 @@ impl Roster {
                 .map(|report| clean_name(&report.commit))
                 .filter(|commit| !commit.is_empty()),
             uptime_s: current.map(|report| report.uptime_ms / 1_000),
+            location: report
+                .map(|it| clean_name(&it.location))
+                .filter(|it| !it.is_empty()),
             tags: all(|report| &report.tags),
             addresses: all(|report| &report.addresses),
             peers: report.map_or(0, |report| report.peers.len()),

@@ -45,7 +45,7 @@ fn save_rules(place: &Place, rules: &Value) {
 
 fn image() -> Value {
     let zeros = "00".repeat(48);
-    json!({ "name": "1.0\u{1b}[2J", "mrtd": zeros, "rtmr1": zeros, "rtmr2": zeros })
+    json!({ "name": "1.0\u{1b}[2J", "mrtd": zeros, "rtmr1": format!("0x{zeros}"), "rtmr2": zeros })
 }
 
 #[test]
@@ -85,6 +85,13 @@ fn mistakes_in_the_owners_files_are_named() {
         ),
     ] {
         save_rules(&place, &rules);
+        assert_ends(run("sign", &[]), 1, why);
+    }
+    for (text, why) in [
+        ("{ // ours\n}", "no comments"),
+        ("```json\n{}\n```", "Markdown fence"),
+    ] {
+        fs::write(place.file("vault/zone.json"), text).expect("written");
         assert_ends(run("sign", &[]), 1, why);
     }
     save_rules(&place, &json!({ "images": [image()] }));

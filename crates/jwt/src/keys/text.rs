@@ -22,6 +22,13 @@ impl KeyError {
 const NO_KEY: KeyError = KeyError("expected a JWK, PEM or 64 hexadecimal digits");
 const NO_OBJECT: KeyError = KeyError("not a JSON object");
 
+/// Names a comment or a fence around a JSON key. PEM may have other text around it.
+fn check_strays(text: &str) -> Result<(), KeyError> {
+    let is_json = text.contains('{') && !text.contains("-----BEGIN");
+    let stray = mosaik_primitives::text::json_stray(text.as_bytes()).filter(|_| is_json);
+    stray.map_or(Ok(()), |(_, remedy)| Err(KeyError(remedy)))
+}
+
 impl SigningKey {
     /// Parses a secret key: a JWK of any supported algorithm, an RSA, ECDSA or Ed25519 key in PEM
     /// (PKCS #8, PKCS #1 or SEC 1), or an Ed25519 key as 64 hexadecimal digits.
@@ -32,6 +39,7 @@ impl SigningKey {
         if let Some(key) = hex(text) {
             return Ok(EdDsaSigningKey::from_bytes(key).into());
         }
+        check_strays(text)?;
         if !text.starts_with('{') {
             let secret = pem::blocks(text).find(pem::Block::is_secret);
             let block = secret.or_else(|| pem::blocks(text).next());
@@ -96,6 +104,7 @@ pub(crate) enum Unrecognized {
 impl PublicKeys {
     pub(crate) fn read(text: &str) -> Result<Self, Unrecognized> {
         let text = strip_bom(text).trim();
+        check_strays(text).map_err(Unrecognized::Other)?;
         let keys = if let Some(key) = hex(text) {
             vec![Ok(EdDsa::new(key).into())]
         } else if text.starts_with('{') {

@@ -56,7 +56,9 @@ pub(crate) use bootstrap::rendezvous::control_directories;
 pub use bootstrap::rendezvous::{RemovedFile, runtime_directories};
 
 pub use {
-    crate::peer::{Error, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry},
+    crate::peer::{
+        Error, InvalidLocation, Location, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry,
+    },
     bootstrap::{
         attempts::{Attempt, FoundBy, Obstacle},
         dht::{DhtPeer, DhtStatus},

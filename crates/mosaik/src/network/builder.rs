@@ -12,7 +12,7 @@ use {
         ticket_file::TicketFile,
     },
     crate::{
-        discovery::{self, Seed, Validators},
+        discovery::{self, Location, Seed, Validators},
         functions,
         groups::{self, NodeStore, Warden},
         streams,
@@ -117,6 +117,7 @@ pub struct NetworkBuilder {
     inspectors: Validators,
     keepers: keepers::Settings,
     name: Option<String>,
+    location: Option<Location>,
     tickets: Vec<Ticket>,
     #[cfg(feature = "prometheus")]
     prometheus_addr: Option<SocketAddr>,
@@ -132,6 +133,7 @@ impl NetworkBuilder {
     /// | `MOSAIK_PORT` | the [UDP port](Self::with_port) |
     /// | `MOSAIK_EXTERNAL_ADDRESS` | [external addresses](Self::with_external_address), separated by commas |
     /// | `MOSAIK_DATA_DIR` | the [data directory](Self::with_data_dir) |
+    /// | `MOSAIK_LOCATION` | the [location](Self::with_location) |
     /// | `MOSAIK_ROLE` | the [role](Self::with_role) |
     /// | `MOSAIK_IDENTITY`, `MOSAIK_IDENTITY_FILE` | a secret as `mosaik id --create` writes it, unless the data directory has one |
     /// | `MOSAIK_TICKET_FILE` | files with a JWT each, separated as in `PATH`, which are reloaded when they change |
@@ -145,6 +147,7 @@ impl NetworkBuilder {
         let mut builder = Self {
             seeds: environment::seeds()?,
             port: environment::port()?,
+            location: environment::location()?,
             external: environment::external_addresses()?.into_iter().collect(),
             data_dir: environment::path(environment::DATA_DIR),
             from_env: Admission::read()?,
@@ -298,6 +301,14 @@ impl NetworkBuilder {
         self
     }
 
+    /// States where the node runs, so that [callers](functions::Preference::Nearest) and
+    /// [consumers](streams::consumer::Builder::prefer_nearest) can prefer nearby peers. Derived networks
+    /// inherit the location.
+    pub fn with_location(mut self, location: Location) -> Self {
+        self.location = Some(location);
+        self
+    }
+
     /// Discovery's configuration.
     pub fn with_discovery(mut self, value: discovery::ConfigBuilder) -> Self {
         self.discovery = value;
@@ -374,6 +385,8 @@ impl NetworkBuilder {
         }
         self.tickets
             .extend(self.from_env.tickets.iter().map(TicketFile::ticket));
+        self.tickets
+            .extend(self.location.take().map(Location::into_ticket));
         let network_id = self.network_id.ok_or(Error::MissingNetworkId)?;
         let preset = self.preset.map_or_else(Preset::from_env, Ok)?;
         Ok(NetworkConfig {

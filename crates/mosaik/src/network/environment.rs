@@ -7,7 +7,10 @@ use {
         keepers::Role,
         ticket_file::{TicketFile, read_text},
     },
-    crate::{discovery::Seed, tickets::Unproven},
+    crate::{
+        discovery::{Location, Seed},
+        tickets::Unproven,
+    },
     core::{fmt::Display, net::SocketAddr, num::NonZero},
     iroh::SecretKey,
     mosaik_primitives::{Digest, text::strip_bom},
@@ -21,6 +24,7 @@ pub const PEERS: &str = "MOSAIK_PEERS";
 pub const PORT: &str = "MOSAIK_PORT";
 pub const EXTERNAL_ADDRESS: &str = "MOSAIK_EXTERNAL_ADDRESS";
 pub const DATA_DIR: &str = "MOSAIK_DATA_DIR";
+pub const LOCATION: &str = "MOSAIK_LOCATION";
 pub const ROLE: &str = "MOSAIK_ROLE";
 pub const IDENTITY: &str = "MOSAIK_IDENTITY";
 pub const IDENTITY_FILE: &str = "MOSAIK_IDENTITY_FILE";
@@ -70,6 +74,10 @@ fn list<T, E: Display>(
 
 pub fn seeds() -> Result<Vec<Seed>, Error> {
     list(PEERS, str::parse)
+}
+
+pub fn location() -> Result<Option<Location>, Error> {
+    parse(LOCATION, str::parse)
 }
 
 pub fn role() -> Result<Option<Role>, Error> {

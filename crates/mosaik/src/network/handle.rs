@@ -295,6 +295,11 @@ impl Network {
         self.local.reachable().await;
     }
 
+    /// Resolves when this network has been closed or dropped. The future does not keep it alive.
+    pub fn closed(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        self.functions().closed()
+    }
+
     /// Returns the node's addresses and relay, and the path and round-trip time to each peer.
     pub fn status(&self) -> NetworkStatus {
         match &self.running {

@@ -140,6 +140,11 @@ impl PeerEntry {
         &self.tags
     }
 
+    /// Returns whether the peer has this tag, as in `peer.has_tag("solver")`.
+    pub fn has_tag(&self, tag: impl Into<Tag>) -> bool {
+        self.tags.contains(&tag.into())
+    }
+
     /// The streams the peer produces.
     pub const fn streams(&self) -> &BTreeSet<StreamId> {
         &self.streams
@@ -543,6 +548,7 @@ mod tests {
         let first = entry();
         let tagged = first.clone().add_tags("a");
         assert!(tagged.is_newer_than(&first));
+        assert!(tagged.has_tag("a") && !tagged.has_tag("b"));
         assert_eq!(tagged.clone().add_tags(["a", "a"]), tagged);
         assert_eq!(tagged.clone().remove_tags("b"), tagged);
         assert_eq!(tagged.clone().remove_ticket(Digest::zero()), tagged);

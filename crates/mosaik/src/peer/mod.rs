@@ -11,6 +11,7 @@ pub(crate) mod consumed;
 mod error;
 mod info;
 mod life;
+mod location;
 pub(crate) mod membership;
 pub(crate) mod names;
 mod short;
@@ -28,6 +29,7 @@ pub use {
     },
     error::Error,
     info::PeerInfo,
+    location::{InvalidLocation, Location},
 };
 
 #[cfg(test)]

@@ -7,15 +7,18 @@
 //! | module | hardware | feature |
 //! |---|---|---|
 //! | [`snp`] | AMD SEV-SNP | `tee` |
+//! | [`cca`] | Arm CCA | `tee` |
 //! | `tdx` | Intel TDX | `tdx` |
 //! | `testing` | none: a vendor in software, for tests and examples | `tee-testing` |
 
+pub mod cca;
 mod http;
 mod own_ticket;
 mod revocable;
 pub mod snp;
 #[cfg(feature = "tdx")]
 pub mod tdx;
+mod validators;
 
 #[cfg(feature = "tee-testing")]
 pub use mosaik_attest::testing;

@@ -4,15 +4,16 @@ use {
     crate::{
         discovery::Discovery,
         network::Network,
-        peer::Ticket,
+        peer::{Ticket, TicketClass},
         tickets::{Expiration, Renewal},
+        util::BlockingCalls,
     },
     chrono::{DateTime, TimeDelta, Utc},
     core::time::Duration,
     futures::{FutureExt, future::ok},
     mosaik_attest::{
-        KeyOrigin, Statement,
-        tsm::{Reader, Source},
+        KeyOrigin, Platform, Refusal, Statement,
+        tsm::{self, Reader, Source},
     },
     std::sync::Arc,
 };
@@ -41,7 +42,53 @@ impl Default for Issuer {
     }
 }
 
+pub(super) mod sealed {
+    pub trait Sealed {}
+    impl Sealed for crate::network::Network {}
+}
+
+/// Defines the common methods of a platform's operations, which hold an [`Issuer`] in this field.
+macro_rules! settings {
+    ($platform:expr, $($field:ident).+) => {
+        /// Sets where evidence comes from: for example, a non-default directory of the kernel's
+        /// interface ([`Reader::at`](crate::tee::tsm::Reader::at)), or a simulated device.
+        #[must_use]
+        pub fn with_source(mut self, source: impl mosaik_attest::tsm::Source) -> Self {
+            self.$($field).+.source = std::sync::Arc::new(source);
+            self
+        }
+
+        /// Declares in tickets that the node's key was generated after startup and never disclosed.
+        /// By default, tickets state that others may have the key.
+        #[must_use]
+        pub const fn key_was_generated(mut self) -> Self {
+            self.$($field).+.key_origin = mosaik_attest::KeyOrigin::Generated;
+            self
+        }
+
+        /// Sets the ticket lifetime. Defaults to 24 hours.
+        #[must_use]
+        pub const fn with_lifetime(mut self, lifetime: chrono::TimeDelta) -> Self {
+            self.$($field).+.lifetime = lifetime;
+            self
+        }
+
+        /// Returns whether this is a guest of this platform, without generating evidence.
+        pub fn available(&self) -> bool {
+            self.$($field).+.source_of($platform).is_ok()
+        }
+    };
+}
+pub(super) use settings;
+
 impl Issuer {
+    pub(super) fn source_of(&self, platform: Platform) -> Result<&dyn Source, tsm::Error> {
+        match self.source.platform()? {
+            found if found == platform => Ok(&*self.source),
+            other => Err(tsm::Error::OtherPlatform(other)),
+        }
+    }
+
     /// Returns the statement for a ticket that lasts until `end`, or else for the usual lifetime.
     /// Returns `None` if the ticket would have expired already.
     pub(super) fn statement(
@@ -78,4 +125,31 @@ pub(super) fn install<T>(
         let _kept = renewal;
         core::future::pending::<()>().await;
     });
+}
+
+/// Like [`install`], for a function that blocks while it generates evidence.
+pub(super) fn install_blocking<E: ToString>(
+    network: &Network,
+    first: Issued,
+    issue: impl Fn() -> Result<Issued, E> + Clone + Send + 'static,
+) {
+    let calls = BlockingCalls::new(QUOTE_TIMEOUT);
+    install(network, Some(first), QUOTE_TIMEOUT, move || {
+        let (issue, calls) = (issue.clone(), calls.clone());
+        async move {
+            let next = calls.run(move || issue().map_err(|why| why.to_string()));
+            next.await.map_err(|error| error.to_string())?
+        }
+    });
+}
+
+pub(super) fn issued(
+    class: TicketClass,
+    platform: Platform,
+    statement: Statement,
+    evidence: Vec<u8>,
+) -> Result<Issued, Refusal> {
+    let until = Expiration::At(*statement.expires());
+    let ticket = mosaik_attest::Ticket::new(platform, statement, evidence)?;
+    Ok((Ticket::new(class, ticket.encode().into()), until))
 }

@@ -22,7 +22,7 @@ pub struct Machine {
     pub until: DateTime<Utc>,
 }
 
-/// An attestation policy: `Tdx` or [`Snp`](super::snp::Snp).
+/// An attestation policy: `Tdx`, [`Snp`](super::snp::Snp) or [`Cca`](super::cca::Cca).
 pub trait Attests: TicketValidator {
     /// Validates a ticket, and returns the machine that the peer runs on.
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial>;

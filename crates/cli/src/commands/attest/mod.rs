@@ -1,6 +1,7 @@
 //! `mosaik attest`: inspects and verifies evidence, fetches what that takes, and predicts
 //! measurements.
 
+mod cca;
 mod collateral;
 mod measure;
 mod snp;
@@ -11,8 +12,8 @@ use {
     clap::{Args, Subcommand},
     collateral::{COLLATERAL_HELP, CollateralArgs, collateral},
     measure::{MEASURE_HELP, MeasureArgs, measure},
-    mosaik::tdx::TrustAnchor,
-    serde_json::Value,
+    mosaik::{PeerId, tdx::TrustAnchor, tee::snp::Statement, tickets::Expiration},
+    serde_json::{Value, json},
     std::{
         fmt::Write as _,
         fs,
@@ -26,7 +27,7 @@ use {
 pub(crate) enum AttestCommand {
     /// Show the content of a quote, report or ticket without verifying it.
     Inspect {
-        /// A TDX quote, an SEV-SNP report, or a ticket that contains one.
+        /// A TDX quote, an SEV-SNP report, a CCA token, or a ticket that contains one.
         file: PathBuf,
         #[command(flatten)]
         form: FormArgs,
@@ -34,7 +35,7 @@ pub(crate) enum AttestCommand {
     /// Verify that a quote or report comes from a genuine processor, and for TDX that it is up to
     /// date.
     Verify {
-        /// A TDX quote, an SEV-SNP report, or a ticket that contains one.
+        /// A TDX quote, an SEV-SNP report, a CCA token, or a ticket that contains one.
         file: PathBuf,
         /// TDX: Intel's collateral for the family of processors, in JSON.
         #[arg(long, value_name = "FILE")]
@@ -44,6 +45,9 @@ pub(crate) enum AttestCommand {
         test_root: Option<PathBuf>,
         #[command(flatten)]
         snp: snp::VerifyArgs,
+        /// CCA: the keys of the trusted platforms, in JSON.
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["collateral", "certificate", "vlek_authority", "server", "server_ca"])]
+        platform_keys: Option<PathBuf>,
         /// Verify as of this Unix time instead of now.
         #[arg(long, value_name = "SECONDS")]
         at: Option<u64>,
@@ -72,6 +76,13 @@ pub(crate) async fn run(command: &AttestCommand) -> Result<(), Failure> {
         AttestCommand::Inspect { file, form } => (inspect(&read(file)?)?, form),
         AttestCommand::Verify {
             file,
+            platform_keys: Some(keys),
+            form,
+            ..
+        } => (cca::verify(&read(file)?, keys)?, form),
+        AttestCommand::Verify {
+            file,
+            platform_keys: None,
             collateral,
             test_root,
             snp,
@@ -111,7 +122,9 @@ pub(crate) async fn run(command: &AttestCommand) -> Result<(), Failure> {
 }
 
 fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
-    if snp::is_evidence(bytes) {
+    if cca::is_evidence(bytes) {
+        cca::inspect(bytes)
+    } else if snp::is_evidence(bytes) {
         snp::inspect(bytes)
     } else {
         tdx::inspect(bytes)
@@ -125,6 +138,9 @@ async fn verify(
     snp: &snp::VerifyArgs,
     at: Option<u64>,
 ) -> Result<Shown, Failure> {
+    if cca::is_evidence(bytes) {
+        return Err(Failure::usage("a CCA token needs --platform-keys"));
+    }
     let time = |seconds| {
         let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds));
         time.ok_or_else(|| Failure::usage("--at is out of range"))
@@ -174,4 +190,19 @@ fn hex(bytes: &[u8]) -> String {
 
 fn show(shown: &mut Shown, name: &str, value: Value) {
     shown.insert(name.to_owned(), value);
+}
+
+fn show_statement(shown: &mut Shown, statement: &Statement) -> Result<(), Failure> {
+    let peer = PeerId::from_bytes(statement.peer());
+    let peer = peer.map_err(|_| Failure::new("the ticket's peer id is invalid"))?;
+    let left = Expiration::At(*statement.expires()).remaining();
+    show(shown, "peer", json!(peer.to_string()));
+    show(shown, "network", json!(statement.network().to_string()));
+    show(shown, "quoted_at", json!(statement.quoted().to_string()));
+    show(
+        shown,
+        "seconds_left",
+        json!(left.map(|left| left.num_seconds())),
+    );
+    Ok(())
 }

@@ -1,11 +1,10 @@
 //! Inspects and verifies SEV-SNP reports, and fetches their certificates.
 
 use {
-    super::{FormArgs, Shown, hex, read, refused, show},
-    crate::failure::Failure,
+    super::{FormArgs, Shown, hex, read, refused, show, show_statement},
+    crate::{failure::Failure, files::in_file},
     clap::Args,
     mosaik::{
-        PeerId,
         network::Preset,
         tee::{
             Platform, Refusal,
@@ -14,15 +13,9 @@ use {
                 SigningKey, Statement, Ticket,
             },
         },
-        tickets::Expiration,
     },
     serde_json::json,
-    std::{
-        fmt::Display,
-        fs,
-        path::{Path, PathBuf},
-        time::SystemTime,
-    },
+    std::{fs, path::PathBuf, time::SystemTime},
 };
 
 #[derive(Debug, Args)]
@@ -88,7 +81,7 @@ impl KeyServiceArgs {
         if let Some(roots) = &self.server_ca {
             service = service
                 .with_certificates(&read(roots)?)
-                .map_err(|why| in_file(roots, &why))?;
+                .map_err(|why| in_file(roots, why))?;
         }
         service.certify(report).await.map_err(|why| refused(&why))
     }
@@ -98,10 +91,6 @@ impl KeyServiceArgs {
 pub(super) fn is_evidence(bytes: &[u8]) -> bool {
     // A report starts with a 32-bit version. In a TDX quote, the key type follows after 16 bits.
     matches!(bytes, [1, 2, ..] | [1..=255, 0, 0, 0, ..])
-}
-
-fn in_file(path: &Path, why: &impl Display) -> Failure {
-    Failure::new(format!("{}: {why}", path.display()))
 }
 
 /// Parses either a bare report or a ticket that contains one.
@@ -147,25 +136,7 @@ pub(super) fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
     let (report, statement) = report_in(bytes).map_err(|why| refused(&why))?;
     let mut shown = Shown::new();
     if let Some(statement) = statement {
-        let peer = PeerId::from_bytes(statement.peer());
-        let peer = peer.map_err(|_| Failure::new("the ticket's peer id is invalid"))?;
-        let left = Expiration::At(*statement.expires()).remaining();
-        show(&mut shown, "peer", json!(peer.to_string()));
-        show(
-            &mut shown,
-            "network",
-            json!(statement.network().to_string()),
-        );
-        show(
-            &mut shown,
-            "quoted_at",
-            json!(statement.quoted().to_string()),
-        );
-        show(
-            &mut shown,
-            "seconds_left",
-            json!(left.map(|left| left.num_seconds())),
-        );
+        show_statement(&mut shown, &statement)?;
     }
     show_guest(&mut shown, &report);
     show(&mut shown, "version", json!(report.version()));
@@ -209,7 +180,7 @@ pub(super) async fn verify(
     if let Some(path) = &args.vlek_authority {
         authorities = authorities
             .allow_vlek(&read(path)?)
-            .map_err(|why| in_file(path, &why))?;
+            .map_err(|why| in_file(path, why))?;
     } else if report.signing_key() == SigningKey::Vlek {
         return Err(Failure::new(
             "the report is signed with a cloud provider's key (VLEK); name its authority with --vlek-authority",
@@ -218,7 +189,7 @@ pub(super) async fn verify(
     if let Some(path) = &args.certificate {
         report = report
             .with_certificate(&read(path)?)
-            .map_err(|why| in_file(path, &why))?;
+            .map_err(|why| in_file(path, why))?;
     } else if report.certificate().iter().all(|byte| *byte == 0) {
         // Some tools pad the report with zeros.
         report = args.service.certify(&report).await?;
@@ -240,11 +211,11 @@ pub(super) async fn verify(
 pub(super) async fn certificate(args: &CertificateArgs) -> Result<Shown, Failure> {
     let bytes = read(&args.file)?;
     if !is_evidence(&bytes) {
-        return Err(in_file(&args.file, &"not an SEV-SNP report or ticket"));
+        return Err(in_file(&args.file, "not an SEV-SNP report or ticket"));
     }
-    let (report, _) = report_in(&bytes).map_err(|why| in_file(&args.file, &why))?;
+    let (report, _) = report_in(&bytes).map_err(|why| in_file(&args.file, why))?;
     let report = args.service.certify(&report).await?;
-    fs::write(&args.output, report.certificate()).map_err(|why| in_file(&args.output, &why))?;
+    fs::write(&args.output, report.certificate()).map_err(|why| in_file(&args.output, why))?;
     let mut shown = Shown::new();
     show(
         &mut shown,

@@ -43,7 +43,9 @@ pub(super) struct Owned {
 impl Owned {
     pub(super) fn read(directory: &Path) -> Result<Self, Failure> {
         let path = directory.join(SETTINGS);
-        let settings = serde_json::from_str(&read(&path)?);
+        let json = read(&path)?;
+        let settings = serde_json::from_str(&json)
+            .map_err(|why| mosaik::primitives::text::json_error(&json, why));
         let Settings { name, rules } = settings.map_err(|why| in_file(&path, why))?;
         let secret = read_secret(&directory.join(KEY))?;
         let mut zone = Zone::named(name, secret.public());

@@ -29,6 +29,7 @@ async fn program() -> Result<(), mosaik::network::Error> {
     };
     assert_eq!(sockets(&network), ["127.0.0.1:4433", "127.0.0.9:5000"]);
     assert_eq!(network.discovery().seeds().len(), 2);
+    assert_eq!(network.discovery().me().location(), "eu/paris".parse().ok());
     for other in [
         Network::new("other").await?,
         network.derive("inner").build().await?,
@@ -92,6 +93,7 @@ fn only_a_program_that_opts_in_reads_the_variables() {
         ("MOSAIK_DATA_DIR", "data\r"),
         ("MOSAIK_ROLE", "Keeper:1"),
         ("MOSAIK_IDENTITY", ""),
+        ("MOSAIK_LOCATION", "EU/Paris\r"),
         ("MOSAIK_IDENTITY_FILE", "node.id"),
         ("MOSAIK_TICKET_FILE", "node.jwt"),
     ]);
@@ -105,6 +107,7 @@ fn only_a_program_that_opts_in_reads_the_variables() {
         ("MOSAIK_PORT", "70000"),
         ("MOSAIK_EXTERNAL_ADDRESS", "0.0.0.0:1"),
         ("MOSAIK_ROLE", "keeper"),
+        ("MOSAIK_LOCATION", "eu,us"),
         ("MOSAIK_IDENTITY_FILE", "node.jwt"),
         ("MOSAIK_TICKET_FILE", "node.id"),
         ("MOSAIK_REQUIRE_NETWORK_TICKET", "keys=office.jwks"),

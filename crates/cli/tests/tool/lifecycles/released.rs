@@ -10,6 +10,11 @@ use {
         runner::run_all,
         world::{DESK, Layout, NETWORK, STORE, TOOL, World, is_ready, until},
     },
+    mosaik::{
+        Network,
+        network::Preset,
+        tee::{cca::NetworkCcaExt, testing::cca::Device},
+    },
     std::{
         collections::BTreeSet,
         process::{Command, Stdio},
@@ -90,6 +95,51 @@ fn publishers_and_handlers_are_upgraded_beside_clients_of_both_versions() {
             assert!(subscriber.wait_lines(sent.len()) == sent, "lines differ");
         }
         world.end(handler, "TERM");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_are_upgraded_to_locations_and_cca_tickets_beside_an_old_one() {
+    let world = World::new(Layout::OneMachine).expect("no namespace is needed");
+    let builder = Network::builder("realms")
+        .with_preset(Preset::Isolated)
+        .with_location("eu/paris".parse().unwrap());
+    let realm = builder.build().await.unwrap();
+    realm
+        .cca()
+        .with_source(Device::new())
+        .install_own_ticket()
+        .unwrap();
+    let (id, address) = (
+        realm.local().id(),
+        *realm.local().addr().ip_addrs().next().unwrap(),
+    );
+    let (old, seed) = (&old_tool(), format!("{id}@{address}"));
+    let run = |tool: &str, line: &str| {
+        let line = line.replace('*', &format!("-n realms --preset isolated --peer {seed}"));
+        world.spawn(
+            format!("{tool} {line}"),
+            world.command(DESK, tool).args(line.split(' ')),
+        )
+    };
+    // The realm is the only seed, so the old nodes must accept its entry to find any other.
+    let _handlers = [
+        run(old, "serve * old -- cat"),
+        run(TOOL, "serve * new --location eu/rome -- cat"),
+    ];
+    for (tool, line, expected) in [
+        (&**old, "call * new abc", "abc"),
+        (TOOL, "call * old abc --location eu/rome", "abc"),
+        (old, "peers *", &id.to_string()[..8]),
+        (TOOL, "inspect nodes", "eu/rome"),
+    ] {
+        let mut process = run(tool, line);
+        process.succeed(seconds(60));
+        assert!(
+            process.lines().concat().contains(expected),
+            "{line}: {:?}",
+            process.lines()
+        );
     }
 }
 

@@ -56,6 +56,7 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
     let before = Arc::clone(&pool.candidates.borrow());
     let mut now = CandidatesMap::new();
     let mut unmeasured = Vec::new();
+    let location = discovery.my_info().location();
     let local_id = settings.functions.0.links.local_id();
     let local = settings
         .config
@@ -85,7 +86,15 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         }
         let record = known.map(|known| Arc::clone(&known.record));
         let record = record.unwrap_or_else(Record::new);
-        now.insert(id, CandidateInfo { peer, record });
+        let distance = peer.distance_from(location.as_ref());
+        now.insert(
+            id,
+            CandidateInfo {
+                peer,
+                record,
+                distance,
+            },
+        );
     }
     measuring.set(&unmeasured);
     let is_same = now.len() == before.len()

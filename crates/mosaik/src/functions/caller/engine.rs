@@ -414,9 +414,10 @@ impl Pool {
             .deadline
             .saturating_duration_since(Instant::now());
         let hedge_delay = usual.unwrap_or(left / 3).max(Duration::from_millis(1));
+        let may_hedge = usual.is_some() || !matches!(encoded_call.preference, Preference::Nearest);
         tokio::select! {
             () = self.settings.functions.0.links.silence(&latest) => {}
-            () = tokio::time::sleep(hedge_delay) => {}
+            () = tokio::time::sleep(hedge_delay), if may_hedge => {}
         }
     }
 }

@@ -36,6 +36,10 @@ pub enum Preference {
     /// The handler with the lowest rank. See [`Preference::ranked_by`].
     #[doc(hidden)]
     Ranked(Ranked),
+    /// The handlers with the nearest [location](crate::discovery::Location), and among them as for
+    /// `LowestRtt`. Calls go farther only while these are full or failing, so a slow call is hedged only
+    /// with [`hedge_at`](super::Builder::hedge_at).
+    Nearest,
 }
 
 #[doc(hidden)]
@@ -61,8 +65,10 @@ impl Preference {
     /// Returns a candidate's rank. Lower is better.
     pub(super) fn rank(&self, candidate: &CandidateInfo) -> (u64, Duration) {
         let far = candidate.rtt().unwrap_or(Duration::MAX);
+        let spill = || (candidate.open_calls() / SPILL_THRESHOLD) as u64;
         match self {
-            Self::LowestRtt => ((candidate.open_calls() / SPILL_THRESHOLD) as u64, far),
+            Self::LowestRtt => (spill(), far),
+            Self::Nearest => (u64::from(candidate.distance) << 32 | spill(), far),
             Self::LeastLoaded => (candidate.load() as u64, Duration::ZERO),
             Self::RoundRobin => (0, Duration::ZERO),
             Self::Sticky(key) => (weight(key, candidate), Duration::ZERO),
@@ -85,6 +91,7 @@ impl fmt::Debug for Preference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LowestRtt => f.write_str("LowestRtt"),
+            Self::Nearest => f.write_str("Nearest"),
             Self::LeastLoaded => f.write_str("LeastLoaded"),
             Self::RoundRobin => f.write_str("RoundRobin"),
             Self::Sticky(key) => f.debug_tuple("Sticky").field(key).finish(),

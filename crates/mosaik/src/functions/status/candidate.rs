@@ -15,6 +15,8 @@ use {
 pub struct CandidateInfo {
     pub(in crate::functions) peer: PeerInfo,
     pub(in crate::functions) record: Arc<Record>,
+    /// How many parts of the caller's location the handler does not share.
+    pub(in crate::functions) distance: u32,
 }
 
 /// Candidate handlers by peer id.

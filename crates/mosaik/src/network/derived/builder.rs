@@ -11,6 +11,7 @@ use {
         network::{
             DamagedData, Error, Network, NetworkBuilder, NetworkConfig, builder::Guard, relay,
         },
+        peer::Location,
         tickets::TicketValidator,
         transport::Preset,
         util::{NetworkId, PeerId, impl_debug, inspection::report::Subject},
@@ -132,6 +133,7 @@ impl Network {
             relay_roots: inherited.relay_roots.clone(),
             parent: self.functions().clone(),
             parent_node: self.local().id(),
+            location: self.discovery().my_info().location(),
             secret: None,
             validators: Validators::default(),
             guard: None,
@@ -154,6 +156,7 @@ pub struct DerivedBuilder {
     relay_roots: Vec<CertificateDer<'static>>,
     parent: Functions,
     parent_node: PeerId,
+    location: Option<Location>,
     secret: Option<Secret>,
     validators: Validators,
     guard: Option<Guard>,
@@ -242,7 +245,11 @@ impl DerivedBuilder {
         }
         let key = self.secret.map(|secret| Key::new(&secret, &self.id));
         let key = key.transpose()?;
-        let mut config = self.network.config()?;
+        let mut config = self
+            .location
+            .into_iter()
+            .fold(self.network, NetworkBuilder::with_location)
+            .config()?;
         if config.secret_key.public() == self.parent_node {
             return Err(DeriveError::KeyOfParent.into());
         }

@@ -60,6 +60,7 @@ impl Inspector {
             process: std::process::id(),
             uptime_ms: millis(self.started.elapsed()),
             tags: tags.collect(),
+            location: me.location().map(|it| it.to_string()).unwrap_or_default(),
             addresses: status.addresses.iter().map(ToString::to_string).collect(),
             peers: peers.collect(),
             tickets: self.tickets(),

@@ -153,7 +153,21 @@ impl<'s, D: Datum> Builder<'s, D> {
         F: Fn(&PeerInfo) -> u64 + Send + Sync + 'static,
     {
         let rank = Arc::new(rank);
-        self.preferred = Some(Preferred { count, rank });
+        self.preferred = Some(Preferred {
+            count,
+            rank,
+            is_damped: false,
+        });
+        self
+    }
+
+    /// Subscribes to the `count` nearest producers: by [location](crate::discovery::Location), and then by
+    /// round-trip time. As with [`prefer`](Self::prefer), others substitute for them until they return.
+    ///
+    /// Among equally near locations, the consumer switches only to more than halve its round trip.
+    pub fn prefer_nearest(mut self, count: usize) -> Self {
+        let own = self.streams.0.discovery.my_info().location();
+        self.preferred = Some(Preferred::nearest(count, own));
         self
     }
 

@@ -23,7 +23,6 @@
 
 mod key_service;
 mod network;
-mod validator;
 
 pub use {
     key_service::{KeyService, KeyServiceError},

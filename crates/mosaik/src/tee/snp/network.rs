@@ -7,16 +7,10 @@ use {
         network::Network,
         peer::Ticket,
         tee::own_ticket::{self, Issued, Issuer, QUOTE_TIMEOUT},
-        tickets::Expiration,
         util::{BlockingCalls, impl_debug},
     },
-    chrono::TimeDelta,
     core::time::Duration,
-    mosaik_attest::{
-        KeyOrigin, Platform, Refusal, Statement,
-        tdx::Measurement,
-        tsm::{self, Source},
-    },
+    mosaik_attest::{Platform, Refusal, Statement, tdx::Measurement, tsm},
     parking_lot::Mutex,
     std::{io, sync::Arc},
 };
@@ -24,13 +18,8 @@ use {
 /// Time limit for a renewal, which may have to fetch a certificate.
 const RENEWAL_TIMEOUT: Duration = Duration::from_mins(2);
 
-mod sealed {
-    pub trait Sealed {}
-    impl Sealed for crate::network::Network {}
-}
-
 /// Gives [`Network`] its SEV-SNP operations.
-pub trait NetworkSnpExt: sealed::Sealed {
+pub trait NetworkSnpExt: own_ticket::sealed::Sealed {
     /// Returns this node's SEV-SNP attestation operations.
     fn snp(&self) -> NetworkSnpOps<'_>;
 }
@@ -95,13 +84,7 @@ struct Guest {
 impl_debug! { NetworkSnpOps<'_> { network, .. } }
 
 impl NetworkSnpOps<'_> {
-    /// Sets where reports come from: for example, a non-default directory of the kernel's interface
-    /// ([`Reader::at`](tsm::Reader::at)), or a device that is simulated in software.
-    #[must_use]
-    pub fn with_source(mut self, source: impl Source) -> Self {
-        self.guest.issuer.source = Arc::new(source);
-        self
-    }
+    own_ticket::settings!(Platform::Snp, guest.issuer);
 
     /// Sets the server to ask if the host supplies no certificate. Defaults to
     /// [`KeyService::from_env`] for the network's preset.
@@ -135,26 +118,6 @@ impl NetworkSnpOps<'_> {
         }
         self.guest.certificate = Arc::new(Mutex::new(certificate));
         Ok(self)
-    }
-
-    /// Declares in tickets that the node's key was generated after startup and never disclosed. By
-    /// default, tickets state that others may have the key.
-    #[must_use]
-    pub const fn key_was_generated(mut self) -> Self {
-        self.guest.issuer.key_origin = KeyOrigin::Generated;
-        self
-    }
-
-    /// Sets the ticket lifetime. Defaults to 24 hours.
-    #[must_use]
-    pub const fn with_lifetime(mut self, lifetime: TimeDelta) -> Self {
-        self.guest.issuer.lifetime = lifetime;
-        self
-    }
-
-    /// Returns whether this is an SEV-SNP guest that can generate reports, without generating one.
-    pub fn available(&self) -> bool {
-        matches!(self.guest.issuer.source.platform(), Ok(Platform::Snp))
     }
 
     /// Returns this guest's measurement. Blocks to generate a report.
@@ -203,11 +166,7 @@ enum Evidence {
 impl Guest {
     /// Returns a report and the host's certificates.
     fn report(&self, report_data: &[u8; 64]) -> Result<(Report, Vec<u8>), NetworkSnpError> {
-        let source = &self.issuer.source;
-        match source.platform()? {
-            Platform::Snp => {}
-            other => return Err(tsm::Error::OtherPlatform(other).into()),
-        }
+        let source = self.issuer.source_of(Platform::Snp)?;
         let (report, certificates) = source.evidence_with_certificates(report_data)?;
         let report = Report::parse(&report)?;
         if report.report_data() != *report_data {
@@ -262,7 +221,10 @@ impl Guest {
 }
 
 fn issued(statement: Statement, report: &Report) -> Result<Issued, NetworkSnpError> {
-    let until = Expiration::At(*statement.expires());
-    let ticket = mosaik_attest::Ticket::new(Platform::Snp, statement, report.to_evidence())?;
-    Ok((Ticket::new(Snp::CLASS, ticket.encode().into()), until))
+    Ok(own_ticket::issued(
+        Snp::CLASS,
+        Platform::Snp,
+        statement,
+        report.to_evidence(),
+    )?)
 }

@@ -9,22 +9,17 @@ use {
         discovery::Discovery,
         network::Network,
         peer::Ticket,
-        tee::own_ticket::{self, Issuer, QUOTE_TIMEOUT},
+        tee::own_ticket::{self, Issuer},
         tickets::Expiration,
-        util::{BlockingCalls, impl_debug},
+        util::impl_debug,
     },
-    chrono::{DateTime, TimeDelta, Utc},
-    mosaik_attest::{KeyOrigin, MAX_LIFETIME, Platform, tsm::Source},
+    chrono::{DateTime, Utc},
+    mosaik_attest::{MAX_LIFETIME, Platform},
     std::{io, path::PathBuf, sync::Arc},
 };
 
-mod sealed {
-    pub trait Sealed {}
-    impl Sealed for crate::network::Network {}
-}
-
 /// Gives [`Network`] its TDX operations.
-pub trait NetworkTdxExt: sealed::Sealed {
+pub trait NetworkTdxExt: own_ticket::sealed::Sealed {
     /// Returns this node's TDX attestation operations.
     fn tdx(&self) -> NetworkTdxOps<'_>;
 }
@@ -47,37 +42,7 @@ pub struct NetworkTdxOps<'n> {
 impl_debug! { NetworkTdxOps<'_> { network, .. } }
 
 impl NetworkTdxOps<'_> {
-    /// Sets where quotes come from: for example, a non-default directory of the kernel's quote
-    /// interface ([`Reader::at`](crate::tee::tsm::Reader::at)), or a device that is simulated in
-    /// software.
-    #[must_use]
-    pub fn with_source(mut self, source: impl Source) -> Self {
-        self.issuer.source = Arc::new(source);
-        self
-    }
-
-    /// Declares in tickets that the node's key was generated after startup and never disclosed. By
-    /// default, tickets state that others may have the key.
-    #[must_use]
-    pub const fn key_was_generated(mut self) -> Self {
-        self.issuer.key_origin = KeyOrigin::Generated;
-        self
-    }
-
-    /// Sets the ticket lifetime. Defaults to 24 hours.
-    #[must_use]
-    pub const fn with_lifetime(mut self, lifetime: TimeDelta) -> Self {
-        self.issuer.lifetime = lifetime;
-        self
-    }
-
-    /// Returns whether this is a TDX guest that can generate quotes, without generating one.
-    pub fn available(&self) -> bool {
-        self.issuer
-            .source
-            .platform()
-            .is_ok_and(|platform| platform == Platform::Tdx)
-    }
+    own_ticket::settings!(Platform::Tdx, issuer);
 
     /// Creates a ticket for this node, valid for 24 hours by default. Blocks to generate the quote.
     pub fn ticket(&self) -> Result<Ticket, NetworkTdxError> {
@@ -105,16 +70,8 @@ impl NetworkTdxOps<'_> {
         let discovery = self.network.discovery().clone();
         let first = self.issuer.ticket(&discovery, None)?;
         challenge::answer(discovery.links(), Arc::clone(&self.issuer.source));
-        let (issuer, calls) = (self.issuer.clone(), BlockingCalls::new(QUOTE_TIMEOUT));
-        own_ticket::install(self.network, Some(first), QUOTE_TIMEOUT, move || {
-            let (issuer, discovery, calls) = (issuer.clone(), discovery.clone(), calls.clone());
-            async move {
-                // Generating a quote can block for a second.
-                let next = calls.run(move || issuer.ticket(&discovery, None));
-                let next = next.await.map_err(|error| error.to_string())?;
-                next.map_err(|why| why.to_string())
-            }
-        });
+        let issuer = self.issuer.clone();
+        own_ticket::install_blocking(self.network, first, move || issuer.ticket(&discovery, None));
         Ok(())
     }
 

@@ -3,32 +3,13 @@
 use {
     super::{Quote, Tdx, collateral::OFFER_CLASS, supply::Supply},
     crate::{
-        peer::{PeerEntry, TicketClass},
+        peer::PeerEntry,
         tee::{Attests, Machine},
-        tickets::{Denial, Expiration, InvalidTicket, TicketValidator},
+        tickets::Denial,
     },
     chrono::Utc,
     mosaik_attest::{Refusal, Ticket},
-    mosaik_primitives::UniqueId,
 };
-
-impl TicketValidator for Tdx {
-    fn class(&self) -> TicketClass {
-        Self::CLASS
-    }
-
-    fn signature(&self) -> UniqueId {
-        Self::signature(self)
-    }
-
-    fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.judge(ticket, peer).map_err(|_| InvalidTicket)
-    }
-
-    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
-        Ok(Expiration::At(self.machine(ticket, peer)?.until))
-    }
-}
 
 impl Attests for Tdx {
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial> {

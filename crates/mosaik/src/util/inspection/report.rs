@@ -60,6 +60,8 @@ reports! {
         pub refusals: Vec<RefusalReport>,
         /// The peers that the node is waiting for.
         pub waits: Vec<WaitReport>,
+        /// The node's [location](crate::discovery::Location). Empty if it states none.
+        pub location: String,
     }
 
     /// Something that has an id and a name, such as a stream.

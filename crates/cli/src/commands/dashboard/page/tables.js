@@ -213,6 +213,7 @@ function nodes(view) {
         "Peer id",
         (node) => h("code", {}, (view.selected ? node.id : node.id.slice(0, 10)) || NONE),
       ],
+      ["Location", (node) => node.location ?? NONE],
       ["Tags", (node, key) => list(view, key, node.tags, item)],
       ["Addresses", (node, key) => list(view, key, node.addresses, item)],
       ["Version", (node) => [node.version ?? NONE, node.commit].join(" ").trim(), "number"],

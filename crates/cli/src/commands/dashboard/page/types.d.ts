@@ -35,6 +35,7 @@ export interface Peer {
   version: string | null;
   commit: string | null;
   uptime_s: number | null;
+  location: string | null;
   tags: string[];
   addresses: string[];
   peers: number;

@@ -1,0 +1,186 @@
+//! A simulated Arm CCA platform.
+
+use {
+    crate::{
+        Platform,
+        cca::{
+            Measurement, PlatformKey,
+            cbor::Value::{self, Array, Bytes, Integer, Tagged, Text},
+            signed::{SIGN1, covered},
+            token::{PLAIN_WRAPPER, PLATFORM_PROFILE, REALM_PROFILE, TYPED_WRAPPER, label},
+        },
+        tsm::{Error, Source},
+    },
+    ring::{
+        digest::{SHA256, digest},
+        rand::SystemRandom,
+        signature::{ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
+    },
+    std::sync::Arc,
+};
+
+const WORKS: &str = "the system provides randomness";
+/// The content format `application/eat+cwt`.
+const CONTENT_TYPE: i64 = 263;
+
+/// A simulated platform with one realm, which signs any measurements in the 2023 profile. Only a
+/// policy that allows its [key](Self::platform_key) trusts it. Clones are the same platform.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Device {
+    /// The keys of the platform and of the realm.
+    keys: Arc<[EcdsaKeyPair; 2]>,
+    initial: Measurement,
+    extensible: [Measurement; 4],
+    firmware: Vec<Measurement>,
+    lifecycle: u16,
+    has_content_types: bool,
+}
+
+impl Default for Device {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Device {
+    /// Creates a secured platform with new keys. All measurements are 32 zeros.
+    pub fn new() -> Self {
+        let (algorithm, random) = (&ECDSA_P384_SHA384_FIXED_SIGNING, SystemRandom::new());
+        let key = || {
+            let secret = EcdsaKeyPair::generate_pkcs8(algorithm, &random).expect(WORKS);
+            EcdsaKeyPair::from_pkcs8(algorithm, secret.as_ref(), &random).expect(WORKS)
+        };
+        Self {
+            keys: Arc::new([key(), key()]),
+            initial: [0; 32].into(),
+            extensible: [[0; 32]; 4].map(Into::into),
+            firmware: vec![[0; 32].into()],
+            lifecycle: 0x3000,
+            has_content_types: false,
+        }
+    }
+
+    /// Sets the realm's initial measurement.
+    pub fn with_measurement(mut self, initial: impl Into<Measurement>) -> Self {
+        self.initial = initial.into();
+        self
+    }
+
+    /// Sets one of the realm's extensible measurements. Panics if `index` is greater than 3.
+    pub fn with_extensible(mut self, index: usize, measurement: impl Into<Measurement>) -> Self {
+        self.extensible[index] = measurement.into();
+        self
+    }
+
+    /// Sets the measurements of the firmware's components.
+    pub fn with_firmware(
+        mut self,
+        components: impl IntoIterator<Item = impl Into<Measurement>>,
+    ) -> Self {
+        self.firmware = components.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets the platform's lifecycle state. Only `0x3000` to `0x30ff` protect realms.
+    pub const fn with_lifecycle(mut self, state: u16) -> Self {
+        self.lifecycle = state;
+        self
+    }
+
+    /// Uses the newer wrapper, with the tag 907.
+    pub const fn with_content_types(mut self) -> Self {
+        self.has_content_types = true;
+        self
+    }
+
+    /// Returns the key that policies need.
+    pub fn platform_key(&self) -> PlatformKey {
+        let (key, mut instance) = (self.keys[0].public_key().as_ref().to_vec(), [1; 33]);
+        instance[1..].copy_from_slice(digest(&SHA256, &key).as_ref());
+        PlatformKey {
+            implementation: *b"mosaik simulated CCA platform v1",
+            instance,
+            key,
+        }
+    }
+
+    /// Produces a token that carries `report_data`.
+    pub fn token(&self, report_data: &[u8; 64]) -> Vec<u8> {
+        let ([platform_key, realm_key], ids) = (&*self.keys, self.platform_key());
+        let (x, y) = realm_key.public_key().as_ref()[1..].split_at(48);
+        let key = map([
+            (1, Integer(2)),
+            (-1, Integer(2)),
+            (-2, Bytes(x)),
+            (-3, Bytes(y)),
+        ])
+        .encode();
+        let binding = digest(&SHA256, &key);
+        let components = self
+            .firmware
+            .iter()
+            .map(|one| map([(label::COMPONENT_MEASUREMENT, Bytes(&one.0))]));
+        let platform = map([
+            (label::PROFILE, Text(PLATFORM_PROFILE)),
+            (label::CHALLENGE, Bytes(binding.as_ref())),
+            (label::IMPLEMENTATION, Bytes(&ids.implementation)),
+            (label::INSTANCE, Bytes(&ids.instance)),
+            (label::LIFECYCLE, Integer(self.lifecycle.into())),
+            (label::COMPONENTS, Array(components.collect())),
+        ]);
+        let extensible = self.extensible.iter().map(|one| Bytes(&one.0));
+        let realm = map([
+            (label::PROFILE, Text(REALM_PROFILE)),
+            (label::CHALLENGE, Bytes(report_data)),
+            (label::KEY_HASH, Text("sha-256")),
+            (label::PERSONALIZATION, Bytes(&[0; 64])),
+            (label::KEY, Bytes(&key)),
+            (label::INITIAL, Bytes(&self.initial.0)),
+            (label::EXTENSIBLE, Array(extensible.collect())),
+        ]);
+        let signed = [sign(platform_key, &platform), sign(realm_key, &realm)];
+        let parts = signed.each_ref().map(|part| Bytes(part));
+        let (tag, [platform, realm]) = if self.has_content_types {
+            (
+                TYPED_WRAPPER,
+                parts.map(|part| Array(vec![Integer(CONTENT_TYPE), part])),
+            )
+        } else {
+            (PLAIN_WRAPPER, parts)
+        };
+        Tagged(
+            tag,
+            map([(label::PLATFORM, platform), (label::REALM, realm)]).into(),
+        )
+        .encode()
+    }
+}
+
+fn map<const N: usize>(entries: [(i64, Value<'_>); N]) -> Value<'_> {
+    Value::Map(entries.map(|(key, value)| (Integer(key), value)).into())
+}
+
+fn sign(key: &EcdsaKeyPair, claims: &Value<'_>) -> Vec<u8> {
+    let (es384, payload) = (map([(1, Integer(-35))]).encode(), claims.encode());
+    let signature = key
+        .sign(&SystemRandom::new(), &covered(&es384, &payload))
+        .expect(WORKS);
+    let parts = vec![
+        Bytes(&es384),
+        map([]),
+        Bytes(&payload),
+        Bytes(signature.as_ref()),
+    ];
+    Tagged(SIGN1, Array(parts).into()).encode()
+}
+
+impl Source for Device {
+    fn platform(&self) -> Result<Platform, Error> {
+        Ok(Platform::Cca)
+    }
+
+    fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, Error> {
+        Ok(self.token(report_data))
+    }
+}
