@@ -8,10 +8,12 @@
 
 mod cargo;
 mod compare;
+mod confidential;
 mod container;
 mod examples;
 mod files;
 mod fuzz;
+mod guest;
 mod image;
 mod long_runs;
 mod manual;
@@ -31,7 +33,8 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--lib | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | container [TOOL] | release [CHECK] | compare [OPTION...]>";
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL \
+     | container [TOOL] | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
 const SOAK_RUNS: u32 = 20;
@@ -60,6 +63,7 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         ["test", ref filters @ ..] => test::run(root, filters),
         ["compare", ref options @ ..] => compare::run(root, options),
         ["container"] | ["container", _] => container::run(root, first),
+        ["confidential"] => confidential::run(root),
         ["tidy"] => run_tidy(root),
         ["outside"] => outside::check(root, false).map_err(Error::other),
         ["book-links"] => manual::book::preprocess(root),

@@ -42,7 +42,7 @@ const LIBRARIES: [&str; 11] = [
 
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 7] = [
+const CHECKS: [(&str, Check); 8] = [
     ("semver", semver),
     ("mixed", crate::mixed::run),
     ("packages", |root| {
@@ -51,6 +51,7 @@ const CHECKS: [(&str, Check); 7] = [
     ("deny", deny),
     ("targets", targets),
     ("image", |root| image::run(root, 1)),
+    ("confidential", crate::confidential::run),
     ("newest", newest),
 ];
 

@@ -28,7 +28,7 @@ pub(crate) struct Apt {
 }
 
 impl Apt {
-    /// Uses the sources.list(5) file `sources` if given, and the host's sources otherwise.
+    /// Uses the sources.list(5) file or lines in `sources` if given, and the host's sources otherwise.
     pub(crate) fn new(directory: &Path, sources: Option<&Path>) -> Result<Self, Error> {
         let make = |path: &Path| fs::create_dir_all(path).map_err(Error::file(path));
         make(directory)?;
@@ -42,7 +42,7 @@ impl Apt {
             ],
         };
         if let Some(sources) = sources {
-            let list = sources.canonicalize().map_err(Error::file(sources))?;
+            let list = apt.list(sources)?;
             let content = fs::read(&list).map_err(Error::file(&list))?;
             // Keep one index per sources list, so that builds with other lists do not interfere.
             let name = format!("index-{}", &sha256(&content)[..16]);
@@ -65,6 +65,20 @@ impl Apt {
             }
         }
         Ok(apt)
+    }
+
+    /// Returns the absolute path of a sources list. Writes one if `sources` holds its lines.
+    fn list(&self, sources: &Path) -> Result<PathBuf, Error> {
+        let text = sources.to_string_lossy();
+        let is_source = |line: &str| line.split_whitespace().next() == Some("deb");
+        if sources.exists() || !text.lines().any(is_source) {
+            return sources.canonicalize().map_err(Error::file(sources));
+        }
+        let list = self
+            .directory
+            .join(format!("{}.list", &sha256(text.as_bytes())[..16]));
+        fs::write(&list, format!("{text}\n")).map_err(Error::file(&list))?;
+        Ok(list)
     }
 
     fn run(&self, program: &str, arguments: &[&str]) -> Result<String, Error> {

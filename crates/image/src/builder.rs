@@ -64,6 +64,7 @@ pub fn ubuntu() -> ImageBuilder<Ubuntu> {
 /// | `TDX_IMAGE_ALPINE_VERSION`, `TDX_IMAGE_ALPINE_MINOR`, `TDX_IMAGE_UBUNTU_VERSION` | the versions of the root file systems |
 /// | `TDX_IMAGE_DATA_DISK` | [`with_data_disk`](Self::with_data_disk) |
 /// | `TDX_IMAGE_DOWNLOADS` | [`with_downloads`](Self::with_downloads) |
+/// | `TDX_IMAGE_MIRROR` | [`with_mirror`](Self::with_mirror) |
 /// | `TDX_IMAGE_APT_SOURCES` | [`with_apt_sources`](Self::with_apt_sources) |
 #[derive(Clone, Debug)]
 #[must_use]
@@ -71,6 +72,7 @@ pub struct ImageBuilder<R> {
     root: R,
     root_digest: Option<String>,
     downloads: Option<PathBuf>,
+    mirror: Option<String>,
     sources: Option<PathBuf>,
     kernel: Option<PathBuf>,
     kernel_version: Option<String>,
@@ -133,6 +135,7 @@ impl<R: Root> ImageBuilder<R> {
             root,
             root_digest: None,
             downloads: None,
+            mirror: None,
             sources: None,
             kernel: None,
             kernel_version: None,
@@ -265,16 +268,25 @@ impl<R: Root> ImageBuilder<R> {
         self
     }
 
-    /// Downloads packages using this sources.list(5) file instead of the host's apt sources.
+    /// Downloads packages using this sources.list(5) file instead of the host's apt sources. A line such
+    /// as `deb URL trixie main` can take the place of the path.
     pub fn with_apt_sources(mut self, path: impl Into<PathBuf>) -> Self {
         self.sources = Some(path.into());
         self
     }
 
     /// Sets the directory that holds the archives for [`alpine`] and [`ubuntu`], and their checksum
-    /// files.
+    /// files. The builder then downloads neither.
     pub fn with_downloads(mut self, path: impl Into<PathBuf>) -> Self {
         self.downloads = Some(path.into());
+        self
+    }
+
+    /// Downloads the archive for [`alpine`] or [`ubuntu`], and its checksum file, from the directory at
+    /// this URL instead of the publisher's. Plain HTTP needs a [digest](Self::with_rootfs_sha256), except
+    /// on loopback.
+    pub fn with_mirror(mut self, url: impl Into<String>) -> Self {
+        self.mirror = Some(url.into());
         self
     }
 
@@ -408,6 +420,7 @@ impl<R: Root> ImageBuilder<R> {
         settings::option("TDX_IMAGE_OVMF_VERSION", &mut self.firmware_version);
         settings::option("TDX_IMAGE_DATA_DISK", &mut self.disk);
         settings::option("TDX_IMAGE_DOWNLOADS", &mut self.downloads);
+        settings::option("TDX_IMAGE_MIRROR", &mut self.mirror);
         settings::option("TDX_IMAGE_APT_SOURCES", &mut self.sources);
         self.extra.extend(settings::files("TDX_IMAGE_EXTRA_FILES")?);
         self.root.heed_variables();
@@ -503,7 +516,13 @@ impl<R: Root> ImageBuilder<R> {
         let mut files = Files::default();
         if let Some(archive) = self.root.archive() {
             let (downloads, digest) = (self.downloads.as_deref(), self.root_digest.as_deref());
-            cargo::watch(&archive.unpack(downloads, digest, &mut files)?);
+            cargo::watch(&archive.unpack(
+                downloads,
+                self.mirror.as_deref(),
+                &packages.directory,
+                digest,
+                &mut files,
+            )?);
         }
         for (from, to) in &self.extra {
             cargo::watch(from);

@@ -37,6 +37,22 @@ pub(crate) fn published(list: &str, name: &str) -> Option<String> {
     })
 }
 
+/// Looks up a file's digest in an adjacent `.sha256` or `SHA256SUMS` file.
+pub(crate) fn beside(path: &Path) -> Result<Option<String>, Error> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    for list in [format!("{name}.sha256"), "SHA256SUMS".to_owned()] {
+        let list = path.with_file_name(list);
+        if !list.exists() {
+            continue;
+        }
+        let content = fs::read_to_string(&list).map_err(Error::file(&list))?;
+        if let Some(digest) = published(&content, &name) {
+            return Ok(Some(digest));
+        }
+    }
+    Ok(None)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

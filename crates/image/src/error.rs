@@ -1,6 +1,7 @@
 //! The image builder's [`Error`] type.
 
 use {
+    super::download::origin,
     mosaik_attest::Refusal,
     std::{io, path::PathBuf},
 };
@@ -44,10 +45,10 @@ pub enum Error {
         /// The file.
         path: PathBuf,
     },
-    /// The archive of a distribution's root file system was not given.
+    /// The archive of a distribution's root file system was not given, and was not downloaded.
     #[error(
-        "the root file system of {distribution} is needed: download {name} and its digest from {distribution}, and \
-         name their directory in TDX_IMAGE_DOWNLOADS, or the file with {call}"
+        "the root file system of {distribution} is needed: download {}/{name} and {} beside it, and \
+         name their directory in TDX_IMAGE_DOWNLOADS, or the file with {call}", origin(name).0, origin(name).1
     )]
     NoRoot {
         /// The distribution's name.

@@ -25,14 +25,14 @@
 //! directory](ImageBuilder::with_artifacts_output_path).
 //!
 //! **Downloads are verified.** The kernel and firmware come from distribution packages, which apt
-//! downloads and verifies, or from files that you supply. For [`alpine`] and [`ubuntu`], you
-//! download the root file system archive yourself, and the builder checks it against its published
-//! digest.
+//! downloads and verifies, or from files that you supply. For [`alpine`] and [`ubuntu`], curl
+//! downloads the root file system archive, and the builder checks it against its published digest or
+//! [yours](ImageBuilder::with_rootfs_sha256).
 //!
 //! | module | job |
 //! |---|---|
 //! | `builder`, `settings` | configuration through methods and environment variables |
-//! | `apt`, `package`, `compression`, `digest` | downloading, verifying and unpacking packages |
+//! | `apt`, `download`, `package`, `compression`, `digest` | downloading, verifying and unpacking packages |
 //! | `kernel`, `root`, `program`, `guest`, `disk` | the contents of the initramfs |
 //! | `files`, `cpio` | the in-memory file system and its archive format |
 //! | `cargo`, `remap`, `command` | build script support and external commands |
@@ -47,6 +47,7 @@ mod compression;
 mod cpio;
 mod digest;
 mod disk;
+mod download;
 mod error;
 mod files;
 mod guest;

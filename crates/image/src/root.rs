@@ -2,8 +2,9 @@
 
 use {
     super::{
-        Error, compression,
-        digest::{published, read_checked},
+        Error, cargo, compression,
+        digest::{beside, read_checked},
+        download,
         files::Files,
         settings,
     },
@@ -103,23 +104,40 @@ impl sealed::Root for Ubuntu {
 }
 
 impl Archive {
+    fn missing(&self) -> Error {
+        Error::NoRoot {
+            distribution: self.distribution,
+            name: self.name.clone(),
+            call: self.call,
+        }
+    }
+
     /// Extracts the archive into `files` and returns the archive's path. First verifies the
     /// archive against `digest`, or else against a checksum file next to it. If neither exists,
     /// fails unless the user set the archive's path explicitly.
     pub(crate) fn unpack(
         self,
         downloads: Option<&Path>,
+        mirror: Option<&str>,
+        cache: &Path,
         digest: Option<&str>,
         files: &mut Files,
     ) -> Result<PathBuf, Error> {
         let is_custom = self.path.is_some();
-        let downloaded = || Some(downloads?.join(&self.name)).filter(|path| path.exists());
-        let Some(path) = self.path.or_else(downloaded) else {
-            return Err(Error::NoRoot {
-                distribution: self.distribution,
-                name: self.name,
-                call: self.call,
-            });
+        let path = match (&self.path, downloads) {
+            (Some(path), _) => path.clone(),
+            (None, Some(directory)) => Some(directory.join(&self.name))
+                .filter(|path| path.exists())
+                .ok_or_else(|| self.missing())?,
+            (None, None) => match download::fetch(&self.name, mirror, digest, cache) {
+                Ok(()) => cache.join(&self.name),
+                Err(why @ Error::Command { .. }) if mirror.is_none() => {
+                    // The released error has no room for the cause.
+                    cargo::warn(why.to_string().replace('\n', " "));
+                    return Err(self.missing());
+                }
+                Err(why) => return Err(why),
+            },
         };
         let digest = match digest {
             Some(digest) => Some(digest.trim().to_owned()),
@@ -134,20 +152,4 @@ impl Archive {
         files.add_tar(&name, &compression::unpack(&name, archive)?)?;
         Ok(path)
     }
-}
-
-/// Looks up a file's digest in an adjacent `.sha256` or `SHA256SUMS` file.
-fn beside(path: &Path) -> Result<Option<String>, Error> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    for list in [format!("{name}.sha256"), "SHA256SUMS".to_owned()] {
-        let list = path.with_file_name(list);
-        if !list.exists() {
-            continue;
-        }
-        let content = fs::read_to_string(&list).map_err(Error::file(&list))?;
-        if let Some(digest) = published(&content, &name) {
-            return Ok(Some(digest));
-        }
-    }
-    Ok(None)
 }

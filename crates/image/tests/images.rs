@@ -17,7 +17,10 @@ use {
         path::{Path, PathBuf},
         process::Command,
     },
-    testkit::{guest, or_skip, test_command},
+    testkit::{
+        guest, or_skip, test_command,
+        web::{WebServer, response},
+    },
 };
 
 struct Workshop(tempfile::TempDir);
@@ -211,6 +214,66 @@ fn downloads_must_match_their_published_digest() {
     );
 }
 
+fn assert_downloads<R: mosaik_image::Root>(builder: fn() -> ImageBuilder<R>) {
+    let shop = Workshop::open("download");
+    let offline = shop
+        .fit(builder(), "out")
+        .with_downloads(shop.0.path())
+        .try_build()
+        .unwrap_err();
+    let Error::NoRoot { name, .. } = &offline else {
+        panic!("{offline}")
+    };
+    assert!(offline.to_string().contains("https://"), "{offline}");
+    let root = shop.root("served");
+    let (digest, archive) = (sha256(&root), root.clone());
+    let list = format!("{} *other.tar.gz\n{digest}  {name}\n", "00".repeat(32));
+    let server = WebServer::start(move |path| match path.rsplit(['.', '/']).next() {
+        _ if !path.starts_with("/mirror/") => response("404 Not Found", b""),
+        Some("sha256" | "SHA256SUMS") => response("200 OK", list.as_bytes()),
+        _ => response("200 OK", &fs::read(&archive).unwrap()),
+    });
+    let image = |output| {
+        shop.fit(builder(), output)
+            .with_mirror(server.url() + "/mirror/")
+    };
+    let first = files(&built(image("out").try_build()));
+    assert_eq!(files(&built(image("out").try_build())), first);
+    assert_eq!(
+        server.requests().len(),
+        2,
+        "the second build uses the cache"
+    );
+    fs::write(shop.path("out/packages").join(name), "damaged").unwrap();
+    assert_eq!(files(&built(image("out").try_build())), first);
+
+    let missing = image("new")
+        .with_mirror(server.url())
+        .try_build()
+        .unwrap_err()
+        .to_string();
+    assert!(
+        missing.contains(&server.url()) && missing.contains("404"),
+        "{missing}"
+    );
+    fs::write(root, "changed").unwrap();
+    for image in [
+        image("new"),
+        image("new").with_rootfs_sha256(digest),
+        image("out").with_rootfs_sha256("11".repeat(32)),
+    ] {
+        assert!(matches!(image.try_build(), Err(Error::Digest { .. })));
+    }
+}
+
+#[test]
+fn root_archives_are_downloaded_once_and_checked() {
+    if or_skip("curl", Command::new("curl").arg("--version").output()).is_some() {
+        assert_downloads(alpine);
+        assert_downloads(ubuntu);
+    }
+}
+
 fn package(path: &str, content: &[u8]) -> Vec<u8> {
     package_of(&[(path, content)])
 }
@@ -267,10 +330,12 @@ fn packages_are_downloaded_once_and_checked() {
     );
     shop.file("Release", release.as_bytes());
     let list = format!("deb [trusted=yes] file:{} ./\n", shop.0.path().display());
+    let from_line = shop.fit(debian(), "line").with_apt_sources(&list);
     let list = shop.file("own.list", list.as_bytes());
     let image = || shop.fit(debian(), "out").with_apt_sources(&list);
     let first = files(&built(image().try_build()));
     assert_eq!(first["bin/busybox"].1, b"a busybox");
+    assert_eq!(files(&built(from_line.try_build())), first);
     // The cached package is used when the repository no longer has it.
     fs::rename(&busybox, shop.path("moved.deb")).unwrap();
     assert_eq!(files(&built(image().try_build())), first);
