@@ -138,6 +138,8 @@ pub struct Config {
     pub(crate) successors: Vec<Config>,
     #[not_consensus("each node has its own lists, which change while it runs")]
     revocations: Vec<Revocations>,
+    #[not_consensus("must equal the message type of `Untyped`, which is part of the id")]
+    pub(crate) datum_in_file: Option<crate::DatumType>,
 }
 
 /// The part of a configuration that is plain data, and that a successor record can carry.
@@ -146,7 +148,7 @@ pub(crate) struct Settings {
     #[nested(1)]
     pub(crate) window: ShuffleWindow,
     #[content(2)]
-    init: [u8; 32],
+    pub(crate) init: [u8; 32],
     #[content(3)]
     pub(crate) servers: Cow<'static, [PublicKey]>,
     #[content(4)]
@@ -202,6 +204,7 @@ impl Config {
             follows_successors: true,
             successors: Vec::new(),
             revocations: Vec::new(),
+            datum_in_file: None,
         }
     }
 

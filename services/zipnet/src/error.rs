@@ -62,4 +62,7 @@ pub enum Error {
     /// A deployment cannot be succeeded by this one.
     #[error("cannot move to the successor: {0}")]
     Succession(&'static str),
+    /// A [configuration file](crate::ConfigFile) is unusable, or this node does not meet it.
+    #[error("{0}")]
+    File(String),
 }

@@ -52,6 +52,7 @@ mod client;
 mod config;
 mod datum;
 mod error;
+mod file;
 mod follower;
 mod meter;
 mod operator;
@@ -63,16 +64,19 @@ mod tests;
 mod typed;
 mod version;
 
+#[doc(hidden)]
+pub use file::syntax;
 pub use {
     aggregator::Aggregator,
     client::{Receipt, Receipts, SubmissionId, Submitter},
     config::{Config, Role, ShuffleWindow},
     datum::{DatumType, DecodeError, ShuffleDatum},
     error::Error,
+    file::ConfigFile,
     reader::{Entries, Entry, Reader},
     server::{Server, ServerSettings},
     service::Untyped,
-    typed::Zipnet,
+    typed::{Handles, Zipnet, bind},
     zipnet_core::{InvalidParams, Outcome, PublicKey, Record, Refusal},
 };
 

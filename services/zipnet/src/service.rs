@@ -110,6 +110,11 @@ impl Untyped {
     }
 
     pub(crate) fn params(&self) -> Result<Arc<Params>, Error> {
+        if self.config.datum_in_file.is_some_and(|it| it != self.datum) {
+            let why =
+                "the program's type does not match the file's `message_type` and `message_size`";
+            return Err(Error::File(why.into()));
+        }
         let settings = &self.config.settings;
         let window = settings.window;
         let params = Params {

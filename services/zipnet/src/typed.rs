@@ -5,12 +5,44 @@ use {
         Aggregator, Config, DatumType, Error, Reader, Receipts, Server, ServerSettings,
         ShuffleDatum, Submitter, Untyped,
     },
-    core::marker::PhantomData,
+    core::{fmt, marker::PhantomData},
     mosaik::{
         Network, SecretKey,
         deployments::{DeploymentId, Successor},
     },
 };
+
+/// The handles of a node that both submits and reads.
+#[non_exhaustive]
+pub struct Handles<D> {
+    /// See [`Zipnet::submit`].
+    pub submitter: Submitter<D>,
+    /// See [`Zipnet::receipts`].
+    pub receipts: Receipts,
+    /// See [`Zipnet::read`].
+    pub reader: Reader<D>,
+}
+
+impl<D> fmt::Debug for Handles<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handles").finish_non_exhaustive()
+    }
+}
+
+/// Joins the deployment as a reader and then as a client, so that the reader misses no message of this node.
+pub fn bind<'n, D: ShuffleDatum>(
+    network: &'n Network,
+    config: &Config,
+) -> impl Future<Output = Result<Handles<D>, Error>> + Send + use<'n, D> {
+    let config = config.clone();
+    async move {
+        Ok(Handles {
+            reader: Zipnet::read(network, &config).await?,
+            receipts: Zipnet::<D>::receipts(network, &config).await?,
+            submitter: Zipnet::submit(network, &config).await?,
+        })
+    }
+}
 
 /// The entry points of deployments whose messages have the type `D`.
 ///

@@ -4,6 +4,7 @@ mod admission;
 mod broadcast;
 mod cluster;
 mod crashes;
+mod file;
 mod gating;
 mod released;
 mod succession;

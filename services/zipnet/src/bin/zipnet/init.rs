@@ -1,11 +1,13 @@
 //! `zipnet init`: writes a new deployment's files.
 
 use {
-    crate::{Failure, file::Name, keys, text},
-    core::fmt::Write,
+    crate::{Failure, keys, text},
     mosaik::{Digest, SecretKey},
-    std::path::PathBuf,
-    zipnet::{Config, DatumType, ShuffleWindow, Untyped},
+    std::{
+        io::Write,
+        path::{Path, PathBuf},
+    },
+    zipnet::{Config, ConfigFile, DatumType, Role, ShuffleWindow, Untyped, syntax::Name},
 };
 
 pub(crate) const CONFIG_FILE: &str = "zipnet.toml";
@@ -44,8 +46,12 @@ pub(crate) struct Init {
     pub(crate) network: Name,
 }
 
-fn quoted(name: &Name) -> String {
-    format!("\"{}\"", name.0.replace('\\', "\\\\").replace('"', "\\\""))
+pub(crate) fn print_fingerprint(config: &Path) -> Result<(), Failure> {
+    Ok(writeln!(
+        std::io::stdout(),
+        "{}",
+        ConfigFile::read(config)?.fingerprint()
+    )?)
 }
 
 impl Init {
@@ -84,82 +90,33 @@ impl Init {
             message_type: text::MESSAGE_TYPE.into(),
             message_size: self.message_size,
         };
-        Untyped::new(config.with_committee_size(self.servers.into()), datum).validate()?;
+        Untyped::new(
+            config.clone().with_committee_size(self.servers.into()),
+            datum,
+        )
+        .validate()?;
 
         let mut secrets = Vec::new();
         let mut key = |file: &str| {
             let key = SecretKey::generate();
-            let public = format!("\"{}\"", key.public());
+            let public = *key.public().as_bytes();
             secrets.push((self.dir.join(file), key));
             public
         };
-        let mut servers = String::new();
-        for number in 1..=self.servers {
-            let file = format!("server-{number}.key");
-            writeln!(servers, "    {}, # {file}", key(&file))?;
-        }
-        let (operator, aggregator) = (key("operator.key"), key("aggregator.key"));
-        let issuer = if self.gated {
-            key("issuer.key")
-        } else {
-            String::new()
-        };
+        let servers = (1..=self.servers)
+            .map(|number| key(&format!("server-{number}.key")))
+            .collect();
+        let config = config
+            .with_keys(Role::Server, servers)
+            .with_operator(key("operator.key"))
+            .with_keys(Role::Aggregator, vec![key("aggregator.key")])
+            .with_keys(
+                Role::Client,
+                Vec::from_iter(self.gated.then(|| key("issuer.key"))),
+            );
         key(SECRET_FILE);
-        let document = format!(
-            "# This file is public. Everything above [network] identifies the deployment: parties whose
-# values differ do not meet. To change a running deployment, see `zipnet succeed`.
-name = {name}
-epoch = 0
-# The key that can replace the deployment with a successor.
-operator = {operator}
-init = \"{init}\"
-
-# With any other type than \"{text}\", `submit` and `read` use hexadecimal digits.
-message_type = \"{text}\"
-message_size = {size}
-# The number of rounds whose records the servers keep.
-retention = {retention}
-
-servers = [
-{servers}]
-# Rounds need all servers. With min_servers = k of n, they need only k, but anonymity then needs
-# n - k + 1 honest servers instead of one.
-# min_servers = {majority}
-aggregators = [{aggregator}]
-# The keys that issue tickets. An empty list admits everybody.
-client_issuers = [{issuer}]
-reader_issuers = []
-# Revoked tickets, in lines such as `peer KEY`. This setting alone can change at any time.
-# revocations = \"revoked.txt\"
-
-[window]
-round_period_ms = {period}
-min_participants = {min}
-max_participants = {max}
-fold_deadline_ms = {fold}
-round_deadline_ms = {deadline}
-
-[network]
-name = {network}
-# How far nodes look for each other: \"local\" (this machine), \"lan\", \"internet\", or \"isolated\"
-# (only through peers). The default is MOSAIK_PRESET, or \"local\".
-# preset = \"lan\"
-# Nodes through which to join, as ID@HOST:PORT. A server prints its own when it starts.
-peers = []
-relays = []
-",
-            majority = self.servers / 2 + 1,
-            name = quoted(&self.name),
-            init = hex::encode(Digest::random().as_bytes()),
-            text = text::MESSAGE_TYPE,
-            size = self.message_size,
-            period = window.round_period.as_millis(),
-            min = window.min_participants,
-            max = window.max_participants,
-            fold = window.fold_deadline.as_millis(),
-            deadline = window.round_deadline.as_millis(),
-            network = quoted(&self.network),
-        );
+        let config = config.with_init(*Digest::random().as_bytes());
+        let document = ConfigFile::new(&Untyped::new(config, datum), &self.network.0)?.to_string();
 
         let config_file = self.dir.join(CONFIG_FILE);
         let mut files = secrets.iter().map(|(path, _)| path).chain([&config_file]);

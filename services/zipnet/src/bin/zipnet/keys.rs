@@ -1,11 +1,7 @@
 //! Files with secret keys, and tickets.
 
 use {
-    crate::{
-        Failure,
-        file::{Hex, Key},
-        text,
-    },
+    crate::{Failure, text},
     mosaik::{
         SecretKey,
         tickets::{ChronoDuration, Expiration},
@@ -14,7 +10,10 @@ use {
         io::Write,
         path::{Path, PathBuf},
     },
-    zipnet::Role,
+    zipnet::{
+        Role,
+        syntax::{Hex, Key},
+    },
 };
 
 pub(crate) fn read(path: &Path) -> Result<SecretKey, Failure> {

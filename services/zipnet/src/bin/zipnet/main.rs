@@ -5,15 +5,15 @@ extern crate mosaik_toolkit;
 
 mod bench;
 mod demo;
-mod file;
+
 mod init;
 mod input;
 mod keys;
 mod node;
-mod revoked;
+
 mod roles;
 mod submit;
-mod tdx;
+
 mod text;
 
 use {
@@ -38,6 +38,12 @@ enum Command {
     Demo,
     /// Write the configuration file and the keys of a new deployment
     Init(init::Init),
+    /// Print the deployment's fingerprint, against which programs can check their copy of the file
+    Fingerprint {
+        /// The deployment's configuration file
+        #[arg(short, long, value_name = "FILE", default_value = init::CONFIG_FILE)]
+        config: PathBuf,
+    },
     /// Run one of the committee's servers
     Server(roles::Server),
     /// Run an aggregator
@@ -68,10 +74,11 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 #[tokio::main]
 async fn main() -> ExitCode {
     let Arguments { attended, command } = Arguments::parse();
-    mosaik_toolkit::logging::start("warn", std::io::stderr);
+    mosaik_toolkit::logging::start("warn,zipnet::file=info", std::io::stderr);
     let done = match command {
         Command::Demo => demo::run(),
         Command::Init(init) => init.run(),
+        Command::Fingerprint { config } => init::print_fingerprint(&config),
         Command::Keygen { file } => keys::keygen(&file),
         Command::Ticket(issue) => issue.run(),
         Command::Server(server) => server.run(attended).await,

@@ -1,7 +1,7 @@
 //! The options for joining the network, and the reasons for which a process stops.
 
 use {
-    crate::{Failure, file::File, init::CONFIG_FILE, keys, tdx, text},
+    crate::{Failure, init::CONFIG_FILE, keys, text},
     core::time::Duration,
     mosaik::{
         Network, SecretKey,
@@ -12,7 +12,7 @@ use {
     },
     mosaik_toolkit::network,
     std::{net::SocketAddr, path::PathBuf},
-    zipnet::{Error, Role, Untyped},
+    zipnet::{ConfigFile, Error, Role, Untyped},
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -44,55 +44,23 @@ impl Node {
     /// Joins in `role`, or as the operator. An attested node generates a key instead of using `key`.
     pub(crate) async fn join(
         &self,
-        file: &File,
+        file: &ConfigFile,
         role: Option<Role>,
         key: Option<SecretKey>,
     ) -> Result<Network, Failure> {
-        // Users check only the nodes that serve them, and need the list only if those are attested.
-        let serves = |role: &Role| matches!(role, Role::Server | Role::Aggregator);
-        if let Some(revocations) = &file.revocations
-            && role.iter().chain(&file.attested).any(serves)
-        {
-            revocations.clone().follow()?;
-        }
-        let Some(role) = role.filter(|role| file.attested.contains(role)) else {
-            return self.start(file, key).await;
-        };
-        let network = self.start(file, Some(SecretKey::generate())).await?;
-        if let Err(why) = tdx::attest(&network) {
-            network.close().await;
-            return Err(format!("every {} must run in a TDX guest: {why}", role.name()).into());
-        }
-        Ok(network)
-    }
-
-    async fn start(&self, file: &File, key: Option<SecretKey>) -> Result<Network, Failure> {
-        let section = &file.network;
-        let in_file = section.preset.as_ref().map(|preset| preset.0);
-        let preset = network::preset(self.preset.or(in_file), Preset::Local)?;
-        let peers = section.peers.iter().map(|peer| &peer.0).chain(&self.peers);
-        // All servers can share one file, which lists each of them.
-        let is_other = |peer: &&Seed| {
-            key.as_ref()
-                .is_none_or(|key| Some(key.public()) != peer.id())
-        };
-        let peers = peers.filter(is_other).cloned().collect();
-        let name = section.name.as_ref();
-        let id = name.map_or(zipnet::UNIVERSE, |name| name.0.0.as_str().into());
-        let relays = section.relays.iter().map(|url| url.0.clone()).collect();
-        let mut builder = network::builder(
-            id,
-            preset,
-            peers,
+        let own = key.as_ref().map(SecretKey::public);
+        let builder = file.network_with(
+            self.preset,
+            &self.peers,
             &self.bind,
             &self.external_address,
-            relays,
-        )
-        .with_prometheus_addr(self.metrics);
+            own,
+        )?;
+        let mut builder = builder.with_prometheus_addr(self.metrics);
         if let Some(key) = key {
             builder = builder.with_secret_key(key);
         }
-        Ok(builder.build().await?)
+        Ok(file.join_with(builder, role).await?)
     }
 }
 
@@ -110,16 +78,16 @@ pub(crate) struct User {
 }
 
 impl User {
-    pub(crate) fn file(&self) -> Result<File, Failure> {
-        File::read(&self.node.config)
+    pub(crate) fn file(&self) -> Result<ConfigFile, Failure> {
+        Ok(ConfigFile::read(&self.node.config)?)
     }
 
-    pub(crate) async fn join(&self, file: &File, role: Role) -> Result<Network, Failure> {
-        if self.key.is_some() && file.attested.contains(&role) {
+    pub(crate) async fn join(&self, file: &ConfigFile, role: Role) -> Result<Network, Failure> {
+        if self.key.is_some() && file.is_attested(role) {
             return Err("an attested node makes its own key: leave out --key".into());
         }
         let key = self.key.as_deref().map(keys::read).transpose()?;
-        let ticket = self.ticket(&file.deployment, role, key.as_ref())?;
+        let ticket = self.ticket(file.deployment(), role, key.as_ref())?;
         let network = self.node.join(file, Some(role), key).await?;
         if let Some(ticket) = ticket {
             network.discovery().add_ticket(ticket);

@@ -3,7 +3,6 @@
 use {
     crate::{
         Failure,
-        file::File,
         init::SECRET_FILE,
         keys,
         node::{Node, User, stopped, when_served},
@@ -16,7 +15,7 @@ use {
         net::SocketAddr,
         path::{Path, PathBuf},
     },
-    zipnet::{Entry, Role, ServerSettings, Untyped},
+    zipnet::{ConfigFile, Entry, Role, ServerSettings, Untyped},
 };
 
 #[derive(clap::Args)]
@@ -64,7 +63,7 @@ fn announce(role: Role, deployment: &Untyped, network: &Network) {
 impl Server {
     pub(crate) async fn run(self, attended: bool) -> Result<(), Failure> {
         let stop = stopped(attended);
-        let file = File::read(&self.node.config)?;
+        let file = ConfigFile::read(&self.node.config)?;
         let key = keys::read(&self.key)?;
         let secret = self
             .committee_secret
@@ -75,7 +74,7 @@ impl Server {
             .unwrap_or_else(|| self.key.with_extension("data"));
         // The node's id survives restarts, so that others can list it as a peer. It differs between
         // deployments, so that one key can serve a deployment and its successor at once.
-        let node_key = Digest::from_bytes(key.to_bytes()).derive(file.deployment.deployment_id());
+        let node_key = Digest::from_bytes(key.to_bytes()).derive(file.deployment().deployment_id());
         let node_key = SecretKey::from_bytes(node_key.as_bytes());
         let network = self
             .node
@@ -83,9 +82,9 @@ impl Server {
             .await?;
         let settings =
             ServerSettings::new(key, secret, data_dir).with_addresses(self.committee_bind);
-        let server = file.deployment.serve(&network, settings).await;
+        let server = file.deployment().serve(&network, settings).await;
         let server = server.map_err(|error| naming(Some(&self.key), error))?;
-        announce(Role::Server, &file.deployment, &network);
+        announce(Role::Server, file.deployment(), &network);
         let report = async {
             server.ready().await;
             eprintln!("ready");
@@ -113,12 +112,12 @@ pub(crate) struct Aggregator {
 
 impl Aggregator {
     pub(crate) async fn run(self, attended: bool) -> Result<(), Failure> {
-        let file = File::read(&self.node.config)?;
+        let file = ConfigFile::read(&self.node.config)?;
         let key = self.key.as_deref().map(keys::read).transpose()?;
         let network = self.node.join(&file, Some(Role::Aggregator), None).await?;
-        let aggregator = file.deployment.aggregate(&network, key.as_ref());
+        let aggregator = file.deployment().aggregate(&network, key.as_ref());
         let aggregator = aggregator.map_err(|error| naming(self.key.as_deref(), error))?;
-        announce(Role::Aggregator, &file.deployment, &network);
+        announce(Role::Aggregator, file.deployment(), &network);
         stopped(attended).await;
         drop(aggregator);
         network.close().await;
@@ -147,7 +146,7 @@ impl Read {
         let network = self.user.join(&file, Role::Reader).await?;
         let ended = tokio::select! {
             () = stopped(attended) => Ok(()),
-            ended = self.print(&file.deployment, &network) => ended,
+            ended = self.print(file.deployment(), &network) => ended,
         };
         network.close().await;
         ended
@@ -205,12 +204,15 @@ pub(crate) struct Succeed {
 
 impl Succeed {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let (old, new) = (File::read(&self.node.config)?, File::read(&self.successor)?);
+        let (old, new) = (
+            ConfigFile::read(&self.node.config)?,
+            ConfigFile::read(&self.successor)?,
+        );
         let key = keys::read(&self.key)?;
         let network = self.node.join(&old, None, None).await?;
         let record = old
-            .deployment
-            .succeed(&network, &new.deployment, &key)
+            .deployment()
+            .succeed(&network, new.deployment(), &key)
             .await;
         network.close().await;
         eprintln!(

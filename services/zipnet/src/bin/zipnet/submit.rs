@@ -42,12 +42,17 @@ struct Tally {
 
 impl Submit {
     pub(crate) async fn run(self, attended: bool) -> Result<(), Failure> {
-        let mut file = self.user.file()?;
+        let file = self.user.file()?;
+        let mut deployment = file.deployment().clone();
         if let Some(attempts) = self.max_attempts {
-            let config = file.deployment.config().clone().with_max_attempts(attempts);
-            file.deployment = Untyped::new(config, file.deployment.datum());
+            let config = file
+                .deployment()
+                .config()
+                .clone()
+                .with_max_attempts(attempts);
+            deployment = Untyped::new(config, file.deployment().datum());
         }
-        let lines = self.lines(Format::of(&file.deployment))?;
+        let lines = self.lines(Format::of(file.deployment()))?;
         let network = self.user.join(&file, Role::Client).await?;
         let mut tally = Tally::default();
         let ended = tokio::select! {
@@ -58,7 +63,7 @@ impl Submit {
                     "interrupted before {count} of the messages landed; the first may still do so"
                 ).into()),
             },
-            ended = self.send(&file.deployment, &network, lines, attended, &mut tally) => ended,
+            ended = self.send(&deployment, &network, lines, attended, &mut tally) => ended,
         };
         network.close().await;
         ended?;
@@ -142,8 +147,8 @@ pub(crate) async fn cover(user: &User, attended: bool) -> Result<(), Failure> {
     let file = user.file()?;
     let network = user.join(&file, Role::Client).await?;
     let take_part = async {
-        let mut receipts = when_served(async || file.deployment.receipts(&network).await).await?;
-        eprintln!("covering {}", file.deployment.config().name());
+        let mut receipts = when_served(async || file.deployment().receipts(&network).await).await?;
+        eprintln!("covering {}", file.deployment().config().name());
         // Without submissions, the stream yields nothing until the client stops.
         receipts.next().await;
         Err(zipnet::Error::Closed.into())

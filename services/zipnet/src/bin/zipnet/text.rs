@@ -1,42 +1,9 @@
-//! Text in files, in messages and on the terminal.
+//! Text in messages and on the terminal.
 
-use {
-    crate::Failure,
-    mosaik_toolkit::files::read_text,
-    std::{fs::File, path::Path},
-};
+pub(crate) use zipnet::syntax::{MESSAGE_TYPE, from_hex, printable, read_file};
 
-/// The `message_type` of deployments whose messages are lines of text.
-pub(crate) const MESSAGE_TYPE: &str = "zipnet.text";
 /// Ends the text in a message. Zeros fill the rest.
 const END: u8 = 0x80;
-const MAX_FILE_MIB: u64 = 1;
-
-/// Reads a small file in UTF-8, or in UTF-16 with a byte-order mark.
-pub(crate) fn read_file(path: &Path) -> Result<String, Failure> {
-    let text = File::open(path).and_then(|file| read_text(file, MAX_FILE_MIB));
-    text.map_err(|why| format!("{}: {why}", path.display()).into())
-}
-
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let text = text.trim();
-    let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
-    hex::decode(digits.unwrap_or(text)).ok()
-}
-
-/// Escapes the characters that could control a terminal, break the line or reorder it.
-pub(crate) fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        let reorders = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if character != '\t' && character.is_control() || reorders {
-            shown.extend(character.escape_default());
-        } else {
-            shown.push(character);
-        }
-    }
-    shown
-}
 
 /// How lines of input and output correspond to messages.
 #[derive(Clone, Copy)]

@@ -1,11 +1,11 @@
 //! The section `tdx` of the configuration file: the images in which each role must run.
 
 use {
-    crate::{Failure, file::Parsed, text},
+    super::{document::Parsed, syntax},
+    crate::{Config, Role},
     core::str::FromStr,
     mosaik::{Network, tickets::Revocations},
     serde::Deserialize,
-    zipnet::{Config, Role},
 };
 
 #[cfg(not(feature = "tee-tdx"))]
@@ -43,7 +43,7 @@ impl FromStr for Register {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text::from_hex(text).and_then(|bytes| bytes.try_into().ok()) {
+        match syntax::from_hex(text).and_then(|bytes| bytes.try_into().ok()) {
             None if text != "any" => Err("expected 96 hexadecimal digits"),
             measurement => Ok(Self(measurement)),
         }
@@ -136,13 +136,17 @@ fn require(_: Config, _: Role, _: &[Registers], _: &Revocations) -> Result<Confi
 
 /// Publishes the evidence of a node that has generated its own key.
 #[cfg(feature = "tee-tdx")]
-pub(crate) fn attest(network: &Network) -> Result<(), Failure> {
+pub(crate) fn attest(network: &Network) -> Result<(), String> {
     use mosaik::tdx::NetworkTdxExt;
 
-    Ok(network.tdx().key_was_generated().install_own_ticket()?)
+    network
+        .tdx()
+        .key_was_generated()
+        .install_own_ticket()
+        .map_err(|why| why.to_string())
 }
 
 #[cfg(not(feature = "tee-tdx"))]
-pub(crate) fn attest(_: &Network) -> Result<(), Failure> {
+pub(crate) fn attest(_: &Network) -> Result<(), String> {
     Err(NOT_BUILT.into())
 }

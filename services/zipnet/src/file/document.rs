@@ -1,7 +1,13 @@
-//! The configuration file, which all parties of a deployment share.
+//! Parses and checks the configuration file.
 
 use {
-    crate::{Failure, revoked::RevocationFile, tdx, text},
+    super::{
+        ConfigFile,
+        revoked::RevocationFile,
+        syntax::{Hex, Key, Name},
+        tdx,
+    },
+    crate::{Config, DatumType, Error, Role, ShuffleWindow, Untyped},
     core::{
         fmt::{self, Display},
         marker::PhantomData,
@@ -9,23 +15,11 @@ use {
         str::FromStr,
         time::Duration,
     },
-    mosaik::{PeerId, discovery::Seed, iroh::RelayUrl, network::Preset, tickets::Revocations},
+    mosaik::{discovery::Seed, iroh::RelayUrl, network::Preset, tickets::Revocations},
     serde::{Deserialize, Deserializer, de},
     std::path::{Path, PathBuf},
     toml::de::DeTable,
-    zipnet::{Config, DatumType, Role, ShuffleWindow, Untyped},
 };
-
-const MAX_NAME_BYTES: usize = 64;
-
-/// A checked configuration file.
-pub(crate) struct File {
-    pub(crate) deployment: Untyped,
-    pub(crate) network: NetworkSection,
-    /// The roles that must run in a TDX guest.
-    pub(crate) attested: Vec<Role>,
-    pub(crate) revocations: Option<RevocationFile>,
-}
 
 /// Unknown keys are errors, and the access rules have no defaults, so that a typing error cannot
 /// open a deployment.
@@ -65,7 +59,7 @@ struct Window {
 }
 
 /// How to reach the other parties. It is not part of the deployment's id.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct NetworkSection {
     pub(crate) name: Option<Parsed<Name>>,
@@ -75,6 +69,7 @@ pub(crate) struct NetworkSection {
 }
 
 /// A value that is written as a string. Parsing it during deserialization gives errors a line.
+#[derive(Clone)]
 pub(crate) struct Parsed<T>(pub(crate) T);
 
 impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for Parsed<T> {
@@ -97,52 +92,8 @@ impl<T: FromStr<Err: Display>> de::Visitor<'_> for Parser<T> {
     }
 }
 
-#[derive(Clone)]
-pub(crate) struct Name(pub(crate) String);
-
-impl FromStr for Name {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let text = text.trim();
-        if text.is_empty() || text.len() > MAX_NAME_BYTES || text::printable(text) != text {
-            return Err(format!(
-                "a name has 1 to {MAX_NAME_BYTES} bytes of printable text"
-            ));
-        }
-        Ok(Self(text.to_owned()))
-    }
-}
-
-/// 32 bytes as hexadecimal digits.
-pub(crate) struct Hex(pub(crate) [u8; 32]);
-
-impl FromStr for Hex {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let bytes = text::from_hex(text).and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or("expected 64 hexadecimal digits")
-    }
-}
-
-/// An Ed25519 public key.
-#[derive(Clone)]
-pub(crate) struct Key(pub(crate) PeerId);
-
-impl FromStr for Key {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let key = PeerId::from_bytes(&text.parse::<Hex>()?.0);
-        key.map(Self)
-            .or(Err("these digits are not an Ed25519 public key"))
-    }
-}
-
-impl File {
-    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = text::read_file(path)?;
+impl ConfigFile {
+    pub(super) fn parse(text: &str, path: &Path) -> Result<Self, String> {
         let at = |span: Option<Range<usize>>, why: &dyn Display| match span {
             Some(span) if span != (0..0) => {
                 let before = text.bytes().take(span.start);
@@ -152,13 +103,13 @@ impl File {
             _ => format!("{}: {why}", path.display()),
         };
         let document: Document =
-            toml::from_str(&text).map_err(|error| at(error.span(), &error.message()))?;
-        let file = document.into_file(path).map_err(|why| at(None, &why))?;
+            toml::from_str(text).map_err(|error| at(error.span(), &error.message()))?;
+        let file = document
+            .into_file(text, path)
+            .map_err(|why| at(None, &why))?;
         match file.deployment.validate() {
-            Err(zipnet::Error::Config(invalid)) => {
-                Err(at(span_of(&text, invalid.field), &invalid).into())
-            }
-            other => Ok(other.map(|()| file)?),
+            Err(Error::Config(invalid)) => Err(at(span_of(text, invalid.field), &invalid)),
+            other => other.map(|()| file).map_err(|why| at(None, &why)),
         }
     }
 }
@@ -173,7 +124,7 @@ fn span_of(text: &str, setting: &str) -> Option<Range<usize>> {
 }
 
 impl Document {
-    fn into_file(self, path: &Path) -> Result<File, String> {
+    fn into_file(self, text: &str, path: &Path) -> Result<ConfigFile, String> {
         let window = ShuffleWindow {
             round_period: Duration::from_millis(self.window.round_period_ms),
             min_participants: self.window.min_participants,
@@ -210,6 +161,7 @@ impl Document {
             message_type: self.message_type.trim().into(),
             message_size: self.message_size,
         };
+        config.datum_in_file = Some(datum);
         let list = Revocations::new();
         let (config, attested) = self
             .tdx
@@ -222,7 +174,13 @@ impl Document {
         {
             return Err("`revocations` has no effect without issuers or `tdx`".into());
         }
-        Ok(File {
+        if self.revocations.is_some() {
+            list.refuse_all(
+                "the list of revocations is not loaded; see `ConfigFile::follow_revocations`",
+            );
+        }
+        Ok(ConfigFile {
+            text: text.to_owned(),
             deployment: Untyped::new(config, datum),
             network: self.network,
             attested,
