@@ -60,6 +60,15 @@ pub(crate) async fn screen(
         let why = format!("it needs about {tgas} Tgas, but a transaction gets at most {max}");
         return Ok(Err(Refusal::Unsupported(why)));
     }
+    // Members of `bc0eff1` could not decode it, and may be in the group until it follows a chain.
+    if let Some(kind) = proposal
+        .messages()
+        .iter()
+        .find_map(Verified::unknown_to_first_release)
+        && council.overview(0).await?.chain.is_none()
+    {
+        return Ok(Err(Refusal::Unsupported(kind.into())));
+    }
     upgrade::prepare(council, proposal).await
 }
 
@@ -115,7 +124,7 @@ async fn want(council: &Council, needs: Needs, is_optional: bool) -> Result<(), 
         REQUIRED_TIMEOUT
     };
     let (id, begun) = (Hash(*UniqueId::random().as_bytes()), Instant::now());
-    let answer = council.waiters.register(id);
+    let mut answer = council.waiters.register(id);
     let command = Command::Chain(ChainCommand::Want { id, needs });
     while let Some(left) = timeout.checked_sub(begun.elapsed()) {
         council.execute(command.clone(), left).await?;

@@ -8,6 +8,7 @@ use {
         council::Council,
         deployment,
         failures::FailureLog,
+        handler,
         machine::{Announced, Machine, Notice, Proposal, Question, Reply, Seat},
         market,
         messages::{Ask, Bid, Open, Order, Update},
@@ -39,6 +40,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(20);
 const FOLLOWER_DELAY: Duration = Duration::from_millis(500);
 /// How long the log must be idle before the state digest is printed.
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
+const RELAYER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of messages processed concurrently. Receiving pauses at this limit.
 const MAX_MESSAGES: usize = 10_000;
 
@@ -86,17 +88,27 @@ pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
     let market = node.market()?;
     let network = node.join(&market, "auctioneer").await?;
     let (council, notices) = node.council(&network, &market, Seat::Auctioneer).await?;
-    let mut served = deployment::serve(&network, &market)?;
+    let validators = Arc::new(market.tickets.load(&network)?);
+    let quotas = Arc::new(Streams::new(market.client_tgas_per_hour));
+    // Callers take an auctioneer that has the streams but not the function for an older version.
+    let _handler = handler::serve(
+        &network,
+        council.clone(),
+        quotas.clone(),
+        validators.clone(),
+    )?;
+    let mut served = deployment::serve(&network, &market, &validators)?;
     let node = Auctioneer {
         group: council.group.clone(),
         council,
-        quotas: Arc::new(Streams::new(market.client_tgas_per_hour)),
+        quotas,
         opened: served.opened.clone(),
         asks: served.asks.clone(),
         updates: served.updates.clone(),
     };
     tokio::spawn(node.clone().report_leadership());
     tokio::spawn(node.clone().report_state());
+    tokio::spawn(node.clone().report_missing_relayer());
     tokio::spawn(meter::watch(node.group.clone()));
     tokio::spawn(node.clone().commit_ticks());
     tokio::spawn(node.clone().forward_notices(notices));
@@ -175,8 +187,21 @@ impl Auctioneer {
     }
 
     async fn forward_notices(self, mut notices: Receiver<Notice>) {
+        // A restarted node replays its log, and solvers must not sign quotes for requests that have ended.
+        while self.council.catch_up().await.is_err() {
+            tokio::time::sleep(TICK_INTERVAL).await;
+        }
+        let mut replayed = notices.len();
         loop {
-            match notices.recv().await {
+            let is_replayed = replayed > 0;
+            let notice = notices.recv().await;
+            replayed = replayed.saturating_sub(match notice {
+                Err(RecvError::Lagged(missed)) => missed as usize,
+                _ => 1,
+            });
+            match notice {
+                Ok(notice) if is_replayed && self.has_ended(&notice).await => {}
+                Err(RecvError::Lagged(_)) if is_replayed => {}
                 Ok(Notice::Open(intent)) => self.announce(&intent),
                 Ok(Notice::Asked(request, fee)) => {
                     // Best effort: if no solver receives the request, it gets no quotes.
@@ -188,6 +213,33 @@ impl Auctioneer {
                 Ok(_) => {}
                 Err(RecvError::Lagged(missed)) => eprintln!("lagging: dropped {missed} notices"),
                 Err(RecvError::Closed) => return,
+            }
+        }
+    }
+
+    async fn has_ended(&self, notice: &Notice) -> bool {
+        match notice {
+            Notice::Open(it) => {
+                matches!(self.council.status(it.intent.hash()).await, Ok((_, None)))
+            }
+            Notice::Asked(it, _) => matches!(self.council.offers(it.id()).await, Ok((_, false))),
+            _ => false,
+        }
+    }
+
+    /// Warns when the market has been without a relayer for two checks in a row.
+    async fn report_missing_relayer(self) {
+        let mut misses = 0_u64;
+        loop {
+            tokio::time::sleep(RELAYER_CHECK_INTERVAL).await;
+            match self.council.require_relayer() {
+                Ok(()) => misses = 0,
+                Err(why) => {
+                    misses += 1;
+                    if misses == 2 {
+                        eprintln!("warning: {why}");
+                    }
+                }
             }
         }
     }
@@ -242,13 +294,6 @@ impl Auctioneer {
                 return Ok(());
             }
         };
-        // Members of `bc0eff1` could not decode it, and may be in the group until it follows a chain.
-        if let Some(kind) = signed.unknown_to_first_release()
-            && self.council.overview(0).await?.chain.is_none()
-        {
-            self.update(hash, Status::Refused(Refusal::Unsupported(kind.into())));
-            return Ok(());
-        }
         let proposal = match purpose {
             Purpose::Publish(terms) => Proposal::Publish(vec![signed], terms),
             Purpose::Quote(subject) => Proposal::Quote(subject, signed),
@@ -270,9 +315,12 @@ impl Auctioneer {
     }
 
     /// Announces a pending intent to solvers. This is best effort: the intent is announced again
-    /// when the user resends the order.
+    /// when its window reopens, or the user resends the order.
     fn announce(&self, intent: &Announced) {
-        drop(self.opened.try_send(Open::new(intent)));
+        // Writing the JSON is costly.
+        if self.opened.is_online() {
+            drop(self.opened.try_send(Open::new(intent)));
+        }
     }
 
     /// Publishes an intent's status. This is best effort: a user who misses it resends the order.

@@ -7,7 +7,7 @@ use {
         file,
         market::{ASSETS, Asset, Market},
         near::Endpoints,
-        simulated,
+        simulated, tickets,
     },
     near_intents_core::{
         AccountId, TokenId,
@@ -34,6 +34,8 @@ struct File {
     margin_ms: Option<u64>,
     #[serde(default)]
     suspension: Suspension,
+    #[serde(default)]
+    tickets: tickets::Rules,
     tokens: Option<Vec<Token>>,
 }
 
@@ -59,7 +61,10 @@ const DAY_MS: u64 = 86_400_000;
 
 pub(crate) fn read(path: &Path) -> Result<Market, Failure> {
     let text = file::read("the configuration", path)?;
-    Ok(parse(&text).map_err(|why| format!("the configuration in {}: {why}", path.display()))?)
+    let mut market =
+        parse(&text).map_err(|why| format!("the configuration in {}: {why}", path.display()))?;
+    market.tickets.directory = path.with_file_name("");
+    Ok(market)
 }
 
 fn parse(text: &str) -> Result<Market, String> {
@@ -100,6 +105,7 @@ fn parse(text: &str) -> Result<Market, String> {
             1000..=1_000_000_000,
         )?,
         auctioneer_key: file.auctioneer_key,
+        tickets: file.tickets,
         max_in_flight: within("max_in_flight", file.max_in_flight, 32, 1..=1000)? as usize,
         rules,
         chain,
@@ -151,7 +157,12 @@ mod tests {
         let id = |text: &str| parse(text).unwrap().signature();
         let with = |more: &str| id(&format!("{LEAST}{more}"));
         let token = "[[tokens]]\nsymbol = 'A'\nid = 'nep141:a.near'\ndecimals = 6";
-        for local in ["rpc = ['http://localhost:1']", "gas_tgas = 50", token] {
+        for local in [
+            "rpc = ['http://localhost:1']",
+            "gas_tgas = 50",
+            "tickets.users.keys = 'a'",
+            token,
+        ] {
             assert_eq!(with(local), id(LEAST), "{local}");
         }
         let saved = LEAST
@@ -174,6 +185,8 @@ mod tests {
                 "auctioneer_key = 'SECRET'",
                 "line 4: `auctioneer_key` must be",
             ),
+            ("tickets.user.keys = 'a'", "unknown field `user`"),
+            ("[tickets.users]", "missing field `keys`"),
             ("gas_tgas = 0", "`gas_tgas` must be 1 to 1000"),
             ("rpc = ['ftp://a.example/SECRET']", "address 1 in `rpc`"),
             ("rpc = ['a.example/SECRET']", "address 1 in `rpc`"),

@@ -5,11 +5,12 @@ use {
         Failure,
         machine::{Announced, Assessment, Machine, Overview, Proposal, Question, Reply},
         market::Market,
+        node::FOLLOWS_CHAIN,
         waiters::Waiters,
     },
     mosaik::{Consistency, Group, Strong, Weak, discovery::Discovery, groups::CommandError},
     near_intents_core::{
-        AccountId, Hash, Ledger, Verified,
+        AccountId, Hash, Ledger, Salt, Verified,
         auction::{
             Command, Needs, Offer, Open, Parameters, Reputation, Settlement, Status, Submission,
         },
@@ -20,6 +21,7 @@ use {
     },
 };
 
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The most settlements that one query returns.
 const PAGE_SIZE: usize = 100;
@@ -30,7 +32,7 @@ pub(crate) struct Council {
     pub(crate) group: Group<Machine>,
     pub(crate) market: Arc<Market>,
     pub(crate) discovery: Discovery,
-    /// Woken when a reading is answered, or a request gets a quote or closes.
+    /// Woken when a reading is answered, a request gets a quote or closes, or a message's status changes.
     pub(crate) waiters: Waiters,
 }
 
@@ -82,6 +84,7 @@ impl Council {
             Weak Question::Offers(id) => Reply::Offers(offers, is_open) => (offers, is_open);
         fn assess(proposal: Proposal) -> Assessment =
             Weak Question::Assess(proposal) => Reply::Assessment(assessment) => assessment;
+        fn salt() -> Option<Salt> = Weak Question::Salt => Reply::Salt(salt) => salt;
         fn is_upgraded() -> bool = Weak Question::IsUpgraded => Reply::Is(upgraded) => upgraded;
         fn needs(proposal: Proposal) -> Needs =
             Weak Question::Needs(proposal) => Reply::Needs(needs) => needs;
@@ -98,6 +101,28 @@ impl Council {
             Weak Question::Solvers(max) => Reply::Solvers(solvers) => solvers;
         fn settled_ledger() -> Ledger = Weak Question::Ledger => Reply::Ledger(ledger) => *ledger;
         fn adds_up() -> bool = Weak Question::AddsUp => Reply::Is(adds_up) => adds_up;
+    }
+
+    /// Waits until this replica has everything that was committed before the call.
+    pub(crate) async fn catch_up(&self) -> Result<(), Failure> {
+        let caught_up = async {
+            let answer = self.group.query(Question::NextTick, Strong).await;
+            let position = answer.map_err(|why| why.to_string())?.at_position;
+            self.group.when().committed().reaches(position).await;
+            Ok(())
+        };
+        let timed = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
+        timed.map_err(|_| "the auctioneers have no leader, or this one lags behind")?
+    }
+
+    /// Fails unless discovery knows a relayer of this market. Any node can claim the tags, so this only serves to warn.
+    pub(crate) fn require_relayer(&self) -> Result<(), Failure> {
+        let (catalog, tag) = (self.discovery.catalog(), self.market.tag());
+        let mut relayers = catalog.iter().filter(|peer| peer.has_tag("relayer"));
+        if relayers.any(|peer| peer.has_tag(tag) || !peer.has_tag(FOLLOWS_CHAIN)) {
+            return Ok(());
+        }
+        Err("no relayer is running, so matched intents wait".into())
     }
 
     async fn ask(&self, question: Question, how: Consistency) -> Result<Reply, Failure> {

@@ -1,23 +1,31 @@
 //! [`Credentials`]: an account and its access key, in the files of near-cli and near-cli-rs.
 
 use {
-    crate::{Failure, file},
+    crate::{Error, Failure, file},
+    mosaik::primitives::text::json_error,
     near_intents_core::{AccountId, PublicKey, Wallet},
     serde_json::{Value, json},
     std::{fs::OpenOptions, io::Write, path::Path},
 };
 
-/// An account and a key that may sign its transactions.
-pub(crate) struct Credentials {
+/// An account and a key that may sign for it.
+#[derive(Clone, Debug)]
+pub struct Credentials {
     pub(crate) account: AccountId,
     pub(crate) wallet: Wallet,
 }
 
 impl Credentials {
+    /// Reads a file of near-cli or near-cli-rs with an Ed25519 key. The account is the file's
+    /// `account_id`, or else the one in its path.
+    pub fn read(path: impl AsRef<Path>) -> Result<Self, Error> {
+        Self::load(path.as_ref(), None).map_err(Error::config)
+    }
+
     /// Reads a credential file. `account` overrides the account that the file or its path names.
     ///
     /// Errors never quote the file, because the secret could be in any field.
-    pub(crate) fn read(path: &Path, account: Option<&AccountId>) -> Result<Self, Failure> {
+    pub(crate) fn load(path: &Path, account: Option<&AccountId>) -> Result<Self, Failure> {
         let text = file::read("the credentials", path)?;
         Self::parse(&text, path, account).map_err(|why| describe(path, &why))
     }
@@ -43,7 +51,9 @@ impl Credentials {
     }
 
     fn parse(text: &str, path: &Path, account: Option<&AccountId>) -> Result<Self, String> {
-        let fields: Value = text.parse().map_err(|why| format!("not JSON: {why}"))?;
+        let fields: Value = text
+            .parse()
+            .map_err(|why| format!("not JSON: {}", json_error(text, why)))?;
         let field = |name: &str| fields[name].as_str();
         let secret = field("private_key").or(field("secret_key"));
         let secret = secret.ok_or("the file has no `private_key` or `secret_key`")?;
@@ -124,7 +134,7 @@ mod tests {
             (with("seed", ""), "no `account_id`"),
         ] {
             std::fs::write(&path, text).unwrap();
-            let why = Credentials::read(&path, None).err().unwrap().to_string();
+            let why = Credentials::load(&path, None).err().unwrap().to_string();
             assert!(why.contains(cause), "{why}");
             assert!(why.contains(path.to_str().unwrap()) && !why.contains(&secret[8..24]));
         }
@@ -140,7 +150,7 @@ mod tests {
         };
         credentials(1).write(&path).unwrap();
         assert!(credentials(2).write(&path).is_err());
-        let read = Credentials::read(&path, None).unwrap();
+        let read = Credentials::load(&path, None).unwrap();
         assert_eq!(read.account.as_str(), "a.near");
         assert_eq!(read.wallet.account(), credentials(1).wallet.account());
         #[cfg(unix)]

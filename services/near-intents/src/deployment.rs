@@ -5,19 +5,22 @@
 
 use {
     crate::{
-        Failure,
-        auctioneer_key::AuctioneerKey,
+        Error, Failure,
         market::Market,
-        messages::{Ask, Asks, Bid, Bids, Open, Opened, Order, Orders, Update, Updates},
+        messages::{Ask, Bid, Open, Order, Update},
+        tickets::Validators,
     },
     mosaik::{
-        Criteria, Datum, Network, StreamConsumer, StreamProducer,
-        deployments::{BindError, Configuration, Deployment, Instance},
-        streams::{Consumer, Producer, producer::BuilderError},
+        Criteria, Datum, Network,
+        deployments::{BindError, Binding, Configuration, Deployment, Instance},
+        streams::{Consumer, Producer, Streams, producer::BuilderError},
+        tickets::Jwt,
     },
+    std::time::Duration,
 };
 
-const NO_KEY: &str = "warning: the configuration has no `auctioneer_key`, so any node on the network can \
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+pub(crate) const NO_KEY: &str = "the configuration has no `auctioneer_key`, so any node on the network can \
                       read signed orders and quotes; `near-intents auctioneer-key` prints the line to add";
 
 /// The settings that all nodes of a market must share.
@@ -49,13 +52,22 @@ mosaik::declare::deployment! {
 /// The streams of [`Service`], in the order of their declaration. Its generated methods cannot
 /// require a ticket that is not part of the deployment's id, so [`Bound`] opens them by position.
 #[derive(Clone, Copy)]
-enum Item {
+pub(crate) enum Item {
     Orders,
     Bids,
     Opened,
     Asks,
     Updates,
 }
+
+/// The id of each [`Item`] in the built-in market.
+const BUILT_IN: [&str; 5] = [
+    "near-intents.orders",
+    "near-intents.bids",
+    "near-intents.open",
+    "near-intents.asks",
+    "near-intents.updates",
+];
 
 impl Identity {
     /// Returns `None` for the built-in market.
@@ -87,111 +99,104 @@ pub(crate) struct Served {
     _server: Option<ServiceServer>,
 }
 
-pub(crate) fn serve(network: &Network, market: &Market) -> Result<Served, Failure> {
-    let Some(identity) = Identity::of(market) else {
-        return Ok(Served {
-            orders: Orders::consumer(network),
-            bids: Bids::consumer(network),
-            opened: Opened::producer(network),
-            asks: Asks::producer(network),
-            updates: Updates::producer(network),
-            _server: None,
-        });
+pub(crate) fn serve(
+    network: &Network,
+    market: &Market,
+    validators: &Validators,
+) -> Result<Served, Failure> {
+    let server = Identity::of(market)
+        .map(|identity| Service::serve(network, &identity))
+        .transpose()?;
+    if server.is_some() && market.auctioneer_key.is_none() {
+        eprintln!("warning: {NO_KEY}");
+    }
+    let bound = Bound {
+        streams: network.streams().clone(),
+        binding: server.as_ref().map(|it| it.0.binding().clone()),
     };
-    if market.auctioneer_key.is_none() {
-        eprintln!("{NO_KEY}");
-    }
-    let server = Service::serve(network, &identity)?;
+    let (users, solvers) = (validators.users.as_ref(), validators.solvers.as_ref());
     Ok(Served {
-        orders: server.orders(),
-        bids: server.bids(),
-        opened: server.opened(),
-        asks: server.asks(),
-        updates: server.updates(),
-        _server: Some(server),
+        orders: bound.consumer(Item::Orders, users, Criteria::default()),
+        bids: bound.consumer(Item::Bids, solvers, Criteria::default()),
+        opened: bound.producer(Item::Opened, solvers),
+        asks: bound.producer(Item::Asks, solvers),
+        updates: bound.producer(Item::Updates, users),
+        _server: server,
     })
 }
 
-/// Opens the streams of users and solvers.
-pub(crate) struct Bound<'n> {
-    network: &'n Network,
-    handles: Option<ServiceHandles>,
-    key: Option<AuctioneerKey>,
+/// Opens the streams of a market.
+pub(crate) struct Bound {
+    streams: Streams,
+    /// `None` for the built-in market.
+    binding: Option<Binding<Service>>,
 }
 
-/// Waits for an auctioneer of a configured market, and logs why there is none yet.
-pub(crate) async fn bind<'n>(network: &'n Network, market: &Market) -> Result<Bound<'n>, Failure> {
-    let mut handles = None;
-    if let Some(identity) = Identity::of(market) {
-        let mut logged = String::new();
-        while handles.is_none() {
-            match Service::bind(network, &identity).await {
-                Ok(bound) => handles = Some(bound),
-                Err(why @ BindError::Closed) => return Err(why.into()),
-                Err(why) if logged != why.to_string() => {
-                    logged = why.to_string();
-                    eprintln!("waiting for an auctioneer: {why}");
-                }
-                Err(_) => {}
-            }
-        }
-    }
+/// Fails within seconds if no auctioneer serves a configured market.
+pub(crate) async fn bind(network: &Network, market: &Market) -> Result<Bound, BindError> {
+    let binding = match Identity::of(market) {
+        Some(identity) => Some(Service::bind(network, &identity).await?.binding().clone()),
+        None => None,
+    };
     Ok(Bound {
-        network,
-        handles,
-        key: market.auctioneer_key,
+        streams: network.streams().clone(),
+        binding,
     })
 }
 
-impl Bound<'_> {
-    /// Opens a stream that only auctioneers may read. Returns `None` for the built-in market.
-    fn producer<D: Datum>(&self, item: Item) -> Option<Producer<D>> {
-        let surface = self.handles.as_ref()?.binding().surface();
-        let mut builder = surface.producer(item as usize);
-        if let Some(key) = self.key {
-            builder = builder.require_ticket(key.validator());
-        } else {
-            eprintln!("{NO_KEY}");
+/// Repeats `attempt` while the market may be starting or recovering, and logs why it waits.
+pub(crate) async fn when_served<T>(
+    mut attempt: impl AsyncFnMut() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let mut logged = String::new();
+    loop {
+        let why = match attempt().await {
+            Err(Error::Bind(why)) if why != BindError::Closed => why.to_string(),
+            Err(Error::Unavailable(why) | Error::Quota(why)) => why,
+            other => return other,
+        };
+        if logged != why {
+            eprintln!("waiting for an auctioneer: {why}");
+            logged = why;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+impl Bound {
+    /// Opens a stream for the peers that `validator` admits.
+    pub(crate) fn producer<D: Datum>(&self, item: Item, validator: Option<&Jwt>) -> Producer<D> {
+        let mut builder = match &self.binding {
+            Some(binding) => binding.surface().producer(item as usize),
+            None => self
+                .streams
+                .producer()
+                .with_stream_id(BUILT_IN[item as usize]),
+        };
+        if let Some(validator) = validator {
+            builder = builder.require_ticket(validator.clone());
         }
         let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) = builder.build();
-        Some(producer)
+        producer
     }
 
-    /// Subscribes to a stream of the auctioneers only. Returns `None` for the built-in market.
-    fn consumer<D: Datum>(&self, item: Item, filter: &Criteria) -> Option<Consumer<D>> {
-        let surface = self.handles.as_ref()?.binding().surface();
-        let mut builder = surface.consumer(item as usize);
-        if let Some(key) = self.key {
-            builder = builder.require_ticket(key.validator());
+    /// Subscribes to the peers that `validator` admits.
+    pub(crate) fn consumer<D: Datum>(
+        &self,
+        item: Item,
+        validator: Option<&Jwt>,
+        filter: Criteria,
+    ) -> Consumer<D> {
+        let mut builder = match &self.binding {
+            Some(binding) => binding.surface().consumer(item as usize),
+            None => self
+                .streams
+                .consumer()
+                .with_stream_id(BUILT_IN[item as usize]),
+        };
+        if let Some(validator) = validator {
+            builder = builder.require_ticket(validator.clone());
         }
-        Some(builder.with_criteria(filter.clone()).build())
-    }
-
-    pub(crate) fn orders(&self) -> Producer<Order> {
-        (self.producer(Item::Orders)).unwrap_or_else(|| Orders::producer(self.network))
-    }
-
-    pub(crate) fn updates(&self) -> Consumer<Update> {
-        let updates = self.consumer(Item::Updates, &Criteria::default());
-        updates.unwrap_or_else(|| Updates::consumer(self.network))
-    }
-
-    pub(crate) fn bids(&self) -> Producer<Bid> {
-        (self.producer(Item::Bids)).unwrap_or_else(|| Bids::producer(self.network))
-    }
-
-    /// Subscribes to the open intents and requests that pass `filter`.
-    pub(crate) fn subjects(&self, filter: &Criteria) -> (Consumer<Open>, Consumer<Ask>) {
-        let opened = self.consumer(Item::Opened, filter);
-        if let Some(both) = opened.zip(self.consumer(Item::Asks, filter)) {
-            return both;
-        }
-        let streams = self.network.streams();
-        let opened = streams.consumer().with_stream_id("near-intents.open");
-        let asks = streams.consumer().with_stream_id("near-intents.asks");
-        (
-            opened.with_criteria(filter.clone()).build(),
-            asks.with_criteria(filter.clone()).build(),
-        )
+        builder.with_criteria(filter).build()
     }
 }

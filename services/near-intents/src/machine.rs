@@ -11,7 +11,7 @@ use {
         groups::{ApplyContext, LeadershipPreference, LogReplaySync, StateMachine},
     },
     near_intents_core::{
-        AccountId, Auction, Deltas, Fee, Hash, Ledger, Refusal, Verified,
+        AccountId, Auction, Deltas, Fee, Hash, Ledger, Refusal, Salt, Verified,
         auction::{
             ChainStatus, Command, Event, Needs, Offer, Open, Parameters, Progress, Reputation,
             Request, Settlement, Status, Submission, Terms,
@@ -110,6 +110,8 @@ pub(crate) enum Question {
     /// The suspended solvers and those with the most wins, up to the given count.
     Solvers(usize),
     IsUpgraded,
+    /// The current salt, if it is known.
+    Salt,
 }
 
 /// A command submitted on behalf of a client outside the group.
@@ -189,6 +191,7 @@ pub(crate) enum Reply {
     /// The offers, and whether the request still accepts quotes.
     Offers(Vec<Offer>, bool),
     Assessment(Assessment),
+    Salt(Option<Salt>),
 }
 
 /// The capacity of the notice channel. A lagging receiver misses the oldest notices, and users
@@ -263,7 +266,10 @@ impl Machine {
     fn notify(&self, event: Event) {
         // Ignore send errors, which only mean that no task is listening.
         let notify = |notice| drop(self.notices.send(notice));
-        let update = |hash: Hash| notify(Notice::Update(hash, self.auction.status(&hash)));
+        let update = |hash: Hash| {
+            self.waiters.wake(&hash);
+            notify(Notice::Update(hash, self.auction.status(&hash)));
+        };
         match event {
             Event::Published(hash) | Event::Reopened(hash) => {
                 // Announce the intent only if it is still pending; it may have matched immediately.
@@ -300,6 +306,7 @@ impl Machine {
                 }
             }
             Event::Refused { subject, why } => {
+                self.waiters.wake(&subject);
                 notify(Notice::Update(subject, Status::Refused(why)));
             }
             Event::Wanted { id, needs } => notify(Notice::Wanted(id, Arc::new(needs))),
@@ -370,6 +377,10 @@ impl StateMachine for Machine {
                 Reply::Needs(self.auction.needs(proposal.messages(), proposal.quotes()))
             }
             Question::IsUpgraded => Reply::Is(self.auction.is_upgraded()),
+            Question::Salt => {
+                let is_read = self.auction.chain().is_some_and(|it| it.height > 0);
+                Reply::Salt(is_read.then(|| self.auction.ledger().salt()))
+            }
             Question::Stale(max) => Reply::Needs(self.auction.stale(max)),
             Question::Witnesses(mut needs) => {
                 self.auction.add_witnesses(&mut needs);

@@ -2,10 +2,12 @@
 
 use {
     crate::{
+        Error,
         auctioneer_key::AuctioneerKey,
+        config,
         deployment::{Identity, Service},
         near::Endpoints,
-        simulated,
+        simulated, tickets,
     },
     mosaik::{Tag, UniqueId, deployments::Deployment},
     near_intents_core::{
@@ -15,11 +17,15 @@ use {
     },
     std::{
         borrow::Cow,
+        fmt,
+        path::Path,
         time::{Duration, SystemTime},
     },
 };
 
-pub(crate) struct Market {
+/// The settings of a market, which its operator publishes as a file.
+#[derive(Clone)]
+pub struct Market {
     /// `None` for the built-in market, which has no configuration file.
     pub(crate) name: Option<String>,
     pub(crate) rules: Config,
@@ -31,6 +37,7 @@ pub(crate) struct Market {
     /// The gas that a gateway or auctioneer lets one client cause.
     pub(crate) client_tgas_per_hour: u64,
     pub(crate) auctioneer_key: Option<AuctioneerKey>,
+    pub(crate) tickets: tickets::Rules,
     /// The most settlements that a relayer works on at once.
     pub(crate) max_in_flight: usize,
     /// The tokens that are shown by symbol. Others can be traded too.
@@ -118,8 +125,32 @@ impl Asset {
     }
 }
 
+// The addresses of RPC servers may contain API keys.
+impl fmt::Debug for Market {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Market").field(&self.name).finish()
+    }
+}
+
 impl Market {
-    pub(crate) fn built_in() -> Self {
+    /// Reads a market's file.
+    pub fn read(path: impl AsRef<Path>) -> Result<Self, Error> {
+        config::read(path.as_ref()).map_err(Error::config)
+    }
+
+    /// Returns the token that the file lists under `symbol`, in any case. Other tokens parse from their ids.
+    pub fn token(&self, symbol: &str) -> Result<TokenId, Error> {
+        let asset = self
+            .assets
+            .iter()
+            .find(|it| it.symbol.eq_ignore_ascii_case(symbol.trim()));
+        asset
+            .map(Asset::token)
+            .ok_or_else(|| Error::Config(format!("the market lists no token {symbol:?}")))
+    }
+
+    /// Returns the simulated market that the roles run without a file.
+    pub fn built_in() -> Self {
         Self {
             name: None,
             rules: rules(),
@@ -134,6 +165,7 @@ impl Market {
             // Gas costs nothing on the built-in chain.
             client_tgas_per_hour: u64::MAX,
             auctioneer_key: None,
+            tickets: tickets::Rules::default(),
             max_in_flight: 64,
             assets: ASSETS.to_vec(),
         }
@@ -208,17 +240,22 @@ impl Market {
         }
     }
 
-    /// Builds a payload for a demo `wallet` with a fresh nonce, valid for `valid_ms`.
-    pub(crate) fn payload(&self, wallet: &Wallet, intents: Vec<Intent>, valid_ms: u64) -> Payload {
+    /// Builds a payload with a fresh nonce, valid for `valid_ms`.
+    pub(crate) fn payload(
+        &self,
+        signer: &AccountId,
+        salt: Option<Salt>,
+        intents: Vec<Intent>,
+        valid_ms: u64,
+    ) -> Payload {
         let deadline = Deadline::from_millis(now_ms().saturating_add(valid_ms));
         let mut nonce = Nonce(*UniqueId::random().as_bytes());
-        // The demo's roles do not read the chain, so they know only the built-in chain's salt.
-        if self.name.is_none() {
-            let (salt, random) = (Salt::default(), nonce.0[..15].try_into().expect("15 bytes"));
+        if let Some(salt) = salt.or(self.name.is_none().then(Salt::default)) {
+            let random = nonce.0[..15].try_into().expect("15 bytes");
             nonce = Nonce::versioned(Versioned { salt, deadline }, random);
         }
         Payload {
-            signer_id: wallet.account().clone(),
+            signer_id: signer.clone(),
             verifying_contract: self.rules.contract.clone(),
             deadline,
             nonce,

@@ -3,7 +3,7 @@
 use {
     crate::{machine::Announced, outcome::Outcome},
     near_intents_core::{
-        Amount, Fee, Hash,
+        Amount, Deltas, Fee, Hash,
         auction::{Exact, Request, Terms},
     },
     serde::{Deserialize, Serialize},
@@ -32,6 +32,12 @@ pub(crate) struct Open {
     /// The contract's fee in millionths, unless the auctioneer is too old to say.
     #[serde(default)]
     pub(crate) fee_pips: Option<u32>,
+    /// What a counterparty must offset, including the other messages of the intent's batch.
+    #[serde(default)]
+    pub(crate) imbalance: Option<Deltas>,
+    /// The amount of `give` that a solver receives, for filters.
+    #[serde(default)]
+    pub(crate) size: f64,
 }
 
 /// Announces a quote request from a user who has not signed yet. Solvers can filter on any field.
@@ -50,6 +56,9 @@ pub(crate) struct Ask {
     pub(crate) min_deadline_ms: u64,
     /// The request's id, which a [`Bid`] refers to.
     pub(crate) request: Hash,
+    /// `amount` as a number, for filters.
+    #[serde(default)]
+    pub(crate) size: f64,
 }
 
 /// A solver's quote for an intent or a quote request.
@@ -68,12 +77,6 @@ pub(crate) struct Update {
     pub(crate) status: Outcome,
 }
 
-mosaik::stream! { pub(crate) Orders = Order, "near-intents.orders" }
-mosaik::stream! { pub(crate) Opened = Open, "near-intents.open" }
-mosaik::stream! { pub(crate) Asks = Ask, "near-intents.asks" }
-mosaik::stream! { pub(crate) Bids = Bid, "near-intents.bids" }
-mosaik::stream! { pub(crate) Updates = Update, "near-intents.updates" }
-
 impl Ask {
     /// Builds the announcement of `request`. Returns `None` if adding the fee overflows the amount.
     pub(crate) fn new(request: &Request, fee: Fee) -> Option<Self> {
@@ -88,12 +91,19 @@ impl Ask {
             amount: Amount(amount).to_string(),
             min_deadline_ms: request.min_deadline_ms,
             request: request.id(),
+            size: amount as f64,
         })
     }
 }
 
 impl Open {
-    pub(crate) fn new(Announced { intent, fee, .. }: &Announced) -> Self {
+    pub(crate) fn new(
+        Announced {
+            intent,
+            fee,
+            imbalance,
+        }: &Announced,
+    ) -> Self {
         let trades = intent.payload().trades().unwrap_or_default();
         let first = |sign: i128| trades.iter().find(|(_, delta)| delta.signum() == sign);
         let name = |side: Option<(&near_intents_core::TokenId, i128)>| {
@@ -106,6 +116,8 @@ impl Open {
             intent: intent.hash(),
             signed: intent.signed().to_json(),
             fee_pips: Some(fee.pips()),
+            imbalance: Some(imbalance.clone()),
+            size: first(-1).map_or(0.0, |(token, _)| imbalance.get(token).unsigned_abs() as f64),
         }
     }
 }

@@ -145,7 +145,7 @@ impl Node {
             AuctioneerKey::prove(&key, network);
         } else {
             // Binding names the settings that differ. The group would only wait in silence.
-            deployment::bind(network, market).await?;
+            deployment::when_served(async || Ok(deployment::bind(network, market).await?)).await?;
         }
         let waiters = Waiters::default();
         let (machine, notices) = Machine::new(Arc::clone(market), seat, waiters.clone());

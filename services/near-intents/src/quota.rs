@@ -58,6 +58,13 @@ pub(crate) enum Exceeded {
     Crowded,
 }
 
+impl Exceeded {
+    /// Gas and room return too slowly for a client to repeat its call, as it does after other failures.
+    pub(crate) fn lasts(self) -> bool {
+        matches!(self, Self::Gas | Self::Unfunded | Self::Crowded)
+    }
+}
+
 /// Returns the gas of each transaction that publishing `messages` can lead to.
 pub(crate) fn transactions(messages: &[Verified]) -> impl Iterator<Item = u64> {
     // Only a batch of cancellations is longer than one chunk.
@@ -133,13 +140,17 @@ impl Quota {
     }
 }
 
-/// The quotas of the users and solvers that stream messages to an auctioneer.
+/// The quotas of the users and solvers that call or stream to an auctioneer.
 ///
 /// Node ids and empty accounts cost nothing, so all senders without funds count as one client. Each
 /// account with funds is a client, and together they get the gas of two.
 pub(crate) struct Streams {
     pub(crate) strangers: Quota,
     funded: Quota,
+    /// Pays for work that can be left out, so that such work never delays other messages.
+    pub(crate) spare: Quota,
+    /// Keeps optional readings from queueing for `spare`.
+    pub(crate) spare_turns: Semaphore,
     /// Each account's messages and Tgas.
     accounts: Mutex<HashMap<AccountId, (Bucket, Bucket)>>,
     tgas_per_hour: u64,
@@ -151,6 +162,8 @@ impl Streams {
         Self {
             strangers: quota(tgas_per_hour),
             funded: quota(tgas_per_hour.saturating_mul(2)),
+            spare: quota(0),
+            spare_turns: Semaphore::new(STREAM_READINGS),
             accounts: Mutex::default(),
             tgas_per_hour,
         }
@@ -214,7 +227,8 @@ mod tests {
     /// Returns how many cancellations of 2.9 Tgas pass before the first is refused.
     fn admitted(streams: &Streams, funded: Option<&str>, verdict: Result<(), Refusal>) -> usize {
         let wallet = market::wallet("quota", "user");
-        let signed = wallet.sign(&Market::built_in().payload(&wallet, Vec::new(), 1000));
+        let signed =
+            wallet.sign(&Market::built_in().payload(wallet.account(), None, Vec::new(), 1000));
         let proposal = Proposal::Publish(vec![Verified::new(signed).unwrap()], Terms::default());
         let funded = funded.map(|name| name.parse().unwrap());
         let assessment = Assessment {

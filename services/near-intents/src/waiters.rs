@@ -6,52 +6,58 @@ use {
         collections::HashMap,
         sync::{Arc, Mutex, MutexGuard, PoisonError},
     },
-    tokio::sync::Notify,
+    tokio::sync::watch,
 };
 
-/// One waiting task per id. Each task removes its own entry.
+/// The last task that waits for an id removes its entry.
 #[derive(Clone, Default)]
-pub(crate) struct Waiters(Arc<Mutex<HashMap<Hash, Arc<Notify>>>>);
+pub(crate) struct Waiters(Arc<Mutex<HashMap<Hash, watch::Sender<()>>>>);
 
 /// Stays registered until it is dropped.
 pub(crate) struct Waiter<'w> {
     waiters: &'w Waiters,
     id: Hash,
-    notify: Arc<Notify>,
+    news: Option<watch::Receiver<()>>,
 }
 
 impl Waiters {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Hash, Arc<Notify>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Hash, watch::Sender<()>>> {
         // Ignore poisoning, because nothing can panic while the lock is held.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn register(&self, id: Hash) -> Waiter<'_> {
-        let notify = Arc::new(Notify::new());
-        self.lock().insert(id, Arc::clone(&notify));
+        let news = Some(self.lock().entry(id).or_default().subscribe());
         Waiter {
             waiters: self,
             id,
-            notify,
+            news,
         }
     }
 
     pub(crate) fn wake(&self, id: &Hash) {
-        if let Some(notify) = self.lock().get(id) {
-            notify.notify_one();
+        if let Some(news) = self.lock().get(id) {
+            news.send_replace(());
         }
     }
 }
 
 impl Waiter<'_> {
     /// Resolves once there has been news since the registration or the previous call.
-    pub(crate) async fn woken(&self) {
-        self.notify.notified().await;
+    pub(crate) async fn woken(&mut self) {
+        if let Some(news) = &mut self.news {
+            // The sender outlives its receivers.
+            let _ = news.changed().await;
+        }
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.waiters.lock().remove(&self.id);
+        self.news = None;
+        let mut all = self.waiters.lock();
+        if all.get(&self.id).is_some_and(watch::Sender::is_closed) {
+            all.remove(&self.id);
+        }
     }
 }

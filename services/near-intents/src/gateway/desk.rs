@@ -3,10 +3,10 @@
 use {
     super::guard::Client,
     crate::{
-        Failure,
-        admission::{self, Read},
+        Failure, admission,
+        clerk::{Clerk, Payer},
         council::Council,
-        machine::{Notice, Proposal},
+        machine::Notice,
         market,
         quota::{Exceeded, Quota},
     },
@@ -18,16 +18,9 @@ use {
     },
     serde_json::Value,
     std::{collections::HashMap, sync::Arc, time::Duration},
-    tokio::{
-        sync::broadcast::{self, error::RecvError},
-        time::Instant,
-    },
+    tokio::sync::broadcast::{self, error::RecvError},
 };
 
-/// How long a command is retried before the client gets an error.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a `quote` call polls the auction, in case it skipped commands by a snapshot.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How many events a solver may lag behind before it is disconnected.
 const EVENT_CAPACITY: usize = 1000;
 /// Caps the `min_wait_ms` that a client requests. The cap is longer than any quote window.
@@ -109,28 +102,22 @@ impl Desk {
         let mut random = [0; 16];
         random.copy_from_slice(&UniqueId::random().as_bytes()[..16]);
         let request = ask.request(Hash(client), random, basis, fee)?;
-        let id = request.id();
-        let waiter = self.council.waiters.register(id);
-        let asked = self
-            .propose(client, Proposal::Ask(request), Read::IfRefused)
-            .await;
-        if let Err(why) = asked.map_err(internal)? {
-            return Err(Problem::new(Problem::REFUSED, why.to_string()));
+        let min_wait = Duration::from_millis(ask.min_wait_ms.min(MAX_WAIT_MS));
+        match self
+            .clerk(client)
+            .ask(request, min_wait)
+            .await
+            .map_err(internal)?
+        {
+            Ok(offers) => Ok(ask.answer(&offers, basis, fee)),
+            Err(why) => Err(Problem::new(Problem::REFUSED, why.to_string())),
         }
-        let enough = Instant::now() + Duration::from_millis(ask.min_wait_ms.min(MAX_WAIT_MS));
-        loop {
-            let (offers, is_open) = self.council.offers(id).await.map_err(internal)?;
-            let now = Instant::now();
-            if !is_open || (now >= enough && !offers.is_empty()) {
-                return Ok(ask.answer(&offers, basis, fee));
-            }
-            let next_poll = if now < enough {
-                enough.min(now + POLL_INTERVAL)
-            } else {
-                now + POLL_INTERVAL
-            };
-            // A timeout is not an error: the loop rereads the offers either way.
-            let _ = tokio::time::timeout_at(next_poll, waiter.woken()).await;
+    }
+
+    fn clerk(&self, client: Client) -> Clerk<'_> {
+        Clerk {
+            council: &self.council,
+            payer: Payer::Client(&self.quotas[&client]),
         }
     }
 
@@ -148,8 +135,14 @@ impl Desk {
         let hashes: Vec<_> = signed.iter().map(Signed::hash).collect();
         let refused = match signed.into_iter().map(admission::verify).collect() {
             Ok(messages) => {
-                self.publish_batch(client, self.needed(messages), quotes)
+                let terms = Terms {
+                    quotes,
+                    ..Terms::default()
+                };
+                self.clerk(client)
+                    .publish(self.needed(messages), terms)
                     .await?
+                    .err()
             }
             Err(why) => Some(why),
         };
@@ -171,38 +164,6 @@ impl Desk {
         messages
     }
 
-    async fn publish_batch(
-        &self,
-        client: Client,
-        messages: Vec<Verified>,
-        quotes: Vec<Hash>,
-    ) -> Result<Option<Refusal>, Failure> {
-        // Clients repeat a call whose answer they missed.
-        if self.council.has_accepted(messages.clone()).await? {
-            return Ok(None);
-        }
-        let terms = Terms {
-            quotes,
-            ..Terms::default()
-        };
-        let proposal = Proposal::Publish(messages.clone(), terms);
-        if let Err(why) = self.propose(client, proposal, Read::Always).await? {
-            return Ok(Some(why));
-        }
-        // Another command may have come between the check and the commit.
-        for message in &messages {
-            match self.council.status(message.hash()).await?.0 {
-                Status::Refused(why) => return Ok(Some(why)),
-                Status::Matched {
-                    progress: Progress::Failed(why),
-                    ..
-                } => return Ok(Some(Refusal::failed(why))),
-                _ => {}
-            }
-        }
-        Ok(None)
-    }
-
     /// Submits a solver's quote. The inner result says whether the auction accepted it.
     pub(super) async fn bid(
         &self,
@@ -211,27 +172,10 @@ impl Desk {
         signed: Signed,
         others: Vec<Hash>,
     ) -> Result<Result<(), Refusal>, Problem> {
-        let signed = match admission::verify(signed) {
-            Ok(signed) => signed,
-            Err(why) => return Ok(Err(why)),
-        };
-        let hash = signed.hash();
-        let knows = async || self.council.knows(hash).await.map_err(internal);
-        let proposal = match others.len() {
-            0 => Proposal::Quote(subject, signed),
-            1..=Terms::MAX_ENTRIES => Proposal::RoutedQuote(subject, signed, others),
-            _ => return Ok(Err(Refusal::TooLarge)),
-        };
-        let proposed = self.propose(client, proposal, Read::IfRefused);
-        let verdict = proposed.await.map_err(internal)?;
-        match verdict {
-            // A repeated quote is not an error, even if its window has closed since.
-            Ok(()) | Err(Refusal::WindowClosed | Refusal::NotOpen) if knows().await? => Ok(Ok(())),
-            // The quote passed the local check, but the auction did not store it. Assume that the
-            // quote window closed before the quote was committed.
-            Ok(()) => Ok(Err(Refusal::WindowClosed)),
-            refused => Ok(refused),
-        }
+        self.clerk(client)
+            .bid(subject, signed, others)
+            .await
+            .map_err(internal)
     }
 
     pub(super) async fn settlement(&self, id: Hash) -> Result<Option<Settlement>, Problem> {
@@ -251,36 +195,13 @@ impl Desk {
             status => Ok(status),
         }
     }
-
-    /// Checks a proposal against the local replica and commits it only if it passes, which keeps
-    /// invalid proposals out of the log.
-    async fn propose(
-        &self,
-        client: Client,
-        proposal: Proposal,
-        read: Read,
-    ) -> Result<Result<(), Refusal>, Failure> {
-        if let Err(why) = admission::screen(&self.council, &proposal).await? {
-            return Ok(Err(why));
-        }
-        let quota = &self.quotas[&client];
-        let assessment = admission::check(&self.council, &proposal, read, quota).await?;
-        if assessment.verdict.is_err() {
-            return Ok(assessment.verdict);
-        }
-        quota.take_gas(&proposal, &assessment)?;
-        let done = self.council.execute(proposal.into(), COMMAND_TIMEOUT).await;
-        done.map(Ok)
-    }
 }
 
-/// Gas and room return too slowly for a client to repeat its call, as it does after an internal error.
 fn problem(why: Failure) -> Problem {
-    match why.downcast_ref() {
-        Some(Exceeded::Gas | Exceeded::Unfunded | Exceeded::Crowded) => {
-            Problem::new(Problem::LIMIT, why.to_string())
-        }
-        _ => internal(why),
+    if why.downcast_ref().copied().is_some_and(Exceeded::lasts) {
+        Problem::new(Problem::LIMIT, why.to_string())
+    } else {
+        internal(why)
     }
 }
 

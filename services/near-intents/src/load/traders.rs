@@ -3,24 +3,21 @@
 use {
     super::Plan,
     crate::{
-        Failure,
+        Failure, Order, Status, User,
         council::Council,
-        deployment,
-        machine::{Notice, Seat},
-        market::{self, ASSETS, AUCTIONEERS, Market},
-        messages::Order,
+        machine::Seat,
+        market::{self, ASSETS, Market},
         node::Node,
     },
-    mosaik::futures::SinkExt,
     near_intents_core::{
-        Deltas, Hash, Intent, Ledger, Payload, Verified, Wallet,
-        auction::{Progress, Status, Terms},
+        Deltas, Hash, Intent, Ledger, Payload, Verified, Wallet, auction::Progress,
     },
     std::{
-        collections::{BTreeSet, HashMap},
+        collections::BTreeSet,
+        sync::Arc,
         time::{Duration, Instant},
     },
-    tokio::sync::broadcast::{Receiver, error::RecvError},
+    tokio::task::JoinSet,
 };
 
 /// The line printed just before the first intent is published.
@@ -28,21 +25,12 @@ pub(super) const BEGIN: &str = "begin";
 const USERS: usize = 50;
 /// The maximum number of intents that are published but not yet matched.
 const MAX_OPEN: usize = 1000;
-/// How long to wait for a match before resending an order.
-const RESEND_DELAY: Duration = Duration::from_secs(2);
 /// An intent that is still unmatched after this long counts as lost.
 const MATCH_TIMEOUT: Duration = Duration::from_mins(1);
 const VALID_MS: u64 = 1_800_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the progress of settling is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// An intent that is published and not matched.
-struct Open {
-    order: Order,
-    begun: Instant,
-    sent: Instant,
-}
 
 /// Returns the wallets that trade, which the relayer has to fund.
 pub(super) fn users(network: &str) -> Vec<Wallet> {
@@ -53,9 +41,14 @@ pub(super) fn users(network: &str) -> Vec<Wallet> {
 /// Publishes the planned intents, prints throughput and latency, and audits the settlements.
 pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let market = node.demo_market()?;
-    let network = node.join(&market, "traders").await?;
-    let (council, mut notices) = node.council(&network, &market, Seat::Relayer).await?;
-    council.group.when().online().await;
+    // Only the audit needs a replica. It is closed while the users trade, because real ones have none.
+    let auditor = async || {
+        let network = node.join(&market, "auditor").await?;
+        let (council, _) = node.council(&network, &market, Seat::Relayer).await?;
+        council.group.when().online().await;
+        Ok::<_, Failure>((network, council))
+    };
+    let (network, council) = auditor().await?;
     let users = users(&node.network);
     let mut chain = council.settled_ledger().await?;
     while users
@@ -65,64 +58,28 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
         tokio::time::sleep(POLL_INTERVAL).await;
         chain = council.settled_ledger().await?;
     }
-    let mut orders = deployment::bind(&network, &market).await?.orders();
-    orders
-        .when()
-        .subscribed()
-        .minimum_of(AUCTIONEERS as usize)
-        .await;
-    let signed = sign(&market, &users, plan)?;
-    let published: BTreeSet<_> = signed.iter().map(|(hash, _)| *hash).collect();
-    let mut waiting = signed.into_iter();
+    network.close().await;
+    let network = node.join(&market, "traders").await?;
+    let user = Arc::new(User::bind(&network, &market, users[0].clone()).await?);
+    let orders = sign(&market, &users, plan)?;
+    let published: BTreeSet<_> = orders.iter().map(Order::hash).collect();
 
     println!("{BEGIN}");
     let begun = Instant::now();
-    let mut open: HashMap<Hash, Open> = HashMap::new();
-    let mut times = Vec::new();
-    let mut looked = begun;
-    // With `--quoted`, an intent matches only after the quote window closes, so wait that much
-    // longer before resending an order.
-    let resend =
-        RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market.rules.window_ms);
-    while times.len() < published.len() {
-        // How long until the next intent is due.
-        let mut pause = resend;
-        while open.len() < MAX_OPEN && waiting.len() > 0 {
-            if let Some(rate) = plan.rate {
-                let due = (published.len() - waiting.len()) as f64 / f64::from(rate);
-                pause = Duration::from_secs_f64(due).saturating_sub(begun.elapsed());
-                if !pause.is_zero() {
-                    break;
-                }
-            }
-            if let Some((hash, order)) = waiting.next() {
-                let now = Instant::now();
-                let entry = Open {
-                    order: order.clone(),
-                    begun: now,
-                    sent: now,
-                };
-                open.insert(hash, entry);
-                orders.send(order).await?;
-            }
+    let (mut open, mut times) = (JoinSet::new(), Vec::new());
+    for (order, number) in orders.into_iter().zip(0..) {
+        if let Some(rate) = plan.rate {
+            tokio::time::sleep_until((begun + Duration::from_secs(number) / rate).into()).await;
         }
-        if let Ok(hash) =
-            tokio::time::timeout(pause.min(resend), matched(&mut notices, &open)).await
+        if open.len() == MAX_OPEN
+            && let Some(time) = open.join_next().await
         {
-            times.extend(open.remove(&hash?).map(|open| open.begun.elapsed()));
+            times.push(time??);
         }
-        if looked.elapsed() >= resend / 4 {
-            looked = Instant::now();
-            for (hash, open) in &mut open {
-                if open.begun.elapsed() > MATCH_TIMEOUT {
-                    return Err(format!("intent {hash} was not matched in time").into());
-                }
-                if open.sent.elapsed() > resend {
-                    open.sent = looked;
-                    orders.send(open.order.clone()).await?;
-                }
-            }
-        }
+        open.spawn(time_to_match(Arc::clone(&user), order));
+    }
+    while let Some(time) = open.join_next().await {
+        times.push(time??);
     }
     let seconds = begun.elapsed().as_secs_f64();
     times.sort_unstable();
@@ -133,6 +90,8 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
         times[times.len() / 2].as_millis(),
         times[times.len() * 99 / 100].as_millis(),
     );
+    network.close().await;
+    let (network, council) = auditor().await?;
     audit(&council, &mut chain, published).await?;
     println!(
         "the last one is final on the chain after {:.1} s",
@@ -143,22 +102,16 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits for the next match and returns the message's hash. Fails if an `open` intent is refused.
-async fn matched(
-    notices: &mut Receiver<Notice>,
-    open: &HashMap<Hash, Open>,
-) -> Result<Hash, Failure> {
-    loop {
-        match notices.recv().await {
-            Ok(Notice::Update(hash, Status::Matched { .. })) => return Ok(hash),
-            // Only refused intents are errors. Refused quotes are expected.
-            Ok(Notice::Update(hash, Status::Refused(why))) if open.contains_key(&hash) => {
-                return Err(why.into());
-            }
-            Ok(_) => {}
-            Err(RecvError::Lagged(missed)) => return Err(format!("missed {missed} notices").into()),
-            Err(RecvError::Closed) => return Err("the group has ended".into()),
-        }
+async fn time_to_match(user: Arc<User<Wallet>>, order: Order) -> Result<Duration, Failure> {
+    let (begun, hash) = (Instant::now(), order.hash());
+    let mut tracker = user.publish(&order).await?;
+    if *tracker.status() == Status::Pending {
+        let changed = tokio::time::timeout(MATCH_TIMEOUT, tracker.changed()).await;
+        changed.map_err(|_| format!("intent {hash} was not matched in time"))??;
+    }
+    match tracker.status() {
+        Status::Matched | Status::Broadcast(_) | Status::Settled(_) => Ok(begun.elapsed()),
+        other => Err(format!("intent {hash} ended as {other:?}").into()),
     }
 }
 
@@ -166,17 +119,17 @@ async fn matched(
 ///
 /// With `plan.quoted`, every intent buys NEAR. Otherwise the intents come in buy and sell pairs
 /// that match only each other.
-fn sign(market: &Market, users: &[Wallet], plan: &Plan) -> Result<Vec<(Hash, Order)>, Failure> {
+fn sign(market: &Market, users: &[Wallet], plan: &Plan) -> Result<Vec<Order>, Failure> {
     let [usdc, near, ..] = ASSETS;
     let mut orders = Vec::new();
     let mut order = |wallet: &Wallet, diff: Deltas| {
-        let payload = market.payload(wallet, vec![Intent::TokenDiff { diff }], VALID_MS);
-        let signed = wallet.sign(&payload);
-        let order = Order {
-            signed: signed.to_json(),
-            terms: Terms::default(),
-        };
-        orders.push((signed.hash(), order));
+        let payload = market.payload(
+            wallet.account(),
+            None,
+            vec![Intent::TokenDiff { diff }],
+            VALID_MS,
+        );
+        orders.push(Verified::new(wallet.sign(&payload)).map(Order::from));
         payload
     };
     let count = plan.intents as usize;
@@ -210,7 +163,7 @@ fn sign(market: &Market, users: &[Wallet], plan: &Plan) -> Result<Vec<(Hash, Ord
             order(seller, diff.ok_or("an amount is too large")?);
         }
     }
-    Ok(orders)
+    Ok(orders.into_iter().collect::<Result<_, _>>()?)
 }
 
 /// Waits until every published intent has executed on the chain. Also replays the settlements on a

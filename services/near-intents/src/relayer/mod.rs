@@ -112,7 +112,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         (None, _) => None,
         (Some(_), []) => return Err("a relayer with --config needs --credentials".into()),
         (Some(_), paths) => {
-            let read = |path: &PathBuf| Credentials::read(path, settings.account.as_ref());
+            let read = |path: &PathBuf| Credentials::load(path, settings.account.as_ref());
             let keys = Keys::new(paths.iter().map(read).collect::<Result<_, _>>()?);
             Some((link::connect(&market, &keys).await?, keys))
         }

@@ -42,12 +42,21 @@ pub(crate) struct Settings {
     /// account and key. Can be repeated
     #[arg(long, value_name = "FILE")]
     credentials: Vec<PathBuf>,
+    /// Fund the account in this credential file, and allow its key to sign intents. A missing file is
+    /// created. Can be repeated
+    #[arg(long, value_name = "FILE")]
+    trader: Vec<PathBuf>,
     #[command(flatten)]
     conditions: Conditions,
 }
 
 /// Serves until the process is stopped.
-pub(crate) async fn run(settings: Settings) -> Result<(), Failure> {
+pub(crate) async fn run(mut settings: Settings) -> Result<(), Failure> {
+    for path in &settings.trader {
+        let (account, key) = access_key(path, "trader")?;
+        settings.fund.push(account.clone());
+        settings.key.push((account, key));
+    }
     let (rules, fee) = (market::rules(), Fee::from_pips(settings.fee)?);
     let mut ledger = Ledger::new(rules.contract, rules.collector, fee, settings.salt);
     for account in &settings.fund {
@@ -58,7 +67,10 @@ pub(crate) async fn run(settings: Settings) -> Result<(), Failure> {
     for (account, key) in &settings.key {
         ledger.set_key(account, *key, true);
     }
-    let access_keys = settings.credentials.iter().map(|path| access_key(path));
+    let access_keys = settings
+        .credentials
+        .iter()
+        .map(|path| access_key(path, "relayer"));
     let genesis = Genesis {
         ledger,
         access_keys: access_keys.collect::<Result<_, _>>()?,
@@ -72,13 +84,13 @@ pub(crate) async fn run(settings: Settings) -> Result<(), Failure> {
 }
 
 /// Returns the account and key in a credential file, creating the file if it is missing.
-fn access_key(path: &Path) -> Result<(AccountId, PublicKey), Failure> {
+fn access_key(path: &Path, role: &str) -> Result<(AccountId, PublicKey), Failure> {
     if !path.exists() {
         let wallet = Wallet::from_secret(UniqueId::random().as_bytes());
-        let account = format!("relayer-{:.12}.near", wallet.account()).parse()?;
+        let account = format!("{role}-{:.12}.near", wallet.account()).parse()?;
         Credentials { account, wallet }.write(path)?;
     }
-    Ok(Credentials::read(path, None)?.access_key())
+    Ok(Credentials::load(path, None)?.access_key())
 }
 
 fn account_key(text: &str) -> Result<(AccountId, PublicKey), Failure> {

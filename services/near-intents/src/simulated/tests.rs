@@ -37,12 +37,12 @@ fn genesis() -> Genesis {
 
 fn message(intents: Value) -> Signed {
     let intents: Vec<Intent> = serde_json::from_value(intents).unwrap();
-    wallet().sign(&market::Market::built_in().payload(&wallet(), intents, 60_000))
+    wallet().sign(&market::Market::built_in().payload(wallet().account(), None, intents, 60_000))
 }
 
 /// Unlike [`message`], this keeps the fields that [`Intent`] drops.
 fn verbatim(intents: &[Value]) -> Signed {
-    let payload = market::Market::built_in().payload(&wallet(), Vec::new(), 60_000);
+    let payload = market::Market::built_in().payload(wallet().account(), None, Vec::new(), 60_000);
     let (signer, deadline) = (payload.signer_id, payload.deadline);
     let text = json!({ "signer_id": signer, "deadline": deadline, "intents": intents });
     wallet().sign_message(Nep413 {

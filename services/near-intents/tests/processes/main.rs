@@ -14,6 +14,7 @@ mod costs;
 mod gateway;
 mod guards;
 mod kills;
+mod library;
 mod mistakes;
 mod neighbours;
 mod outages;

@@ -27,7 +27,7 @@ fn markets_with_different_names_exchange_nothing() {
     let mut markets = ["left", "right"].map(|name| Market::configured("two", name, "simulated"));
     let [left, right] = [0, 1].map(|index| markets[index].open(&chain, &chain.address, index));
 
-    // The `user` role sends its intent over streams instead of through a gateway.
+    // The `user` role calls the auctioneers instead of a gateway.
     markets[0].start("user", "user", &chain.address, &[]);
     let streamed = until("the user's intent", || {
         let open = left.get("/state")["open"][0].clone();

@@ -175,3 +175,26 @@ fn all_roles_are_upgraded_with_intents_pending_and_in_flight() {
     market.nodes.kill("relayer");
     market.wait_for_agreement();
 }
+
+#[test]
+fn auctioneers_are_upgraded_before_or_after_users_and_solvers() {
+    let old = &*testkit::released(PROGRAM);
+    for (test, servers, clients) in [("before", PROGRAM, old), ("after", old, PROGRAM)] {
+        let mut market = Market::configured(test, "main", "simulated");
+        market.replace_in_config("window_ms = 300", "window_ms = 1000");
+        let chain = Chain::start(&["user", "north"].map(|name| {
+            let secret = mosaik::UniqueId::from(market.network.as_str()).derive(name);
+            let wallet = near_intents_core::Wallet::from_secret(secret.as_bytes());
+            Account {
+                id: wallet.account().clone(),
+                wallet,
+            }
+        }));
+        market.nodes.first_program = servers.into();
+        market.open(&chain, &chain.address, 0);
+        market.nodes.first_program = clients.into();
+        market.start("solver", "solver", &chain.address, &["north".into()]);
+        market.start("user", "user", &chain.address, &[]);
+        market.nodes.wait_for_line("user", "settled after");
+    }
+}

@@ -1,0 +1,140 @@
+//! The function through which users and solvers call auctioneers.
+//!
+//! A caller refuses a handler whose types have variants that it does not know, so these enums cannot
+//! grow. Refusals, which do, travel as JSON.
+
+use {
+    crate::{
+        market::Market,
+        messages::{Bid, Order},
+    },
+    mosaik::UniqueId,
+    near_intents_core::{
+        Hash, Refusal, Salt,
+        auction::{Offer, Progress, Request, Status},
+    },
+    serde::{Deserialize, Serialize},
+    std::time::Duration,
+};
+
+/// How long [`Call::Watch`] waits for a change.
+pub(crate) const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The function is not an item of the deployment, because that would change the market's id.
+pub(crate) fn function(market: &Market) -> UniqueId {
+    market.signature().derive("calls")
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Party {
+    User,
+    Solver,
+}
+
+/// Every call is safe to repeat, on any auctioneer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Call {
+    /// Checks that the market has a leader and admits the caller, and returns the salt.
+    Hello(Party),
+    Ask(Request),
+    Publish(Box<Order>),
+    Bid(Bid),
+    /// Waits until a message's stage has a higher [rank](Stage::rank) than this.
+    Watch(Party, Hash, u8),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// `None` until a relayer has read the chain.
+    Salt(Option<Salt>),
+    Offers(Vec<Offer>),
+    Stage(Stage),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Fault {
+    Refused(Reason),
+    NotAdmitted(String),
+    Quota(String),
+    Temporary(String),
+}
+
+/// How far an intent or a quote has come.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    Pending,
+    Matched(Progress),
+    Refused(Reason),
+    Absent,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Reason {
+    json: Option<String>,
+    /// For callers that do not know the variant.
+    text: String,
+}
+
+impl Call {
+    pub(crate) fn party(&self) -> Party {
+        match self {
+            Self::Hello(party) | Self::Watch(party, ..) => *party,
+            Self::Ask(_) | Self::Publish(_) => Party::User,
+            Self::Bid(_) => Party::Solver,
+        }
+    }
+}
+
+impl Stage {
+    pub(crate) const FINAL: u8 = 4;
+
+    /// Orders the stages, so that a replica that lags cannot take a caller back.
+    pub(crate) fn rank(&self) -> u8 {
+        match self {
+            Self::Pending => 1,
+            Self::Matched(Progress::Matched) => 2,
+            Self::Matched(Progress::Broadcast(_)) => 3,
+            _ => Self::FINAL,
+        }
+    }
+
+    pub(crate) fn is_failure(&self) -> bool {
+        matches!(
+            self,
+            Self::Absent | Self::Refused(_) | Self::Matched(Progress::Failed(_))
+        )
+    }
+}
+
+impl From<Status> for Stage {
+    fn from(status: Status) -> Self {
+        match status {
+            Status::Unknown => Self::Absent,
+            Status::Pending => Self::Pending,
+            Status::Matched { progress, .. } => Self::Matched(progress),
+            Status::Refused(why) => Self::Refused(why.into()),
+        }
+    }
+}
+
+impl From<Refusal> for Reason {
+    fn from(why: Refusal) -> Self {
+        Self {
+            json: serde_json::to_string(&why).ok(),
+            text: why.to_string(),
+        }
+    }
+}
+
+impl From<Reason> for Refusal {
+    fn from(Reason { json, text }: Reason) -> Self {
+        json.and_then(|json| serde_json::from_str(&json).ok())
+            .unwrap_or_else(|| Self::failed(text))
+    }
+}
+
+impl From<Refusal> for Fault {
+    fn from(why: Refusal) -> Self {
+        Self::Refused(why.into())
+    }
+}

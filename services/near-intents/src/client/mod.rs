@@ -1,0 +1,21 @@
+//! The library for users and solvers. The demo's roles use nothing else.
+
+mod connection;
+mod error;
+mod fallback;
+mod filter;
+mod requests;
+mod signer;
+mod solver;
+mod tracker;
+mod user;
+
+pub use {
+    error::Error,
+    filter::Filter,
+    requests::{Request, Requests},
+    signer::Signer,
+    solver::Solver,
+    tracker::{Status, Tracker},
+    user::{Offer, Order, User},
+};

@@ -1,0 +1,209 @@
+//! [`Requests`]: the trades that a solver may quote for.
+
+use {
+    super::{Error, Filter, connection::Connection, user::VALIDITY},
+    crate::{
+        deployment::Item,
+        messages::{Ask, Open},
+    },
+    mosaik::{futures::StreamExt, primitives::Limits, streams::Consumer},
+    near_intents_core::{AccountId, Fee, Hash, TokenId, Verified, auction::Exact},
+    std::{
+        collections::{HashSet, VecDeque},
+        sync::Arc,
+        time::Duration,
+    },
+    tokio::{
+        sync::broadcast::{self, error::RecvError},
+        task::JoinSet,
+        time::{Instant, sleep_until, timeout},
+    },
+};
+
+/// Extra validity of a quote, for clocks that differ.
+const CLOCK_SKEW: Duration = Duration::from_secs(5);
+/// After this long without a request, the solver checks that the market still serves it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Every auctioneer announces each request. Copies are ignored for this long, or for a
+/// quote window if that is longer.
+const MIN_MEMORY: Duration = Duration::from_secs(2);
+const MAX_WAITING: usize = 4096;
+const MAX_REMEMBERED: usize = 100_000;
+
+/// A trade that a user wants. Amounts are the solver's, in each token's smallest unit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Request {
+    /// The request's id, or the hash of the intent if the user has signed one.
+    pub id: Hash,
+    /// The token that the solver gets.
+    pub token_in: TokenId,
+    /// The token that the solver pays.
+    pub token_out: TokenId,
+    /// The side of the trade that is fixed.
+    pub amount: Exact,
+    /// The least that the solver must pay for a signed intent, and otherwise 0.
+    pub min_amount_out: u128,
+    /// How long a quote binds the solver.
+    pub valid_for: Duration,
+    /// The account that has signed the intent. `None` if the user only asks for quotes.
+    pub user: Option<AccountId>,
+}
+
+impl Request {
+    pub(super) fn asked(ask: &Ask) -> Option<Self> {
+        let side = if ask.is_given { Exact::In } else { Exact::Out };
+        Some(Self {
+            id: ask.request,
+            token_in: ask.give.parse().ok()?,
+            token_out: ask.get.parse().ok()?,
+            amount: side(ask.amount.parse().ok()?),
+            min_amount_out: 0,
+            valid_for: Duration::from_millis(ask.min_deadline_ms) + CLOCK_SKEW,
+            user: None,
+        })
+    }
+
+    /// Returns `None` unless the intent is signed, and swaps one token for another.
+    fn opened(open: Open, default_fee: Fee) -> Option<Self> {
+        let intent = Verified::from_json(&open.signed).ok()?;
+        let fee = open.fee_pips.map_or(Ok(default_fee), Fee::from_pips).ok()?;
+        let imbalance = open.imbalance.or_else(|| fee.imbalance(intent.payload()))?;
+        let mut sides: Vec<_> = imbalance.iter().collect();
+        sides.sort_by_key(|(_, delta)| *delta);
+        let [(token_in, offered @ ..0), (token_out, wanted @ 1..)] = sides[..] else {
+            return None;
+        };
+        Some(Self {
+            id: intent.hash(),
+            token_in: token_in.clone(),
+            token_out: token_out.clone(),
+            amount: Exact::In(offered.unsigned_abs()),
+            min_amount_out: fee.gross(token_out, wanted.unsigned_abs())?,
+            valid_for: VALIDITY,
+            user: Some(intent.payload().signer_id.clone()),
+        })
+    }
+}
+
+/// A solver's subscription. A signed intent that stays unmatched returns, ever more rarely.
+///
+/// The newest 4,096 requests wait for the solver. Requests for quotes are skipped once their window has closed.
+#[derive(Debug)]
+pub struct Requests {
+    connection: Arc<Connection>,
+    arrived: broadcast::Receiver<(Instant, Request)>,
+    next_check: Instant,
+    _listener: JoinSet<()>,
+}
+
+/// Merges the auctioneers' announcements. It runs as a task, because only the time of arrival tells a
+/// copy from an intent that has returned.
+struct Listener {
+    opened: Consumer<Open>,
+    asked: Consumer<Ask>,
+    memory: Duration,
+    seen: HashSet<Hash>,
+    by_age: VecDeque<(Instant, Hash)>,
+}
+
+impl Requests {
+    pub(super) async fn open(connection: Arc<Connection>, filter: Filter) -> Result<Self, Error> {
+        let [open, ask] = filter.criteria();
+        ask.check(&Limits::DEFAULT)
+            .map_err(|why| Error::Config(format!("the filter has too many tokens: {why}")))?;
+        let (bound, validator) = (&connection.bound, connection.validator.as_ref());
+        let (opened, asked) = (
+            bound.consumer(Item::Opened, validator, open),
+            bound.consumer(Item::Asks, validator, ask),
+        );
+        for when in [opened.when(), asked.when()] {
+            timeout(SUBSCRIBE_TIMEOUT, when.subscribed())
+                .await
+                .map_err(|_| {
+                    Error::Unavailable("no auctioneer accepted the subscription".into())
+                })?;
+        }
+        let rules = &connection.market.rules;
+        let listener = Listener {
+            opened,
+            asked,
+            memory: MIN_MEMORY.max(Duration::from_millis(rules.window_ms)),
+            seen: HashSet::new(),
+            by_age: VecDeque::new(),
+        };
+        let ((sender, arrived), mut tasks) = (broadcast::channel(MAX_WAITING), JoinSet::new());
+        tasks.spawn(listener.run(filter, rules.fee, sender));
+        Ok(Self {
+            connection,
+            arrived,
+            next_check: Instant::now() + CHECK_INTERVAL,
+            _listener: tasks,
+        })
+    }
+
+    /// Waits for the next request. Fails if the market is down or no longer admits this solver, so that
+    /// neither looks like a quiet market.
+    ///
+    /// This method is cancel safe, and can be called again after an error.
+    pub async fn next(&mut self) -> Result<Request, Error> {
+        loop {
+            let (connection, due) = (Arc::clone(&self.connection), self.next_check);
+            let check = async {
+                sleep_until(due).await;
+                connection.hello().await
+            };
+            let found = tokio::select! {
+                found = self.arrived.recv() => Ok(Some(found)),
+                checked = check => checked.map(|_| None),
+            };
+            self.next_check = Instant::now() + CHECK_INTERVAL;
+            let window = Duration::from_millis(connection.market.rules.window_ms);
+            match found? {
+                Some(Ok((at, request))) if request.user.is_some() || at.elapsed() < window => {
+                    return Ok(request);
+                }
+                Some(Err(RecvError::Lagged(missed))) => {
+                    tracing::warn!("the solver is too slow, and has missed {missed} requests");
+                }
+                Some(Err(RecvError::Closed)) => return Err(Error::Closed),
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Listener {
+    async fn run(
+        mut self,
+        filter: Filter,
+        fee: Fee,
+        sender: broadcast::Sender<(Instant, Request)>,
+    ) {
+        loop {
+            let request = tokio::select! {
+                Some(open) = self.opened.next() => self.is_new(open.intent).then(|| Request::opened(open, fee)),
+                Some(ask) = self.asked.next() => self.is_new(ask.request).then(|| Request::asked(&ask)),
+                else => return,
+            };
+            if let Some(request) = request.flatten().filter(|it| filter.passes(it))
+                && sender.send((Instant::now(), request)).is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    fn is_new(&mut self, id: Hash) -> bool {
+        while let Some((_, old)) = self
+            .by_age
+            .pop_front_if(|(at, _)| at.elapsed() > self.memory || self.seen.len() >= MAX_REMEMBERED)
+        {
+            self.seen.remove(&old);
+        }
+        let is_new = self.seen.insert(id);
+        self.by_age.extend(is_new.then(|| (Instant::now(), id)));
+        is_new
+    }
+}
