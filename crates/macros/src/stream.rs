@@ -29,6 +29,7 @@ pub(crate) const GRAMMAR: Grammar = Grammar {
         ),
         ("resume_window", Rule::Only(PRODUCER, "with_resume_window")),
         ("criteria", Rule::Only(CONSUMER, "with_criteria")),
+        ("share", Rule::Only(CONSUMER, "share")),
         ("backoff", Rule::Only(CONSUMER, "with_backoff")),
     ],
 };

@@ -3,7 +3,7 @@
 use {
     bytes::Bytes,
     core::time::Duration,
-    mosaik_primitives::codec::Versioned,
+    mosaik_primitives::{Digest, codec::Versioned},
     serde::{Deserialize, Serialize},
 };
 
@@ -80,6 +80,18 @@ pub(super) struct Subscribed {
 
 impl Versioned for Subscribe {
     const VERSION: u16 = 3;
+}
+
+/// The greeting of a consumer that shares its items with the others of this name.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Share {
+    pub(super) subscribe: Subscribe,
+    pub(super) name: Digest,
+}
+
+/// Earlier releases refuse this version, and so do not send every item to every worker.
+impl Versioned for Share {
+    const VERSION: u16 = 4;
 }
 
 impl Versioned for Reply {

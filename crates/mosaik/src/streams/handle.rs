@@ -73,7 +73,7 @@ impl Streams {
     pub(super) fn update_advertised(&self, stream_id: &StreamId) {
         let producers = self.0.producers.lock();
         let mut of_stream = producers.get(stream_id).into_iter().flatten();
-        if !of_stream.any(|(_, one)| one.shared.serves(None)) {
+        if !of_stream.any(|(_, one)| one.shared.serves(None) || one.shared.has_work(|_| true)) {
             self.0.discovery.remove_stream(*stream_id);
         }
     }

@@ -10,4 +10,5 @@ mod pace;
 mod places;
 mod resuming;
 mod rtt;
+mod sharing;
 mod tickets;

@@ -8,7 +8,7 @@ use {
     crate::{
         discovery::waiting,
         peer::{PeerEntry, PeerInfo},
-        primitives::{BackoffFactory, Datum},
+        primitives::{BackoffFactory, Datum, UniqueId},
         streams::{
             Criteria, Streams, backoff, config,
             inspection::default_id,
@@ -67,6 +67,7 @@ impl_debug! {
 pub struct Builder<'s, D: Datum> {
     streams: &'s Streams,
     config: ConsumerConfig,
+    share: Option<UniqueId>,
     preferred: Option<Preferred>,
     pub(super) wanted: Wanted,
     datum: core::marker::PhantomData<fn() -> D>,
@@ -88,6 +89,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             streams,
             config,
             preferred: None,
+            share: None,
             wanted: Wanted::default(),
             datum: core::marker::PhantomData,
         }
@@ -100,6 +102,20 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// [`Limits::criteria_nodes`]: crate::primitives::Limits::criteria_nodes
     pub fn with_criteria(mut self, criteria: Criteria) -> Self {
         self.config.criteria = criteria;
+        self
+    }
+
+    /// Shares the stream with the other consumers of this name: a producer gives each item to one of those
+    /// whose criteria select it. Default: this consumer gets every item.
+    ///
+    /// A consumer holds at most four items of a producer that its program has not taken, and they go to
+    /// another if it leaves. An item is lost if the program dies after taking it, and repeated if the producer
+    /// does not learn that it was taken. [Topics](crate::topics) have acknowledgements.
+    ///
+    /// For [`disconnect_lagging`](crate::streams::producer::Builder::disconnect_lagging), the name counts
+    /// as one consumer. Turn that off if jobs can be slow.
+    pub fn share(mut self, name: impl Into<UniqueId>) -> Self {
+        self.share = Some(name.into());
         self
     }
 
@@ -212,8 +228,15 @@ impl<'s, D: Datum> Builder<'s, D> {
         let conditions = (self.config.online_when)(ChannelConditions::new(channels.subscribe(), 1));
         let online = Online::new(conditions.is_condition_met());
         let when = When::new(online.subscribe(), channels.subscribe());
+        // With room for one item, an item that leaves the queue has reached the program.
+        let items = if self.share.is_some() {
+            1
+        } else {
+            limits.consumer_items
+        };
         let shared = Arc::new(Shared {
-            queue: Arc::new(Queue::new(limits.consumer_items, limits.consumer_bytes)),
+            share: self.share,
+            queue: Arc::new(Queue::new(items, limits.consumer_bytes)),
             stats: Arc::new(Stats::new(labels.clone())),
             events: OnceLock::new(),
             meter: Meter::new(&labels),
@@ -286,6 +309,7 @@ impl Taken {
 pub(super) struct Shared<D> {
     pub(super) config: ConsumerConfig,
     pub(super) policy: Policy,
+    pub(super) share: Option<UniqueId>,
     /// Restricts subscriptions to the best-ranked producers.
     pub(super) preferred: Option<Preferred>,
     pub(super) wanted: Wanted,

@@ -354,6 +354,20 @@ impl<D> LaneGuard<D> {
         of_lane.min(of_all).max(1)
     }
 
+    /// Ready once the receiver has taken all items of this lane.
+    pub(super) fn poll_taken(&self, cx: &Context<'_>) -> Poll<()> {
+        let mut state = self.queue.0.lock();
+        let Some(lane) = state
+            .lanes
+            .iter_mut()
+            .find(|lane| lane.id == self.id && !lane.items.is_empty())
+        else {
+            return Poll::Ready(());
+        };
+        lane.wait(cx.waker());
+        Poll::Pending
+    }
+
     /// Moves items from `batch` into this producer's queue as they fit. Ready once all have moved.
     pub(super) fn poll_push(&self, batch: &mut Batch<D>, cx: &Context<'_>) -> Poll<()> {
         let (receiver, done) = {

@@ -15,7 +15,7 @@ use {
         primitives::Datum,
         streams::{
             frame::{Control, Reset},
-            greeting::{Reply, Resume, Since, Subscribe, Subscribed},
+            greeting::{Reply, Resume, Share, Since, Subscribe, Subscribed},
             producer::expired,
             report::{self, Reporter},
             status::{ChannelInfo, State, Stats},
@@ -44,6 +44,8 @@ use {
 /// The error text for when the producer's node allows no more subscriptions from this node.
 const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more subscriptions of this \
      node (Limits::substreams_per_peer)";
+const CANNOT_SHARE: &str = "ProtocolViolation: the producer's version of mosaik cannot share a stream, or \
+                            the criteria exceed its limits";
 /// A subscription that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// How long to keep trying to reconnect after a connection breaks, even if discovery no
@@ -368,7 +370,15 @@ impl<'s, D: Datum> Attempt<'s, D> {
             resume,
             shape: self.shared.wanted.to_wire::<D>(capacity),
         };
-        let greeting = greeting.to_versioned().map_err(|_| LinkError::Malformed)?;
+        let greeting = match self.shared.share {
+            Some(name) => Share {
+                subscribe: greeting,
+                name,
+            }
+            .to_versioned(),
+            None => greeting.to_versioned(),
+        };
+        let greeting = greeting.map_err(|_| LinkError::Malformed)?;
         let addr = self.target.info.address().clone();
         links
             .open(addr, Protocol::Stream, config.stream_id, greeting)
@@ -407,10 +417,15 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let reason = refusal.unwrap_or(UnexpectedClose::REASON);
         tracing::debug!(producer = %self.producer.fmt_short(), %error, "subscription refused");
         let mut close = ApplicationClose::from(reason);
-        if reason == TooManyConnections::REASON {
-            close.reason = Bytes::from_static(TOO_MANY.as_bytes());
+        let explanation = match reason {
+            TooManyConnections::REASON => Some(TOO_MANY),
+            ProtocolViolation::REASON if self.shared.share.is_some() => Some(CANNOT_SHARE),
+            _ => None,
+        };
+        if let Some(why) = explanation {
+            close.reason = Bytes::from_static(why.as_bytes());
             if self.shared.sources.state(&self.producer) != Some(SourceState::Refused) {
-                tracing::warn!(producer = %self.producer.fmt_short(), "{TOO_MANY}");
+                tracing::warn!(producer = %self.producer.fmt_short(), "{why}");
             }
         }
         self.outcome = Some(ConsumerEvent::Refused {
@@ -449,6 +464,13 @@ impl<'s, D: Datum> Attempt<'s, D> {
             let mut read = reader.parse(&mut batch, lane.capacity());
             // Deliver the items decoded before any error.
             self.deliver(&mut batch, lane, received, reporter).await;
+            if self.shared.share.is_some() && reporter.is_behind(received.delivered) {
+                poll_fn(|cx| lane.poll_taken(cx)).await;
+                // Without the report, the producer gives the remaining items to another consumer.
+                if reporter.report_now(received.delivered).await.is_err() {
+                    return UnexpectedClose::REASON;
+                }
+            }
             if matches!(read, Ok(Read::Parsed)) {
                 // Report the delivered count before waiting for more data, because the producer may
                 // have paused until it gets that report.

@@ -69,6 +69,8 @@ struct Subscription {
     own_bytes: usize,
     /// Whether the subscription has a filter. If so, it reads from `own`, not the shared queue.
     is_filtered: bool,
+    /// Whether the consumer shares its items with others, so that only its pool can hold senders up.
+    is_worker: bool,
     /// How many items had been pushed to the shared queue when this subscription began.
     joined: u64,
     /// The number of frames ever added to this subscription's private queue, `own`.
@@ -108,6 +110,10 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
+    const fn has_room(self, items: usize, bytes: usize) -> bool {
+        items == 0 || (items < self.items && bytes < self.bytes)
+    }
+
     /// Returns how many bytes a consumer may leave unconfirmed. A single large item may exceed
     /// this limit.
     fn unconfirmed_bytes(self) -> usize {
@@ -143,6 +149,7 @@ pub(super) struct Fanout {
     parked: usize,
     /// Whether a sender found the queue full since the last check for slow consumers.
     refused: bool,
+    has_full_pool: bool,
     closed: bool,
 }
 
@@ -166,6 +173,7 @@ impl Fanout {
             filtered: 0,
             parked: 0,
             refused: false,
+            has_full_pool: false,
             closed: false,
         }
     }
@@ -190,15 +198,14 @@ impl Fanout {
 
     pub(super) fn has_capacity(&self) -> bool {
         let shared = (self.head - self.ring_start()) as usize;
-        let fits = |items: usize, bytes: usize| {
-            items == 0 || (items < self.capacity.items && bytes < self.capacity.bytes)
-        };
-        fits(shared, self.ring_bytes + self.open.len())
+        !self.has_full_pool
+            && self
+                .capacity
+                .has_room(shared, self.ring_bytes + self.open.len())
             && (self.filtered == 0
-                || self
-                    .subscriptions
-                    .values()
-                    .all(|one| fits(one.own.len(), one.own_bytes)))
+                || self.subscriptions.values().all(|one| {
+                    one.is_worker || self.capacity.has_room(one.own.len(), one.own_bytes)
+                }))
     }
 
     /// Returns how many readers need a new chunk: one per unfiltered subscription, and one more
@@ -319,6 +326,7 @@ impl Fanout {
             own_bytes: history.iter().map(Bytes::len).sum(),
             own: history,
             is_filtered,
+            is_worker: false,
             waker: None,
             disconnect: None,
             passed_bytes: 0,
@@ -329,6 +337,19 @@ impl Fanout {
         };
         self.subscriptions.insert(id, subscription);
         (id, writer_state)
+    }
+
+    pub(super) fn subscribe_worker(&mut self) -> (SubscriptionId, Arc<WriterState>) {
+        let (id, writer_state) = self.subscribe(true, VecDeque::new());
+        self.subscriptions
+            .entry(id)
+            .and_modify(|one| one.is_worker = true);
+        (id, writer_state)
+    }
+
+    /// Notes the number and size of the items in each queue of workers.
+    pub(super) fn set_pools(&mut self, mut pools: impl Iterator<Item = (usize, usize)>) {
+        self.has_full_pool = pools.any(|(items, bytes)| !self.capacity.has_room(items, bytes));
     }
 
     /// Removes a subscription; returns how many items were ever offered to it.

@@ -52,6 +52,7 @@ pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
         };
         tokio::join!(open, disconnect_slow, revalidate(&streams, &shared));
         streams.retire(&shared);
+        streams.update_advertised(&shared.config.stream_id);
     });
 }
 
@@ -121,7 +122,7 @@ async fn disconnect_slow(shared: &Shared) {
                 if !state.fanout.take_refused() && state.fanout.has_capacity() {
                     break;
                 }
-                state.fanout.progress_snapshots()
+                state.progress()
             };
             for id in detector.check(&progress_snapshots) {
                 tracing::debug!(subscription = id, "consumer is too slow");

@@ -12,7 +12,7 @@ use {
         peer::PeerInfo,
         streams::{
             Streams,
-            greeting::{Reply, Since, Subscribe, Subscribed},
+            greeting::{Reply, Share, Since, Subscribe, Subscribed},
             status::{ChannelInfo, State, Stats},
             types::Offered,
         },
@@ -39,6 +39,7 @@ struct Admitted {
     peer: PeerInfo,
     criteria: Criteria,
     greeting: Subscribe,
+    share: Option<Digest>,
     expiration: Expiration,
 }
 
@@ -70,14 +71,22 @@ async fn admit(
     if !streams.0.producers.lock().contains_key(&incoming.resource) {
         return Err((None, StreamNotFound::REASON));
     }
-    let greeting = Subscribe::from_versioned(&incoming.greeting, limits.greeting_bytes)
+    let (greeting, share) = Subscribe::from_versioned(&incoming.greeting, limits.greeting_bytes)
+        .map(|greeting| (greeting, None))
+        .or_else(|_| {
+            Share::from_versioned(&incoming.greeting, limits.greeting_bytes)
+                .map(|it| (it.subscribe, Some(it.name)))
+        })
         .map_err(|_| (None, ProtocolViolation::REASON))?;
     let serving: Vec<Registered> = {
         let producers = streams.0.producers.lock();
         let of_stream = producers.get(&incoming.resource).into_iter().flatten();
         // Keep the producers in order of creation, so that the oldest is preferred: one that has
         // already closed may still hold items for this consumer.
-        let serves = |one: &&Registered| one.shared.serves(greeting.resume.as_ref());
+        let serves = |one: &&Registered| {
+            one.shared.serves(greeting.resume.as_ref())
+                || one.shared.has_work(|name| share == Some(name))
+        };
         let serving = of_stream.map(|(_, one)| one).filter(serves);
         serving.cloned().collect()
     };
@@ -128,6 +137,7 @@ async fn admit(
         peer,
         criteria,
         greeting,
+        share,
         expiration,
     })
 }
@@ -181,7 +191,12 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     // Hold this token until the subscription has ended, so that network shutdown waits for it.
     let served = streams.0.served.token();
     let resume = admitted.greeting.resume;
-    let Some(mut subscription) = shared.subscribe(incoming.peer, &admitted.criteria, resume) else {
+    let is_worker = admitted.share.is_some();
+    let subscription = match admitted.share {
+        Some(name) => shared.add_worker(incoming.peer, name, &admitted.criteria, resume),
+        None => shared.subscribe(incoming.peer, &admitted.criteria, resume),
+    };
+    let Some(mut subscription) = subscription else {
         drop(served);
         shared.meter.rejected.increment(1);
         shared.arrivals.add(incoming.peer);
@@ -198,7 +213,12 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
         let why = "disconnected because it did not keep up";
         streams.refused(&shared.subject, &subscription.peer, Cause::TooSlow, why);
     }
-    if ended == Ended::Lost && shared.detach(subscription.id) {
+    let keeps_place = if is_worker {
+        shared.detach_worker(subscription.id, ended)
+    } else {
+        ended == Ended::Lost && shared.detach(subscription.id)
+    };
+    if keeps_place {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,
             () = place::expired(&streams.0.discovery, &subscription) => place::warn_lost(&subscription),
@@ -217,6 +237,7 @@ async fn run_subscription(
         offered,
         peer,
         criteria,
+        share,
         expiration,
         ..
     } = admitted;
@@ -243,14 +264,17 @@ async fn run_subscription(
     let Some((send, mut recv, link)) = incoming.accept(reply).await else {
         return if_interrupted;
     };
+    let mut since = [Since::Now.to_byte()];
     if subscription.before.is_some() {
-        let mut since = [0];
         let max_wait = streams.0.links.limits().handshake_timeout;
         let read = tokio::time::timeout(max_wait, recv.read_exact(&mut since));
         if !matches!(read.await, Ok(Ok(()))) {
             return if_interrupted;
         }
-        shared.since(subscription, Since::from_byte(since[0]));
+    }
+    match share {
+        Some(_) => shared.start_worker(subscription, Since::from_byte(since[0])),
+        None => shared.since(subscription, Since::from_byte(since[0])),
     }
     shared.arrivals.add(subscription.peer);
     let admitted_by = peer.update_version();

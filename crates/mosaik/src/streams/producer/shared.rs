@@ -2,6 +2,7 @@
 
 mod closing;
 mod meter;
+mod sharing;
 mod subscriptions;
 
 use {
@@ -119,6 +120,7 @@ pub(super) struct State {
     absences: Absences,
     infos: HashMap<SubscriptionId, SubscriptionInfo>,
     tally: Tally,
+    pools: sharing::Pools,
 }
 
 #[derive(Clone, Copy)]
@@ -194,6 +196,7 @@ impl Shared {
                 absences: Absences::default(),
                 infos: HashMap::new(),
                 tally: Tally::default(),
+                pools: sharing::Pools::default(),
             }),
             has_capacity: AtomicBool::new(false),
             since: Instant::now(),
@@ -269,7 +272,10 @@ impl Shared {
             let changed = self.confirmed.notified();
             let activity = {
                 let state = self.state.lock();
-                if !state.awaits_consumers() && state.fanout.is_confirmed() {
+                if !state.awaits_consumers()
+                    && state.fanout.is_confirmed()
+                    && state.pools.queued() == 0
+                {
                     // The tally lacks the gaps of consumers that are still subscribed.
                     let has_gap = state.infos.values().any(|info| !info.loss.is_nothing());
                     return !has_gap && state.tally.outcome().is_ok();
@@ -306,6 +312,12 @@ impl Shared {
                 wanted = true;
                 state.fanout.push_selected(one.id, frame.shared(), wake);
             }
+        }
+        if !state.pools.is_unused() {
+            wanted |= state
+                .pools
+                .push(|selector| selector.wants(item), || frame.shared());
+            state.pools.dispatch(&mut state.fanout, wake);
         }
         state.absences.push(item);
         if self.config.history > 0 {
@@ -380,7 +392,7 @@ impl Shared {
         let outstanding = state.infos.keys().map(|id| state.fanout.outstanding(*id));
         let (consumers, items) = outstanding
             .filter(|items| *items > 0)
-            .fold((0, 0), |(consumers, sum), items| {
+            .fold((0, state.pools.queued()), |(consumers, sum), items| {
                 (consumers + 1, sum + items)
             });
         if state.awaits_consumers() {

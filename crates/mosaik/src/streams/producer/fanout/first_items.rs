@@ -1,12 +1,25 @@
 //! Keeps a stream's first items for consumers that are still connecting.
 
 use {
-    super::{Fanout, SubscriptionId},
+    super::{Chunk, Fanout, SubscriptionId},
     crate::streams::frame::{self, Parsed},
     bytes::Bytes,
 };
 
+fn frames(chunk: &Chunk) -> impl Iterator<Item = Bytes> {
+    let mut bytes = chunk.bytes.clone();
+    core::iter::from_fn(move || match frame::parse(&bytes, usize::MAX) {
+        Ok(Parsed::Frame(_, len)) => Some(bytes.split_to(len)),
+        _ => None,
+    })
+}
+
 impl Fanout {
+    /// Returns the stream's items up to the latest subscription, while the first ones are held.
+    pub(in crate::streams::producer) fn first_items(&self) -> impl Iterator<Item = Bytes> {
+        self.ring.iter().flat_map(frames)
+    }
+
     pub(in crate::streams::producer) const fn holds_first(&self) -> bool {
         self.holds_first
     }
@@ -43,15 +56,12 @@ impl Fanout {
         };
         one.own.clear();
         if one.is_filtered {
-            for chunk in &self.ring {
-                let mut bytes = chunk.bytes.clone();
-                while let Ok(Parsed::Frame(_, len)) = frame::parse(&bytes, usize::MAX) {
-                    let item = bytes.split_to(len);
-                    if select(&item) {
-                        one.own.push_back(item);
-                    }
-                }
-            }
+            one.own.extend(
+                self.ring
+                    .iter()
+                    .flat_map(frames)
+                    .filter(|item| select(item)),
+            );
         } else {
             let joined = std::mem::take(&mut one.cursor);
             one.joined = 0;

@@ -107,6 +107,7 @@ impl Fanout {
             own_bytes: own.iter().map(Bytes::len).sum(),
             own,
             is_filtered: one.is_filtered,
+            is_worker: false,
             waker: None,
             disconnect: None,
             passed_bytes: 0,

@@ -131,7 +131,10 @@ impl Shared {
         let mut wake = Vec::new();
         let (id, writer_state, missed) = {
             let mut state = self.state.lock();
-            let of_peer = state.infos.iter().filter(|(_, info)| info.peer == peer);
+            let of_peer = state
+                .infos
+                .iter()
+                .filter(|(id, info)| info.peer == peer && !state.pools.contains(**id));
             let mut known = of_peer.map(|(id, info)| (*id, *info));
             let (old, info) =
                 known.find(|(id, info)| *id == name || info.continues == Some(name))?;
@@ -242,6 +245,9 @@ impl Shared {
 
     /// Removes a subscription. If the consumer may reconnect, remembers how many items it missed.
     fn unsubscribe(&self, id: SubscriptionId, ended: Ended) {
+        if self.state.lock().pools.contains(id) {
+            return self.remove_worker(id, ended);
+        }
         let mut wake = Vec::new();
         let given_up = {
             let mut state = self.state.lock();
@@ -286,7 +292,10 @@ impl Shared {
 
     pub(in crate::streams::producer) fn confirm(&self, id: SubscriptionId, items: u64) {
         let mut wake = Vec::new();
-        let all = self.state.lock().fanout.confirm(id, items, &mut wake);
+        let mut state = self.state.lock();
+        let all = state.fanout.confirm(id, items, &mut wake);
+        state.on_taken(id, &mut wake);
+        drop(state);
         wake.into_iter().for_each(Waker::wake);
         if all {
             self.confirmed.notify_waiters();
@@ -301,7 +310,7 @@ impl Shared {
     /// Returns a subscription's final item count, or `None` while the producer is open.
     pub(in crate::streams::producer) fn end(&self, id: SubscriptionId) -> Option<u64> {
         let state = self.state.lock();
-        let is_closed = state.fanout.is_closed();
+        let is_closed = state.fanout.is_closed() && !state.pools.contains(id);
         is_closed.then(|| state.fanout.offered(id)).flatten()
     }
 
@@ -332,11 +341,17 @@ impl Shared {
             state.fanout.park(id, cx.waker());
             return Poll::Pending;
         }
+        // A confirmation counts only once its whole batch is written, and a worker confirms each item.
+        let max_bytes = if state.pools.contains(id) {
+            1
+        } else {
+            max_bytes
+        };
         let batch = state.fanout.collect(id, max_bytes, out);
         if batch.items() > 0 {
             return Poll::Ready(Next::Batch(batch));
         }
-        if state.fanout.is_closed() {
+        if state.fanout.is_closed() && !state.pools.is_needed(id) {
             return Poll::Ready(Next::Drained);
         }
         state.fanout.park(id, cx.waker());
