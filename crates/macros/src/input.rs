@@ -19,7 +19,7 @@ pub(crate) fn facade(input: ParseStream<'_>) -> syn::Result<TokenTree> {
 
 /// The id in a declaration: a string literal or a `UniqueId`
 /// expression.
-pub(crate) struct IdExpr(Expr);
+pub(crate) struct IdExpr(pub(crate) Expr);
 
 impl Parse for IdExpr {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {

@@ -1,5 +1,5 @@
 //! Procedural macros behind `mosaik::stream!`, `mosaik::function!`, `mosaik::collection!`,
-//! `mosaik::deployment!`, `mosaik::unique_id!` and `#[derive(Configuration)]`.
+//! `mosaik::topic!`, `mosaik::deployment!`, `mosaik::unique_id!` and `#[derive(Configuration)]`.
 //!
 //! The function-like macros are hidden and expect `$crate;` before their input. The `mosaik` crate wraps
 //! each of them in a `macro_rules!` macro with the public name, which passes its own `$crate`. The
@@ -19,6 +19,7 @@ mod generics;
 mod id;
 mod input;
 mod stream;
+mod topic;
 
 /// A 32-byte identifier, computed from a string literal at compile time.
 #[doc(hidden)]
@@ -46,6 +47,13 @@ pub fn __function_impl(input: proc_macro::TokenStream) -> proc_macro::TokenStrea
 #[proc_macro]
 pub fn __collection_impl(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     run(input, collection::expand)
+}
+
+/// Declares a topic: a type that opens its publishers, readers and workers.
+#[doc(hidden)]
+#[proc_macro]
+pub fn __topic_impl(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    run(input, topic::expand)
 }
 
 /// Declares a deployment: a type that binds to a service or serves it.

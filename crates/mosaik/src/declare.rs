@@ -1,4 +1,4 @@
-//! Macros that declare identifiers, streams, functions, collections and deployments.
+//! Macros that declare identifiers, streams, functions, collections, topics and deployments.
 //!
 //! Each passes `$crate` to a procedural macro, so that the expansion works if the crate is renamed.
 
@@ -50,6 +50,7 @@ macro_rules! id {
 /// | `disconnect_lagging` | `bool` | the producer |
 /// | `resume_window` | `Duration` | the producer |
 /// | `criteria` | `Criteria` | the consumer |
+/// | `share` | a name | the consumer |
 /// | `backoff` | a backoff policy | the consumer |
 ///
 /// A side prefix on `require` or `require_ticket` names the side that must meet the requirement.
@@ -134,6 +135,24 @@ macro_rules! collection {
     };
 }
 
+/// Declares a [topic](crate::topics): a type with the functions `publisher`, `reader`, `worker` and `topic`.
+///
+/// ```
+/// mosaik::topic! {
+///     /// Who has done what.
+///     pub Audit = (String, String), "audit",
+///     max_bytes: 4 << 30,
+///     max_age: std::time::Duration::from_hours(24 * 7),
+/// }
+/// ```
+///
+/// Grammar: `[#[attr]]* vis Name[<generics>] = Item, name_expr [, key: expr]*`. The keys are `max_bytes`,
+/// `max_age`, `when_full` and `[publisher|reader] require_ticket`; see [`Config`](crate::topics::Config).
+#[macro_export]
+macro_rules! topic {
+    ($($input:tt)*) => { $crate::__topic_impl! { $crate; $($input)* } };
+}
+
 /// Declares the public surface of a service: a type that implements
 /// [`Deployment`](crate::deployments::Deployment), with typed handles for users and for operators.
 ///
@@ -189,4 +208,4 @@ macro_rules! deployment {
 }
 
 #[doc(inline)]
-pub use crate::{collection, deployment, function, stream};
+pub use crate::{collection, deployment, function, stream, topic};

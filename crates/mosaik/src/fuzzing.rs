@@ -108,3 +108,8 @@ pub fn replay(bytes: &[u8]) -> bool {
 pub fn advert(bytes: &[u8]) -> bool {
     deployments::advert(bytes)
 }
+
+/// Decodes a topic's requests, replies and records, and publishes a batch.
+pub fn topic(bytes: &[u8]) -> bool {
+    crate::topics::fuzzing::topic(bytes)
+}

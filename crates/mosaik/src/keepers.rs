@@ -24,3 +24,25 @@ pub use crate::{
     collections::server::Server,
     network::keepers::{Role, RoleError},
 };
+use {
+    crate::{collections::server::keeper, network::Network, topics},
+    core::convert::Infallible,
+};
+
+impl Server {
+    /// Keeps the collections and topics until the future is dropped. Fails if the node is no keeper, or already
+    /// runs a server, and when the registry stops on this node. Restart the process then.
+    pub async fn run(self, network: &Network) -> Result<Infallible, RoleError> {
+        let topics = topics::keeper::run(
+            network,
+            keeper(network)?,
+            &self.validators.0,
+            self.max_collections,
+        );
+        tokio::select! {
+            biased;
+            failed = self.clone().keep_collections(network) => failed,
+            failed = topics => failed,
+        }
+    }
+}

@@ -4,6 +4,7 @@
 //! the other nodes, [`streams`] carry typed data between them, [`functions`] are calls that other nodes
 //! answer, [`collections`] are maps, vectors and the like that all nodes share, and [`groups`] replicate
 //! state machines of your own by agreeing on one order of commands. [`tickets`] control who may take part.
+//! [`topics`] are streams that servers keep on disk.
 //! [`deployments`] combine these parts into a service that other programs use by its name, and
 //! [`inspect`] reports what a running node is doing.
 //!
@@ -58,6 +59,7 @@ pub mod streams;
 #[cfg(feature = "tee")]
 pub mod tee;
 pub mod tickets;
+pub mod topics;
 mod transport;
 mod util;
 #[cfg(feature = "zones")]
@@ -85,7 +87,8 @@ pub use {
     iroh,
     iroh::{SecretKey, Signature},
     mosaik_macros::{
-        __collection_impl, __deployment_impl, __function_impl, __stream_impl, __unique_id_impl,
+        __collection_impl, __deployment_impl, __function_impl, __stream_impl, __topic_impl,
+        __unique_id_impl,
     },
     network::{Network, NetworkId, PeerId, inspect, shutdown_signal},
     primitives::{Datum, Digest, Tag, UniqueId},

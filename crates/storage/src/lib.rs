@@ -15,6 +15,8 @@ mod disk;
 pub mod faulty;
 mod memory;
 mod sealed;
+#[doc(hidden)]
+pub mod segments;
 
 #[cfg(fuzzing)]
 #[doc(hidden)]

@@ -19,6 +19,7 @@ const LAYERS: &[&[&str]] = &[
     &["streams", "functions", "groups"],
     &["network"],
     &["collections"],
+    &["topics"],
     &["ext", "keepers"],
     &["deployments"],
     &["tee", "declare"],

@@ -108,7 +108,7 @@ mod replicated;
 pub(crate) mod server;
 mod service;
 mod site;
-mod state;
+pub(crate) mod state;
 mod token;
 mod transaction;
 mod type_names;

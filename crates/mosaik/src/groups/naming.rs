@@ -7,6 +7,10 @@ use {crate::util::GroupId, mosaik_primitives::Digest};
 pub(crate) const CALL: &str = "mosaik.clients.call";
 pub(crate) const SCAN: &str = "mosaik.clients.scan";
 
+/// The function through which all topics are used.
+pub(crate) const TOPICS: &str = "mosaik.clients.topics";
+/// Precedes a topic's name among the registry's descriptions of collections.
+pub(crate) const TOPIC_PREFIX: &[u8] = b"mosaik topic\0";
 /// The kind of problem that a stuck migration raises.
 pub(crate) const UNFINISHED: &str = "unfinished migration";
 

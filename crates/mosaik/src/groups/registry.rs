@@ -380,6 +380,27 @@ impl Groups {
         }
     }
 
+    pub(crate) fn has_joined(&self, group: &GroupId) -> bool {
+        self.0
+            .joined
+            .lock()
+            .get(group)
+            .is_some_and(|it| it.group.strong_count() > 0)
+    }
+
+    /// Returns the data directory, if the node has one and is running.
+    pub(crate) fn directory(&self) -> Option<std::path::PathBuf> {
+        Some(
+            self.0
+                .disk
+                .upgrade()?
+                .as_ref()
+                .as_ref()?
+                .directory()
+                .to_owned(),
+        )
+    }
+
     pub(crate) fn has_role(&self) -> bool {
         self.0.role.get().is_some()
     }

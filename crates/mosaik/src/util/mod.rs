@@ -16,8 +16,7 @@ mod short;
 mod timeouts;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
-#[cfg(feature = "zones")]
-pub(crate) use timeouts::blocking;
+
 pub(crate) use {
     builder_error::builder_error,
     debug::impl_debug,
@@ -29,7 +28,7 @@ pub(crate) use {
     mosaik_primitives::backoff::Backoff,
     quota::{Permit, Quota},
     short::show_short,
-    timeouts::{BlockingCalls, SLOW_WARNING_INTERVAL, warn_while_slow},
+    timeouts::{BlockingCalls, SLOW_WARNING_INTERVAL, blocking, warn_while_slow},
 };
 
 /// The name of the file in a data directory that holds the node's key.

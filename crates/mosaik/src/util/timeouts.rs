@@ -65,7 +65,6 @@ impl BlockingCalls {
 }
 
 /// Runs blocking work, and passes on its panic.
-#[cfg(feature = "zones")]
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work)
         .await

@@ -6,6 +6,7 @@ mod embedded;
 mod migrations;
 mod refusals;
 mod servers;
+mod topics;
 
 use {
     crate::support::{knowing, network_id, node, start_node, until},

@@ -19,10 +19,12 @@ use {
         shared::Shared,
         store::random_id,
     },
+    crate::{create_private, segments},
     mosaik_protocol::store::{GroupId, StoreError},
     std::{
         fs::{self, File},
-        io, mem,
+        io::{self, Write},
+        mem,
         path::{Path, PathBuf},
         sync::Arc,
     },
@@ -123,8 +125,13 @@ impl Target {
     /// other data, so that an interrupted removal leaves nothing that can be opened as a store.
     fn clear(self, beside: &[&str]) -> io::Result<()> {
         let files = [TABLES].iter().chain(beside).chain(&JOURNALS);
-        for name in files.chain(&[COPYING, LOCK]) {
-            match fs::remove_file(self.directory.join(name)) {
+        for name in files.chain(&[segments::DIRECTORY, COPYING, LOCK]) {
+            let path = self.directory.join(name);
+            match if path.is_dir() {
+                fs::remove_dir_all(path)
+            } else {
+                fs::remove_file(path)
+            } {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
@@ -197,7 +204,13 @@ fn fill(
     let name = unfinished.display().to_string();
     let mut copy = Copy::new(Database::create(&media.tables, &name, CACHE_BYTES)?);
     copy.take_all(from, wanted)?;
-    let copied = copy.finish(origin, journal_bytes)?;
+    let mut copied = copy.finish(origin, journal_bytes)?;
+    // After the store, so that the files have every item that its snapshots list.
+    copied.bytes += copy_segments(
+        &from.directory().join(segments::DIRECTORY),
+        &to.join(segments::DIRECTORY),
+        wanted,
+    )?;
     media
         .tables
         .sync()
@@ -209,6 +222,46 @@ fn fill(
     fs::rename(&unfinished, &tables).map_err(|error| failed(&tables, "rename", &error))?;
     sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
     Ok(copied)
+}
+
+/// Copies and verifies the topics' files, and returns their size.
+fn copy_segments(from: &Path, to: &Path, wanted: &dyn Fn() -> bool) -> Result<u64, StoreError> {
+    if !wanted() {
+        return Err(StoreError::Stopped {
+            reason: "the copy was cancelled".to_owned(),
+        });
+    }
+    if from.is_file() {
+        let bytes = fs::read(from).map_err(|error| failed(from, "read", &error))?;
+        if segments::breaks_its_seal(&bytes) {
+            return Err(StoreError::Corrupt {
+                file: from.display().to_string(),
+                position: format!("byte {}", segments::verify(&bytes).0),
+                what: "an item's checksum differs".to_owned(),
+            });
+        }
+        let written = super::private::options()
+            .create_new(true)
+            .open(to)
+            .and_then(|mut file| {
+                file.write_all(&bytes)?;
+                super::sync_file(&file)
+            });
+        return written
+            .map(|()| bytes.len() as u64)
+            .map_err(|error| failed(to, "write", &error));
+    }
+    let entries = match fs::read_dir(from).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+        entries => entries.map_err(|error| failed(from, "list", &error))?,
+    };
+    create_private(to).map_err(|error| failed(to, "create", &error))?;
+    let bytes = entries
+        .iter()
+        .map(|it| copy_segments(&it.path(), &to.join(it.file_name()), wanted))
+        .sum();
+    sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
+    bytes
 }
 
 fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError> {

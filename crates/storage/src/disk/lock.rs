@@ -312,7 +312,14 @@ pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
     };
     // Move the database file last. After a crash midway, the next open then finds a database
     // without its journal and reports the store as damaged.
-    for name in [JOURNALS[0], JOURNALS[1], UNFINISHED, COPYING, TABLES] {
+    for name in [
+        crate::segments::DIRECTORY,
+        JOURNALS[0],
+        JOURNALS[1],
+        UNFINISHED,
+        COPYING,
+        TABLES,
+    ] {
         let file = directory.join(name);
         match fs::rename(&file, kept.join(name)) {
             Ok(()) => {}

@@ -13,7 +13,9 @@ use {
                 SetKind, Single,
             },
         },
-        groups::{ConsensusConfig, Groups, keeping::Custody, secrets::GroupSecret},
+        groups::{
+            ConsensusConfig, Groups, keeping::Custody, naming::TOPIC_PREFIX, secrets::GroupSecret,
+        },
         network::{Network, keepers::Obstacle},
         tickets::TicketValidator,
         util::GroupId,
@@ -112,6 +114,9 @@ impl Description {
                 bytes.len()
             );
             return Err(Obstacle::refusal(detail, EMBED));
+        }
+        if bytes.starts_with(TOPIC_PREFIX) {
+            return Err(malformed("its id is reserved for topics"));
         }
         postcard::from_bytes(bytes).map_err(malformed)
     }

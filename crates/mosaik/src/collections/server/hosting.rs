@@ -10,6 +10,7 @@ use {
     },
     crate::{
         discovery::Discovery,
+        groups::{Groups, naming::TOPIC_PREFIX},
         network::{
             Network,
             keepers::{Host, Keeper, Obstacle},
@@ -31,6 +32,7 @@ pub(super) struct Hosting {
     settings: Server,
     keeper: Arc<Keeper>,
     discovery: Discovery,
+    groups: Groups,
     /// Lock this after the registry's state.
     held: Mutex<BTreeMap<GroupId, Held>>,
 }
@@ -41,6 +43,7 @@ impl Hosting {
             settings,
             keeper: Arc::clone(keeper),
             discovery: network.discovery().clone(),
+            groups: network.groups().clone(),
             held: Mutex::default(),
         }
     }
@@ -48,10 +51,9 @@ impl Hosting {
     /// Returns the descriptions in the registry whose collections are not open.
     fn unopened(&self) -> Vec<(GroupId, Result<Description, Obstacle>)> {
         let (state, held) = (self.keeper.state.borrow(), self.held.lock());
-        let unopened = state
-            .descriptions
-            .iter()
-            .filter(|(id, _)| !matches!(held.get(id), Some(Ok(_))));
+        let unopened = state.descriptions.iter().filter(|(id, bytes)| {
+            !bytes.starts_with(TOPIC_PREFIX) && !matches!(held.get(id), Some(Ok(_)))
+        });
         unopened
             .map(|(id, bytes)| (*id, Description::decode(bytes)))
             .collect()
@@ -218,9 +220,12 @@ impl Host for Hosting {
 
     fn failure(&self) -> Option<Obstacle> {
         let (state, held) = (self.keeper.state.borrow(), self.held.lock());
-        state.descriptions.keys().find_map(|id| {
+        state.descriptions.iter().find_map(|(id, description)| {
             let mut obstacle = match held.get(id) {
                 Some(held) => held.as_ref().err()?.clone(),
+                None if description.starts_with(TOPIC_PREFIX) && self.groups.has_joined(id) => {
+                    return None;
+                }
                 None => state
                     .origins
                     .get(id)

@@ -25,7 +25,7 @@ pub(super) use description::Order;
 /// How often a collection that could not be opened is tried again, in case a ticket has arrived.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps every collection that [clients](crate::keepers::Role::Client) open, without knowing their
+/// Keeps every collection and topic that [clients](crate::keepers::Role::Client) open, without knowing their
 /// Rust types. `mosaik server` runs one.
 ///
 /// A program that embeds a server can also keep what a server cannot run, such as its own state
@@ -33,8 +33,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 #[must_use = "a server does nothing until it runs"]
 pub struct Server {
-    validators: Validators,
-    max_collections: u32,
+    pub(crate) validators: Validators,
+    pub(crate) max_collections: u32,
     max_bytes: u64,
 }
 
@@ -54,14 +54,14 @@ impl Server {
         Self::default()
     }
 
-    /// Lets the server keep collections that require tickets with this validator. Its node needs such a
-    /// ticket too.
+    /// Lets the server keep collections and topics that require tickets with this validator. For collections,
+    /// its node needs such a ticket too.
     pub fn with_validator(mut self, validator: impl TicketValidator) -> Self {
         self.validators.0.push(Arc::new(validator));
         self
     }
 
-    /// Sets the number of collections beyond which new ones are refused. Default: 1,000.
+    /// Sets the number of collections and topics beyond which new ones are refused. Default: 1,000.
     pub const fn with_max_collections(mut self, max: u32) -> Self {
         self.max_collections = max;
         self
@@ -74,9 +74,7 @@ impl Server {
         self
     }
 
-    /// Keeps the collections until the future is dropped. Fails if the node is no keeper, or already
-    /// runs a server, and when the registry stops on this node. Restart the process then.
-    pub async fn run(self, network: &Network) -> Result<Infallible, RoleError> {
+    pub(crate) async fn keep_collections(self, network: &Network) -> Result<Infallible, RoleError> {
         let (keeper, max_bytes) = (keeper(network)?, self.max_bytes);
         let hosting = Arc::new(Hosting::new(self, keeper, network));
         {
@@ -108,7 +106,7 @@ impl Server {
     }
 }
 
-fn keeper(network: &Network) -> Result<&Arc<Keeper>, RoleError> {
+pub(crate) fn keeper(network: &Network) -> Result<&Arc<Keeper>, RoleError> {
     network
         .keeper()
         .ok_or_else(|| RoleError("a server needs the role of a keeper, such as keeper:3".into()))

@@ -115,7 +115,7 @@ impl Schema {
     }
 
     /// Returns the conversion from `other` to this type, or why they are incompatible.
-    fn reads(&self, other: &Self) -> Result<Reading, String> {
+    pub(crate) fn reads(&self, other: &Self) -> Result<Reading, String> {
         match (&self.shape, &other.shape) {
             _ if self.fingerprint == other.fingerprint => Ok(Reading::default()),
             (Some(ours), Some(theirs)) => ours.reads(theirs).map_err(|why| why.to_string()),
@@ -124,7 +124,7 @@ impl Schema {
     }
 
     /// Returns whether `other` reads all values of this type, and differs only by added variants.
-    fn is_extended_by(&self, other: &Self) -> bool {
+    pub(crate) fn is_extended_by(&self, other: &Self) -> bool {
         let shapes = self.shape.as_ref().zip(other.shape.as_ref());
         shapes.is_some_and(|(ours, theirs)| ours.lacks_only_variants_of(theirs))
             && other.reads(self).is_ok()
@@ -167,7 +167,7 @@ impl Schemas {
         true
     }
 
-    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<Schema>> {
+    pub(crate) fn iter(&self) -> core::slice::Iter<'_, Arc<Schema>> {
         self.0.iter()
     }
 

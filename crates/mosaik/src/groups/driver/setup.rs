@@ -23,7 +23,10 @@ use {
         transport::close::Cancelled,
         util::{
             GroupId, PeerId, impl_debug,
-            inspection::{FailedWrites, report::GroupReport},
+            inspection::{
+                FailedWrites,
+                report::{GroupReport, TopicReport},
+            },
         },
     },
     bytes::Bytes,
@@ -158,6 +161,7 @@ pub(crate) struct StoredState {
     pub(crate) last: LogIndex,
 }
 
+type DescribeTopic = dyn Fn(&Shared) -> TopicReport + Send + Sync;
 type Describe = dyn Fn(&mut GroupReport) + Send + Sync;
 
 /// State that the driver and the applier publish to a group's handles.
@@ -177,6 +181,7 @@ pub(crate) struct Shared {
     pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
     /// Adds a collection's jobs or lock holders to its report.
     pub(crate) describe: OnceLock<Box<Describe>>,
+    pub(crate) topic: OnceLock<Box<DescribeTopic>>,
     pub(crate) writes: FailedWrites,
     /// When this member last gave up its side of a fork, and began to join the other.
     pub(crate) merged_at: Mutex<Option<Instant>>,
@@ -201,6 +206,7 @@ impl Shared {
             other_machine: Mutex::default(),
             can_discard: OnceLock::new(),
             describe: OnceLock::new(),
+            topic: OnceLock::new(),
             writes: FailedWrites::default(),
             merged_at: Mutex::default(),
             predecessors: Mutex::default(),
@@ -231,6 +237,11 @@ impl Shared {
             (blocked.refused_by, blocked.refused_tickets) = (by, tickets);
             is_changed
         });
+    }
+
+    /// Returns a report if the group holds a topic. Locks `status`.
+    pub(crate) fn topic(&self) -> Option<TopicReport> {
+        Some(self.topic.get()?(self))
     }
 
     pub(crate) fn is_refused(&self) -> bool {

@@ -330,8 +330,12 @@ impl MemberOverview {
 
 /// Sums the sizes of the files directly in `directory`, skipping any that vanish during the scan.
 pub(super) fn disk_bytes(directory: &Path) -> u64 {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let files = entries.filter_map(|entry| entry.metadata().ok().filter(fs::Metadata::is_file));
+    let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
+    let items = entries(&directory.join(mosaik_storage::segments::DIRECTORY))
+        .flat_map(|topic| entries(&topic.path()));
+    let files = entries(directory)
+        .chain(items)
+        .filter_map(|entry| entry.metadata().ok().filter(fs::Metadata::is_file));
     files.map(|file| file.len()).sum()
 }
 

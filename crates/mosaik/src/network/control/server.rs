@@ -23,7 +23,7 @@ use {
         },
         primitives::Datum,
         transport::tasks::Tasks,
-        util::{GroupId, NetworkId, PeerId},
+        util::{GroupId, NetworkId, PeerId, inspection::node},
     },
     core::{future::Future, pin::pin, time::Duration},
     mosaik_primitives::Digest,
@@ -279,6 +279,21 @@ impl Control {
         Ok(keeper.overview())
     }
 
+    fn check_topics(&self) -> Result<(), Refused> {
+        let mut topics = self
+            .groups
+            .overview()
+            .into_iter()
+            .filter_map(|group| group.shared.topic());
+        match topics.find(|it| it.bytes > 0 && it.incomplete.contains(&node(&self.local))) {
+            Some(topic) => Err(Refused::new(format!(
+                "this node may lack items of the topic {:?}; see `mosaik inspect`. To back it up as it is, stop it first",
+                topic.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
     async fn back_up(&self, to: &[u8], tasks: &Tasks) -> Result<BackUp, Refused> {
         use std::os::unix::ffi::OsStrExt;
         let to = Path::new(std::ffi::OsStr::from_bytes(to)).to_owned();
@@ -289,7 +304,12 @@ impl Control {
             return Err(Refused::new("the node has no data directory"));
         };
         let (mut store, from, target) = (disk.store.clone(), disk.directory.clone(), to.clone());
+        let _files = match &self.keeper {
+            Some(keeper) => Some(keeper.item_files.write().await),
+            None => None,
+        };
         let cut = Cut::begin(&self.groups, self.local).await;
+        self.check_topics()?;
         // The backup runs only while `asked` is alive. Dropping this future (on disconnect or
         // shutdown) drops `asked`, and so cancels the backup.
         let asked = Arc::new(());
@@ -300,6 +320,8 @@ impl Control {
         });
         let (written, stored) = written.await?;
         drop(asked);
+        self.check_topics()
+            .map_err(|why| Refused::new(format!("{why}. Discard the backup")))?;
         let outside = cut.end(&self.groups, stored).await;
         blocking(tasks, move || cut::record(&target, &outside)).await?;
         Ok(written)

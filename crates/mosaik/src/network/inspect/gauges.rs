@@ -1,7 +1,7 @@
 //! Exports the parts of a report that alerts need as metrics.
 //!
 //! Anybody may be able to read metrics, and a collection's name is its key, so streams and groups
-//! are labelled with their ids, as in all other metrics.
+//! are labelled with their ids, as in all other metrics. A topic's name is no secret.
 
 use {
     super::{Inspector, Report},
@@ -19,6 +19,12 @@ const PROBLEMS: &str = "mosaik.problems";
 const STREAM_LAG: &str = "mosaik.streams.lag";
 const GROUP_LAG: &str = "mosaik.groups.lag";
 const CAN_LOSE: &str = "mosaik.groups.can_lose";
+const TOPIC_BYTES: &str = "mosaik.topics.bytes";
+const TOPIC_MAX_BYTES: &str = "mosaik.topics.max_bytes";
+const TOPIC_ITEMS: &str = "mosaik.topics.items";
+const TOPIC_LAG: &str = "mosaik.topics.lag";
+const DEAD_LETTERS: &str = "mosaik.topics.dead_letters";
+const MISSED: &str = "mosaik.topics.missed";
 const EXPIRY: &str = "mosaik.tickets.expiry";
 
 pub(crate) fn describe() {
@@ -28,6 +34,12 @@ pub(crate) fn describe() {
         Gauge(STREAM_LAG, "Items that the slowest consumer has not confirmed, or that a local consumer has not read"),
         Gauge(GROUP_LAG, "Committed commands that this node has not applied"),
         Gauge(CAN_LOSE, "Voters that may still fail, or -1 without a leader"),
+        Gauge(TOPIC_BYTES, "Size of a topic's items"),
+        Gauge(TOPIC_MAX_BYTES, "Limit on the size of a topic's items"),
+        Gauge(TOPIC_ITEMS, "Items that a topic retains"),
+        Gauge(TOPIC_LAG, "Items that a consumer group has not acknowledged"),
+        Gauge(DEAD_LETTERS, "Items that a consumer group has given up"),
+        Gauge(MISSED, "Unacknowledged items of a consumer group that retention has removed"),
         Gauge(EXPIRY, "When a ticket of this node expires, in Unix seconds"),
     }
 }
@@ -68,7 +80,7 @@ pub(in crate::network) async fn export(inspector: Arc<Inspector>) {
     }
 }
 
-fn values(report: &Report) -> Values {
+pub(super) fn values(report: &Report) -> Values {
     let network = Label::new("network", report.network.id.short().to_string());
     let key = |name, label: &'static str, value: String| {
         (name, vec![network.clone(), Label::new(label, value)])
@@ -93,6 +105,31 @@ fn values(report: &Report) -> Values {
         let can_lose = group.leader.and(group.can_lose).map_or(-1.0, f64::from);
         raise(key(GROUP_LAG, "group", id.clone()), lag as f64);
         raise(key(CAN_LOSE, "group", id), can_lose);
+    }
+    for topic in report
+        .groups
+        .iter()
+        .filter_map(|it| it.topic.as_ref())
+        .filter(|it| it.exists)
+    {
+        for (name, value) in [
+            (TOPIC_BYTES, topic.bytes),
+            (TOPIC_MAX_BYTES, topic.max_bytes),
+            (TOPIC_ITEMS, topic.next - topic.first),
+        ] {
+            raise(key(name, "topic", topic.name.clone()), value as f64);
+        }
+        for group in &topic.groups {
+            for (name, value) in [
+                (TOPIC_LAG, group.lag),
+                (DEAD_LETTERS, group.dead_letters),
+                (MISSED, group.missed),
+            ] {
+                let mut key = key(name, "topic", topic.name.clone());
+                key.1.push(Label::new("consumer_group", group.name.clone()));
+                raise(key, value as f64);
+            }
+        }
     }
     let now = Utc::now().timestamp_millis();
     for ticket in &report.tickets {

@@ -29,12 +29,15 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         let status = group.shared.status.lock().clone();
         let (kind, subject) = (group.config.kind(), group.config.subject());
         let [key_type, value_type] = group.config.types().clone();
-        report.groups.push(GroupReport {
+        let mut described = GroupReport {
+            topic: group.shared.topic(),
             key_type,
             value_type,
             is_durable: group.config.durability() == Durability::Disk,
             ..describe(&overview, kind, &subject)
-        });
+        };
+        super::topics::diagnose(&mut described, &mut report.problems);
+        report.groups.push(described);
         // The node's role has its own advice on missing keepers and on groups that do not form.
         let is_kept = group.shared.kept.is_some();
         let worst = diagnose(&overview, &subject, &status);
@@ -96,6 +99,7 @@ pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> 
         failed_writes: group.failed_writes,
         queue: group.queue.clone(),
         locks: group.locks.clone(),
+        topic: None,
     }
 }
 

@@ -74,6 +74,7 @@ impl Inspector {
             crate::network::keepers::function(),
             naming::CALL.into(),
             naming::SCAN.into(),
+            naming::TOPICS.into(),
         ];
         report
             .handlers

@@ -23,13 +23,14 @@ mod inspector;
 mod local;
 mod problems;
 pub(super) mod remote;
+mod topics;
 
 pub(super) use inspector::Inspector;
 pub use {
     crate::util::inspection::report::{
-        CallerReport, ConsumerReport, FlowReport, GroupReport, HandlerReport, LocksReport,
-        MemberReport, PeerReport, Problem, ProducerReport, QueueReport, RefusalReport, Report,
-        Subject, TicketReport, WaitReport,
+        CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,
+        LocksReport, MemberReport, PeerReport, Problem, ProducerReport, QueueReport, RefusalReport,
+        Report, Subject, TicketReport, TopicReport, WaitReport,
     },
     local::{LocalNode, local_nodes},
     remote::Remote,

@@ -39,7 +39,7 @@ const CONCURRENT: usize = 32;
 pub(crate) struct Client {
     discovery: Discovery,
     caller: Caller<Request, Reply, ()>,
-    keepers: Policy,
+    pub(crate) keepers: Policy,
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
 }

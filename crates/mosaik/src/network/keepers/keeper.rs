@@ -7,7 +7,7 @@ use {
         wire::MAX_BATCH,
     },
     crate::{
-        groups::{ConsensusConfig, Group, MergePolicy, keeping::Custody},
+        groups::{ConsensusConfig, Consistency, Group, MergePolicy, keeping::Custody},
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
         util::{GroupId, impl_debug, inspection::node},
@@ -18,7 +18,7 @@ use {
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
     tokio::{
-        sync::{Notify, watch},
+        sync::{Notify, RwLock, watch},
         time::sleep,
     },
 };
@@ -32,7 +32,10 @@ pub(crate) struct Keeper {
     pub(super) role: Role,
     /// Whether the registry admits only certain nodes, so that it may hold keys.
     pub(crate) is_gated: bool,
-    pub(super) rule: Policy,
+    pub(crate) rule: Policy,
+    pub(crate) rules: Vec<Arc<dyn TicketValidator>>,
+    /// A backup locks this for writing, and topics remove files only while they can lock it for reading.
+    pub(crate) item_files: Arc<RwLock<()>>,
     pub(super) registry: Group<Registry>,
     pub(crate) state: watch::Receiver<State>,
     /// The server, if one has been started.
@@ -74,6 +77,8 @@ impl Keeper {
             registry,
             state,
             host: Mutex::default(),
+            rules: rules.to_vec(),
+            item_files: Arc::default(),
             is_current: AtomicBool::new(false),
         });
         let (this, handler) = (Arc::clone(&keeper), keeper.serve());
@@ -104,6 +109,14 @@ impl Keeper {
         let why = self.registry.status().halted.map(|why| why.to_string());
         let why = why.as_deref().unwrap_or("see the log");
         format!("the keepers' registry has stopped on this node: {why}")
+    }
+
+    /// Waits until `state` has every acknowledged command.
+    pub(crate) async fn refresh(&self) -> Result<(), Obstacle> {
+        self.check_registry()?;
+        let read = self.registry.query((), Consistency::Strong).await;
+        read.map(drop)
+            .map_err(|_| Obstacle::passing("the keepers' registry has no majority"))
     }
 
     pub(super) async fn execute(&self, command: Command) -> Result<(), Obstacle> {

@@ -49,7 +49,7 @@ pub struct KeptGroup {
     pub exists: bool,
     /// Whether the group has a leader.
     pub has_leader: bool,
-    /// Whether exactly the keepers vote.
+    /// Whether exactly the keepers vote, and for a topic, have all of its items.
     pub is_settled: bool,
 }
 
@@ -84,8 +84,10 @@ impl Keeper {
             state.origins.keys().map(|id| unopened(*id, true)).collect();
         for Overview { config, shared, .. } in open {
             let exists = shared.has_history() || groups.contains_key(config.group_id());
+            let has_items = shared.topic().is_none_or(|it| it.incomplete.is_empty());
             let status = shared.status.lock();
-            let is_settled = status.is_membership_committed
+            let is_settled = has_items
+                && status.is_membership_committed
                 && status.lost_voters.is_empty()
                 && status.voters().count() == state.keepers.len()
                 && status
@@ -147,15 +149,26 @@ impl Keeper {
                 .map(|it| it.detail.clone());
             let lags =
                 !is_online || !group.is_observer && !self.live_voters(group).contains(&self.id);
+            let lacks_items = group
+                .shared
+                .topic()
+                .is_some_and(|it| it.incomplete.contains(&self.id));
             let why = status
                 .halted
                 .map(|it| it.to_string())
                 .or(status.stall.map(|it| it.to_string()))
                 .or(error)
-                .or(lags.then(|| "this node is not an up-to-date voter yet".to_owned()));
+                .or(lags.then(|| "this node is not an up-to-date voter yet".to_owned()))
+                .or(lacks_items
+                    .then(|| "this node does not have all items of the topic yet".to_owned()));
             if let Some(why) = why {
+                let topic = group
+                    .shared
+                    .topic()
+                    .map(|it| format!(" (topic {:?})", it.name))
+                    .unwrap_or_default();
                 return Err(Obstacle::passing(format!(
-                    "group {}: {why}",
+                    "group {}{topic}: {why}",
                     group.config.group_id().short()
                 )));
             }

@@ -147,7 +147,9 @@ impl Lasting {
 }
 
 pub(crate) const fn millis(time: Duration) -> u64 {
-    time.as_millis() as u64
+    time.as_secs()
+        .saturating_mul(1_000)
+        .saturating_add(time.subsec_millis() as u64)
 }
 
 /// Returns a peer's id as reports hold it.

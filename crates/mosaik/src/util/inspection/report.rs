@@ -217,6 +217,56 @@ reports! {
         pub queue: Option<QueueReport>,
         /// The holders, if the group is a lock or a set of named locks.
         pub locks: Option<LocksReport>,
+        /// The items and consumer groups, if the group is a topic.
+        pub topic: Option<TopicReport>,
+    }
+
+    /// A [topic](crate::topics).
+    pub struct TopicReport {
+        /// The topic's name.
+        pub name: String,
+        /// `false` if the topic has been deleted, or is being created.
+        pub exists: bool,
+        /// The name of the latest item type. Empty if only dynamic handles have published.
+        pub item_type: String,
+        /// The offset of the oldest item.
+        pub first: u64,
+        /// The offset that the next item will get.
+        pub next: u64,
+        /// The size of the items on each keeper's disk.
+        pub bytes: u64,
+        /// The limit on `bytes`.
+        pub max_bytes: u64,
+        /// The limit on the items' age.
+        pub max_age_ms: Option<u64>,
+        /// Whether the limits also remove unacknowledged items.
+        pub drops_oldest: bool,
+        /// Whether the topic has access rules of its own.
+        pub requires_tickets: bool,
+        /// The slowest consumer group, while the topic is full and refuses items.
+        pub blocked_by: Option<String>,
+        /// The consumer groups, by name.
+        pub groups: Vec<ConsumerGroupReport>,
+        /// The keepers that are not known to have every item.
+        pub incomplete: Vec<Digest>,
+    }
+
+    /// A consumer group of a topic. Its counts start when it is created or reset.
+    pub struct ConsumerGroupReport {
+        /// The group's name.
+        pub name: String,
+        /// The oldest offset that the group has not acknowledged.
+        pub offset: u64,
+        /// The items that the group has not acknowledged.
+        pub lag: u64,
+        /// The items that workers hold.
+        pub leased: u64,
+        /// The items that have become dead letters.
+        pub dead_letters: u64,
+        /// The unacknowledged items that retention has removed.
+        pub missed: u64,
+        /// How long the group has had items without finishing any.
+        pub stalled_ms: u64,
     }
 
     /// The jobs of a queue.

@@ -1,0 +1,108 @@
+//! Diagnoses a topic from its report. These problems do not make a server unready.
+
+use super::{
+    GroupReport, Problem,
+    problems::{error, list, warning},
+};
+
+const MAX_NAMED: usize = 8;
+const STALLED_AFTER_MS: u64 = 60_000;
+
+pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
+    let (Some(topic), subject) = (&group.topic, &group.group) else {
+        return;
+    };
+    let copies = group.members.iter().filter(|it| {
+        it.standing == "voter" && !it.is_missing && !topic.incomplete.contains(&it.node)
+    });
+    group.can_lose = group
+        .can_lose
+        .min(Some(copies.count().saturating_sub(1) as u32));
+    // Followers would repeat the leader, or report an old state.
+    if group.role != "leader" {
+        return;
+    }
+    if let Some(slowest) = &topic.blocked_by {
+        let detail =
+            format!("it refuses items until consumer group {slowest:?} acknowledges older ones");
+        let remedy = "Start that group's workers, raise the topic's max_bytes, or reset or delete the group.";
+        problems.push(error("full topic", subject, detail, remedy));
+    }
+    let stalled = topic
+        .groups
+        .iter()
+        .filter(|it| it.stalled_ms >= STALLED_AFTER_MS)
+        .take(MAX_NAMED);
+    let stalled: Vec<_> = stalled
+        .map(|it| {
+            format!(
+                "{:?} has {} items, and has finished none for {} s",
+                it.name,
+                it.lag,
+                it.stalled_ms / 1_000
+            )
+        })
+        .collect();
+    if !stalled.is_empty() {
+        let detail = stalled.join("; ");
+        let remedy = "Start or repair its workers. If it is no longer used, delete it with `mosaik topic delete --group`.";
+        problems.push(warning("stalled consumer group", subject, detail, remedy));
+    }
+    if !topic.incomplete.is_empty() && topic.bytes > 0 {
+        let detail = format!("items are missing on {}", list(&topic.incomplete));
+        let remedy = "Stop no other keeper, including a retired one, until they have been fetched.";
+        problems.push(
+            warning("incomplete copy", subject, detail, remedy).involving(topic.incomplete.clone()),
+        );
+    }
+}
+
+#[test]
+fn stalled_groups_and_incomplete_copies_reach_the_problems_and_the_metrics() {
+    use {
+        super::{ConsumerGroupReport, MemberReport, Report, TopicReport},
+        mosaik_primitives::Digest,
+    };
+    let nodes = [1, 2, 3].map(Digest::from_u8);
+    let billing = ConsumerGroupReport {
+        name: "billing".into(),
+        lag: 7,
+        stalled_ms: STALLED_AFTER_MS,
+        ..Default::default()
+    };
+    let topic = TopicReport {
+        exists: true,
+        bytes: 1,
+        groups: vec![billing],
+        incomplete: nodes[1..].to_vec(),
+        ..Default::default()
+    };
+    let members = nodes
+        .map(|node| MemberReport {
+            node,
+            standing: "voter".into(),
+            is_missing: false,
+        })
+        .to_vec();
+    let mut report = Report::default();
+    report.groups.push(GroupReport {
+        role: "leader".into(),
+        can_lose: Some(1),
+        members,
+        topic: Some(topic),
+        ..Default::default()
+    });
+    diagnose(&mut report.groups[0], &mut report.problems);
+    assert_eq!(report.groups[0].can_lose, Some(0));
+    let gauges = super::gauges::values(&report).into_iter();
+    let gauges: Vec<_> = gauges
+        .flat_map(|((_, labels), value)| {
+            labels
+                .into_iter()
+                .map(move |it| format!("{} {value}", it.value()))
+        })
+        .collect();
+    for expected in ["billing 7", "stalled_consumer_group 1", "incomplete_copy 1"] {
+        assert!(gauges.iter().any(|it| it == expected), "{gauges:?}");
+    }
+}

@@ -1,0 +1,419 @@
+//! [`Connection`]: finds a keeper of a topic, and repeats requests until one answers.
+
+use {
+    super::types::Types,
+    crate::{
+        discovery::Discovery,
+        functions::CallError,
+        network::Network,
+        tickets::Policy,
+        topics::{
+            Error, Start,
+            config::Settings,
+            state::{Operation, Outcome, Place, Turn, hash},
+            wire::{self, Answer, Call, Calls, Fault, POLL, Reply, Request},
+        },
+        util::{
+            Backoff, PeerId,
+            inspection::{
+                Probe,
+                report::{Problem, Report, Subject},
+            },
+        },
+    },
+    core::{
+        sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        time::Duration,
+    },
+    futures::{StreamExt, stream::FuturesUnordered},
+    mosaik_primitives::Digest,
+    parking_lot::Mutex,
+    std::sync::Arc,
+    tokio::time::{Instant, sleep, timeout, timeout_at},
+};
+
+/// How long the first attempt at a request may take. Later ones get longer, for slow links.
+const ATTEMPT: Backoff = Backoff::new(
+    POLL.saturating_add(Duration::from_secs(1)),
+    Duration::from_mins(1),
+);
+const DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(400));
+/// How long the leader has to answer once another keeper has.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// How long another keeper than the leader is used before the next search.
+const STOPGAP: Duration = Duration::from_secs(5);
+/// How long requests fail before that is a problem.
+const GRACE: Duration = Duration::from_secs(4);
+/// How long a refusal that may be out of date is not believed, such as that of a ticket which is on its way.
+const DOUBT: Duration = Duration::from_secs(2);
+const MAX_ASKED: usize = 64;
+const ABSENT: &str =
+    "no server was found. Topics need `mosaik server`; if one runs, see `mosaik doctor`";
+const SILENT: &str = "no server answers";
+
+/// Everything that identifies a topic and reaches its keepers.
+#[derive(Clone)]
+pub(super) struct Target {
+    pub(super) name: String,
+    pub(super) declared: Settings,
+    pub(super) timeout: Duration,
+    pub(super) discovery: Discovery,
+    calls: Calls,
+    keepers: Option<Policy>,
+}
+
+impl Target {
+    pub(super) fn new(network: &Network, name: &str, declared: Settings) -> Self {
+        let rule = network
+            .keepers
+            .as_ref()
+            .map(|it| &it.keepers)
+            .or(network.keeper().map(|it| &it.rule));
+        Self {
+            name: name.to_owned(),
+            declared,
+            timeout: Duration::from_secs(30),
+            discovery: network.discovery().clone(),
+            calls: wire::caller(network.functions()),
+            keepers: rule.filter(|it| it.needs_tickets()).cloned(),
+        }
+    }
+
+    pub(super) fn connect(&self, create: bool) -> Arc<Connection> {
+        let connection = Arc::new(Connection {
+            target: self.clone(),
+            may_create: create,
+            has_greeted: false.into(),
+            server: Mutex::default(),
+            version: AtomicU64::new(0),
+            types: Mutex::default(),
+            failing: Mutex::default(),
+        });
+        self.discovery.links().probes().add(&connection);
+        connection
+    }
+}
+
+pub(super) struct Connection {
+    pub(super) target: Target,
+    /// Applies only at first contact, so that a running program does not bring a deleted topic back.
+    may_create: bool,
+    has_greeted: AtomicBool,
+    /// The keeper in use, and when it was chosen.
+    server: Mutex<Option<(PeerId, Instant)>>,
+    version: AtomicU64,
+    types: Mutex<Arc<Types>>,
+    /// Why the latest request has been failing for a while.
+    failing: Mutex<Option<String>>,
+}
+
+pub(super) fn unexpected() -> Error {
+    Error::Unknown("a server has sent a malformed answer".to_owned())
+}
+
+impl Connection {
+    pub(super) fn has_greeted(&self) -> bool {
+        self.has_greeted.load(Relaxed)
+    }
+
+    pub(super) fn types(&self) -> Arc<Types> {
+        Arc::clone(&self.types.lock())
+    }
+
+    async fn ask(&self, server: PeerId, request: Request, limit: Duration) -> Result<Reply, Fault> {
+        let Target {
+            name,
+            discovery,
+            calls,
+            keepers,
+            ..
+        } = &self.target;
+        if let Some(rule) = keepers
+            && wire::admit(discovery, rule, &server).await.is_err()
+        {
+            return Err(Fault::Offline(format!(
+                "node {} does not meet this node's rule for keepers",
+                server.fmt_short()
+            )));
+        }
+        let call = Call {
+            topic: name.clone(),
+            types: self.types().version,
+            request,
+        };
+        let reply = timeout(limit, Box::pin(calls.call_peer(&server, call)))
+            .await
+            .unwrap_or(Err(CallError::Timeout));
+        let mut reply = reply.map_err(|error| match error {
+            CallError::Application(fault) => fault,
+            error if error.has_run() == Some(false) => {
+                Fault::Offline(format!("{SILENT} ({error})"))
+            }
+            error => Fault::Unknown(format!("{SILENT} ({error})")),
+        })?;
+        self.version.store(reply.version, Relaxed);
+        if let Some((version, types)) = reply.types.take() {
+            *self.types.lock() = Arc::new(Types::new(version, &types));
+        }
+        Ok(reply)
+    }
+
+    /// Asks all keepers, and returns the leader's reply, or else any. `avoided` is the last choice.
+    async fn ask_all(
+        &self,
+        request: &Request,
+        avoided: Option<PeerId>,
+        limit: Duration,
+    ) -> Result<(PeerId, Reply), Fault> {
+        let servers: Vec<_> = self
+            .target
+            .calls
+            .candidates()
+            .borrow()
+            .keys()
+            .copied()
+            .take(MAX_ASKED)
+            .collect();
+        let mut replies = FuturesUnordered::new();
+        for server in servers {
+            replies.push(async move { (server, self.ask(server, request.clone(), limit).await) });
+        }
+        let mut best = Err(Fault::Offline(ABSENT.to_owned()));
+        let mut deadline = Instant::now() + 2 * limit;
+        while let Ok(Some((server, reply))) = timeout_at(deadline, replies.next()).await {
+            if matches!(reply, Ok(_) | Err(Fault::Refused(_))) {
+                deadline = deadline.min(Instant::now() + HEAD_START);
+            }
+            match (reply, &best) {
+                (Ok(reply), _) if reply.is_preferred => return Ok((server, reply)),
+                (Ok(_), Ok((other, _))) if Some(*other) != avoided => {}
+                (Ok(reply), _) => best = Ok((server, reply)),
+                (Err(_), Ok(_) | Err(Fault::Refused(_))) => {}
+                // A keeper's own account says more than a dead one's silence.
+                (Err(Fault::Unknown(why) | Fault::Offline(why)), Err(Fault::Offline(known)))
+                    if why.starts_with(SILENT) && known != ABSENT => {}
+                (Err(Fault::Unknown(why)), _) => best = Err(Fault::Offline(why)),
+                (Err(fault), _) => best = Err(fault),
+            }
+        }
+        best
+    }
+
+    async fn server(
+        &self,
+        avoided: Option<PeerId>,
+        limit: Duration,
+    ) -> Result<(PeerId, Instant), Fault> {
+        if let Some(server) = *self.server.lock() {
+            return Ok(server);
+        }
+        let Target {
+            name,
+            declared,
+            keepers,
+            ..
+        } = &self.target;
+        wire::check_name(name)?;
+        declared.validate()?;
+        if declared.is_protected() && keepers.is_none() {
+            return Err(wire::unguarded("this client").into());
+        }
+        // A running program keeps working when an operator changes the topic's rules.
+        let is_first = !self.has_greeted();
+        let hello = Request::Hello {
+            declared: if is_first {
+                declared.clone()
+            } else {
+                Settings::default()
+            },
+            create: is_first && self.may_create,
+        };
+        let (server, reply) = self.ask_all(&hello, avoided, limit).await?;
+        self.has_greeted.store(true, Relaxed);
+        if let Answer::Settings(actual) = reply.answer
+            && is_first
+            && self.may_create
+            && (Settings {
+                rules: None,
+                ..declared.clone()
+            })
+            .or(&actual)
+                != actual
+        {
+            tracing::warn!(
+                topic = name,
+                "the topic keeps its retention, although the program declares another; change it with `mosaik topic configure`"
+            );
+        }
+        Ok(*self.server.lock().insert((server, Instant::now())))
+    }
+
+    /// `is_uncertain` is set if the request may take effect without an answer.
+    async fn attempt(
+        &self,
+        request: &Request,
+        tried: &mut Option<PeerId>,
+        limit: Duration,
+        is_uncertain: &mut bool,
+    ) -> Result<Answer, Fault> {
+        if matches!(request, Request::List) {
+            return Ok(self.ask_all(request, None, limit).await?.1.answer);
+        }
+        let (server, since) = self.server(*tried, limit).await?;
+        *tried = Some(server);
+        let was_uncertain = core::mem::replace(is_uncertain, true);
+        let reply = self.ask(server, request.clone(), limit).await;
+        *is_uncertain = was_uncertain || matches!(reply, Err(Fault::Unknown(_)));
+        if !reply
+            .as_ref()
+            .is_ok_and(|it| it.is_preferred || since.elapsed() < STOPGAP)
+        {
+            *self.server.lock() = None;
+        }
+        Ok(reply?.answer)
+    }
+
+    pub(super) async fn request(&self, request: Request) -> Result<Answer, Error> {
+        let (started, mut limit, mut delay) = (Instant::now(), ATTEMPT, DELAY);
+        let (mut tried, mut is_uncertain, mut failure) =
+            (None, false, Error::Unavailable(SILENT.to_owned()));
+        let attempts = async {
+            let mut report_after = GRACE;
+            loop {
+                let began = Instant::now();
+                failure = match Box::pin(self.attempt(
+                    &request,
+                    &mut tried,
+                    limit.delay(),
+                    &mut is_uncertain,
+                ))
+                .await
+                {
+                    Ok(answer) => return Ok(answer),
+                    Err(Fault::Offline(why) | Fault::Unknown(why)) => Error::Unavailable(why),
+
+                    Err(Fault::Refused(
+                        error @ (Error::NotAllowed(_) | Error::DiskFull(_) | Error::Damaged { .. }),
+                    )) if started.elapsed() < DOUBT => error,
+                    Err(Fault::Refused(error)) => return Err(error),
+                };
+                if began.elapsed() >= limit.delay() {
+                    limit.double();
+                }
+                if started.elapsed() > report_after {
+                    report_after *= 2;
+                    *self.failing.lock() = Some(failure.to_string());
+                    tracing::warn!(topic = self.target.name, "still trying: {failure}");
+                }
+                sleep(delay.next_jittered()).await;
+            }
+        };
+        let waits = matches!(request, Request::Read(_) | Request::Claim(..));
+        let outcome = tokio::select! {
+            outcome = timeout(self.target.timeout.saturating_add(POLL * u32::from(waits)), attempts) => outcome,
+            () = self.target.discovery.tasks().cancelled() => return Err(Error::Closed),
+        };
+        if outcome.is_ok() {
+            *self.failing.lock() = None;
+        } else {
+            *self.server.lock() = None;
+        }
+        let is_uncertain = is_uncertain && matches!(request, Request::Execute(..));
+        match outcome.unwrap_or(Err(failure)) {
+            Ok(Answer::Done(Outcome::Forgotten, _)) if is_uncertain => Err(Error::Unknown(
+                "the servers no longer remember the first attempt".to_owned(),
+            )),
+            Ok(Answer::Done(Outcome::Refused(error), _)) => Err(error),
+            Err(error) if is_uncertain => Err(Error::Unknown(error.to_string())),
+            outcome => outcome,
+        }
+    }
+
+    pub(super) async fn seek(&self, start: Start) -> Result<(Place, u64), Error> {
+        match self.request(Request::Seek(start.into())).await? {
+            Answer::Found { at, end } => Ok((at, end)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) fn session(self: &Arc<Self>) -> Session {
+        Session {
+            connection: Arc::clone(self),
+            id: hash(Digest::random().as_bytes()),
+            number: 0,
+        }
+    }
+}
+
+impl Probe for Connection {
+    fn report(&self, report: &mut Report) {
+        let name = &self.target.name;
+        report
+            .problems
+            .extend(self.failing.lock().clone().map(|detail| Problem {
+                is_error: true,
+                kind: "no server".to_owned(),
+                subject: Subject {
+                    id: Digest::hash(name.as_bytes()),
+                    name: name.clone(),
+                },
+                peers: Vec::new(),
+                detail,
+                remedy: "Start or reconnect a majority of the servers.".to_owned(),
+            }));
+    }
+}
+
+/// A sequence of requests, each of which takes effect at most once, however often it is sent.
+pub(super) struct Session {
+    pub(super) connection: Arc<Connection>,
+    id: u128,
+    number: u64,
+}
+
+impl Session {
+    pub(super) async fn request(
+        &mut self,
+        request: impl Fn(Turn) -> Request,
+    ) -> Result<Answer, Error> {
+        loop {
+            self.number += 1;
+            let turn = Turn {
+                session: self.id,
+                number: self.number,
+                after: self.connection.version.load(Relaxed),
+            };
+            match self.connection.request(request(turn)).await? {
+                // The session has been idle for long. The reply has brought the current version.
+                Answer::Done(Outcome::Forgotten, _) => {}
+                answer => return Ok(answer),
+            }
+        }
+    }
+
+    pub(super) async fn execute(&mut self, operation: Operation) -> Result<Outcome, Error> {
+        match self
+            .request(|turn| Request::Execute(turn, operation.clone()))
+            .await?
+        {
+            Answer::Done(outcome, _) => Ok(outcome),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Executes an operation that puts a consumer group at `start`, and returns that offset.
+    pub(super) async fn place(
+        &mut self,
+        start: Start,
+        operation: impl Fn(u64) -> Operation,
+    ) -> Result<u64, Error> {
+        loop {
+            let offset = self.connection.seek(start).await?.0.offset;
+            match self.execute(operation(offset)).await {
+                // Retention has moved on in between.
+                Err(Error::Gap { .. }) if !matches!(start, Start::Offset(_)) => {}
+                outcome => return outcome.map(|_| offset),
+            }
+        }
+    }
+}

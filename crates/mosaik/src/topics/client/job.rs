@@ -1,0 +1,157 @@
+//! [`Job`]: an item that is leased to one worker, and the task that reports the verdicts.
+
+use {
+    super::{
+        batches::{self, Queued},
+        connection::{Session, unexpected},
+        item::Item,
+    },
+    crate::{
+        topics::{
+            Error,
+            state::{MAX_REASON_BYTES, Operation, Outcome, Settlement, Verdict},
+        },
+        util::{impl_debug, inspection::millis},
+    },
+    core::{fmt::Display, ops::Deref, time::Duration},
+    tokio::{sync::mpsc, time::Instant},
+};
+
+/// Without a settlement, a request only waits for the earlier ones.
+pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settlement>, ()>>;
+
+pub(super) async fn report(
+    mut session: Session,
+    group: String,
+    mut queue: mpsc::Receiver<Queued<Option<Settlement>, ()>>,
+) {
+    while let Some(batch) = batches::gather(&mut queue, |_| MAX_REASON_BYTES).await {
+        let (batch, waits): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.0.is_some());
+        let settle = Operation::Settle(
+            group.clone(),
+            batch.iter().filter_map(|it| it.0.clone()).collect(),
+        );
+        let outcome = if batch.is_empty() {
+            Ok(Outcome::Settled(Vec::new()))
+        } else {
+            session.execute(settle).await
+        };
+        for (request, index) in batch.into_iter().chain(waits).zip(0..) {
+            request.answer(match &outcome {
+                Ok(Outcome::Settled(stale)) if stale.binary_search(&index).is_ok() => {
+                    Err(Error::Stale)
+                }
+                Ok(Outcome::Settled(_)) => Ok(()),
+                Ok(_) => Err(unexpected()),
+                Err(error) => Err(error.clone()),
+            });
+        }
+    }
+}
+
+pub(super) struct Lease {
+    pub(super) verdicts: Verdicts,
+    pub(super) offset: u64,
+    pub(super) token: u64,
+    pub(super) deliveries: u32,
+    pub(super) length: Duration,
+    pub(super) received: Instant,
+    /// The verdict if the lease is dropped.
+    pub(super) fallback: Option<Verdict>,
+}
+
+impl Lease {
+    fn send(&self, verdict: Option<Verdict>) -> impl Future<Output = Result<(), Error>> + use<> {
+        batches::submit(
+            &self.verdicts,
+            Ok(verdict.map(|verdict| Settlement {
+                offset: self.offset,
+                token: self.token,
+                verdict,
+            })),
+        )
+    }
+
+    fn end(mut self, verdict: Option<Verdict>) -> impl Future<Output = Result<(), Error>> {
+        let fallback = self.fallback.take();
+        self.send(verdict.or(fallback))
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if let Some(verdict) = self.fallback.take() {
+            // If the verdict is lost, the lease ends by itself.
+            drop(self.send(Some(verdict)));
+        }
+    }
+}
+
+pub(super) fn rejection(mut why: String) -> Verdict {
+    why.truncate(why.floor_char_boundary(MAX_REASON_BYTES));
+    Verdict::Reject(why)
+}
+
+/// An item that is leased to this worker. Dereferences to the [`Item`]. Dropping a job is like [`retry`](Self::retry).
+///
+/// Each method sends its verdict at once, and its future resolves when the servers have committed the verdict. It
+/// fails with [`Error::Stale`] if the lease has ended.
+///
+/// # Cancel safety
+/// Dropping a future does not withdraw the verdict.
+#[must_use = "a job that is not acknowledged is delivered again"]
+pub struct Job<T> {
+    pub(super) item: Item<T>,
+    pub(super) lease: Lease,
+}
+
+impl_debug! { [T] Job<T> { offset: .lease.offset, deliveries: .lease.deliveries, .. } }
+
+impl<T> Deref for Job<T> {
+    type Target = Item<T>;
+
+    fn deref(&self) -> &Item<T> {
+        &self.item
+    }
+}
+
+impl<T> Job<T> {
+    /// Returns how often the consumer group has received the item, including this time.
+    pub const fn deliveries(&self) -> u32 {
+        self.lease.deliveries
+    }
+
+    /// Marks the item as done for this consumer group.
+    pub fn ack(self) -> impl Future<Output = Result<(), Error>> + Send {
+        self.lease.end(Some(Verdict::Ack))
+    }
+
+    /// Has the item delivered again after the worker's backoff. After its last delivery, it becomes a dead letter.
+    pub fn retry(self) -> impl Future<Output = Result<(), Error>> + Send {
+        self.lease.end(None)
+    }
+
+    /// Like [`retry`](Self::retry), with this delay.
+    pub fn retry_after(self, delay: Duration) -> impl Future<Output = Result<(), Error>> + Send {
+        self.lease.end(Some(Verdict::Retry {
+            delay_ms: millis(delay),
+        }))
+    }
+
+    /// Hands the item back without a delay, and without counting this delivery.
+    pub fn release(self) -> impl Future<Output = Result<(), Error>> + Send {
+        self.lease.end(Some(Verdict::Release))
+    }
+
+    /// Makes the item a dead letter, which keeps the first 512 bytes of the reason.
+    pub fn reject(self, why: impl Display) -> impl Future<Output = Result<(), Error>> + Send {
+        self.lease.end(Some(rejection(why.to_string())))
+    }
+
+    /// Starts the lease anew.
+    pub fn extend(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T> {
+        self.lease.send(Some(Verdict::Extend {
+            lease_ms: millis(self.lease.length),
+        }))
+    }
+}

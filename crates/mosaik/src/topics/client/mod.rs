@@ -1,0 +1,174 @@
+//! [`Topic`] and its handles. None of them holds a replica.
+
+mod batches;
+mod connection;
+pub(super) mod item;
+pub(super) mod job;
+pub(super) mod publisher;
+pub(super) mod reader;
+mod types;
+pub(super) mod worker;
+
+use {
+    super::{
+        Config, Error, Publisher, Reader, Start, Worker,
+        config::Settings,
+        state::Operation,
+        wire::{Answer, DEAD, Request},
+    },
+    crate::{
+        network::Network,
+        util::{impl_debug, inspection::report::TopicReport},
+    },
+    connection::{Target, unexpected},
+    core::{marker::PhantomData, time::Duration},
+    mosaik_primitives::Datum,
+};
+
+/// Opens the handles of a topic with items of the type `T`, and manages it. [`topic!`](crate::topic) declares one.
+///
+/// # Cancel safety
+/// A change that is cancelled may still take effect.
+pub struct Topic<T>(Target, PhantomData<fn(T) -> T>);
+
+impl_debug! { [T] Topic<T> { name: .name(), .. } }
+
+impl<T> Clone for Topic<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone(), PhantomData)
+    }
+}
+
+async fn reports(target: &Target, request: Request) -> Result<Vec<TopicReport>, Error> {
+    match target.connect(false).request(request).await? {
+        Answer::Topics(topics) => Ok(topics),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Returns the topics that this node may use, by name.
+pub async fn list(network: &Network) -> Result<Vec<TopicReport>, Error> {
+    reports(
+        &Target::new(network, "", Settings::default()),
+        Request::List,
+    )
+    .await
+}
+
+impl<T: Datum> Topic<T> {
+    /// Opens a publisher, which creates the topic if necessary.
+    pub fn publisher(&self) -> Publisher<T> {
+        Publisher::new(self.0.connect(true))
+    }
+
+    /// Opens a reader, which waits until the topic exists.
+    pub fn reader(&self, start: Start) -> Reader<T> {
+        Reader::new(self.0.connect(false), start)
+    }
+
+    /// Opens a worker of a consumer group, which creates the topic and the group if necessary.
+    pub fn worker(&self, group: &str) -> Worker<T> {
+        Worker::new(self.0.connect(true), group)
+    }
+}
+
+impl<T> Topic<T> {
+    /// Refers to the topic with this name, of up to 128 bytes.
+    pub fn new(network: &Network, name: &str) -> Self {
+        Self::with_config(network, name, Config::default())
+    }
+
+    /// Like [`new`](Self::new), with the settings for creating the topic. If they state other access rules than
+    /// an existing topic has, operations fail with [`Error::NotAllowed`].
+    pub fn with_config(network: &Network, name: &str, config: Config) -> Self {
+        Self(Target::new(network, name, config.0), PhantomData)
+    }
+
+    /// Sets how long operations keep trying while no server can serve them. Default: 30 s.
+    #[must_use]
+    pub const fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.0.timeout = timeout;
+        self
+    }
+
+    /// Returns the topic's name.
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Returns the topic `NAME.dead`, which gets the dead letters of all consumer groups. It has this topic's
+    /// access rules and a retention of its own, and exists from the first dead letter on.
+    #[must_use]
+    pub fn dead_letters(&self) -> Self {
+        let mut dead = self.clone();
+        dead.0.name.push_str(DEAD);
+        dead.0.declared = Settings {
+            rules: self.0.declared.rules.clone(),
+            ..Settings::default()
+        };
+        dead
+    }
+
+    /// Returns the topic's current size, settings and consumer groups.
+    pub async fn status(&self) -> Result<TopicReport, Error> {
+        reports(&self.0, Request::Status)
+            .await?
+            .pop()
+            .ok_or_else(unexpected)
+    }
+
+    /// Changes the settings that `config` states, and creates the topic if necessary. Lower limits remove
+    /// items at once. Access rules replace all earlier ones.
+    pub async fn configure(&self, config: Config) -> Result<(), Error> {
+        config.0.validate()?;
+        let (mut target, configure) = (self.0.clone(), Operation::Configure(config.0.clone()));
+        target.declared = Settings::default();
+        match target
+            .connect(false)
+            .session()
+            .execute(configure.clone())
+            .await
+        {
+            // Creating the topic with its rules leaves no moment at which it is open.
+            Err(Error::NotFound) => target.declared = config.0.or(&self.0.declared),
+            outcome => return outcome.map(drop),
+        }
+        target
+            .connect(true)
+            .session()
+            .execute(configure)
+            .await
+            .map(drop)
+    }
+
+    /// Moves a consumer group, or creates it, and returns its new offset. Running jobs become stale. An offset
+    /// that has been removed gives [`Error::Gap`].
+    pub async fn reset_group(&self, group: &str, to: Start) -> Result<u64, Error> {
+        self.0
+            .connect(false)
+            .session()
+            .place(to, |offset| Operation::Reset(group.to_owned(), offset))
+            .await
+    }
+
+    /// Deletes a consumer group, so that it holds no items back. Its workers get [`Error::NoGroup`].
+    pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
+        self.0
+            .connect(false)
+            .session()
+            .execute(Operation::Leave(group.to_owned()))
+            .await
+            .map(drop)
+    }
+
+    /// Deletes the items, types, limits and consumer groups. Open handles get [`Error::NotFound`]. A later topic
+    /// of this name keeps the access rules and the dead letters, and continues the offsets.
+    pub async fn delete(&self) -> Result<(), Error> {
+        self.0
+            .connect(false)
+            .session()
+            .execute(Operation::Delete)
+            .await
+            .map(drop)
+    }
+}

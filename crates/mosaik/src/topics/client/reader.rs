@@ -1,0 +1,189 @@
+//! [`Reader`]: replays and follows a topic.
+
+use {
+    super::{
+        connection::{Connection, unexpected},
+        item::Item,
+        types::{Decoder, Types},
+    },
+    crate::{
+        topics::{
+            Error, Start,
+            state::Place,
+            wire::{Answer, Request},
+        },
+        util::impl_debug,
+    },
+    bytes::{Buf, Bytes},
+    core::{marker::PhantomData, time::Duration},
+    mosaik_primitives::Datum,
+    mosaik_protocol::subscription::{Criteria, Selector},
+    mosaik_storage::segments::Record,
+    std::sync::Arc,
+    tokio::{sync::mpsc, time::sleep},
+    tokio_util::task::AbortOnDropHandle,
+};
+
+/// How often a reader looks for a topic that does not exist yet.
+const ABSENT_INTERVAL: Duration = Duration::from_millis(500);
+
+type Page = Result<(Bytes, Arc<Types>), Error>;
+
+/// Reads a topic's items in order, and then waits for new ones. A reader holds no items back from retention,
+/// and the servers do not remember its position.
+///
+/// # Cancel safety
+/// `next` and `online` are cancel safe.
+pub struct Reader<T> {
+    connection: Arc<Connection>,
+    start: Start,
+    until_end: bool,
+    selector: Option<Selector>,
+    decoder: Decoder,
+    /// The task that reads ahead, once the start has been found.
+    pages: Option<(mpsc::Receiver<Page>, AbortOnDropHandle<()>)>,
+    records: Bytes,
+    /// The types of `records`, until the decoder has accepted them.
+    types: Option<Arc<Types>>,
+    item: PhantomData<fn() -> T>,
+}
+
+impl_debug! { [T] Reader<T> { topic: .connection.target.name, start, .. } }
+
+impl<T: Datum> Reader<T> {
+    pub(super) fn new(connection: Arc<Connection>, start: Start) -> Self {
+        Self {
+            connection,
+            start,
+            until_end: false,
+            selector: None,
+            decoder: Decoder::new::<T>(),
+            pages: None,
+            records: Bytes::new(),
+            types: None,
+            item: PhantomData,
+        }
+    }
+
+    /// Returns only the items that `criteria` select. The reader evaluates them, so all items are transferred.
+    /// `Criteria::last` is refused, because the [`Start`] selects the history.
+    #[must_use]
+    pub fn with_criteria(mut self, criteria: Criteria) -> Self {
+        self.selector = Some(Selector::new(criteria));
+        self
+    }
+
+    /// Ends after the items that the topic has when reading begins, and fails if the topic does not exist.
+    #[must_use]
+    pub const fn until_end(mut self) -> Self {
+        self.until_end = true;
+        self
+    }
+
+    /// Waits until the topic exists, and finds the start. [`Start::Now`] refers to this moment, which otherwise
+    /// is the first call of `next`.
+    pub async fn online(&mut self) -> Result<(), Error> {
+        let discovery = &self.connection.target.discovery;
+        if let Some(criteria) = self.selector.as_ref().map(Selector::criteria) {
+            criteria
+                .check(discovery.links().limits())
+                .map_err(Error::invalid)?;
+            if criteria.history() > 0 {
+                return Err(Error::invalid(
+                    "a topic's criteria cannot have `last`; start from an offset or a time",
+                ));
+            }
+        }
+        while self.pages.is_none() {
+            match self.connection.seek(self.start).await {
+                Err(Error::NotFound) if !self.until_end => {
+                    // Every item of the future topic is new.
+                    if self.start == Start::Now {
+                        self.start = Start::First;
+                    }
+                    sleep(ABSENT_INTERVAL).await;
+                }
+                found => {
+                    let ((at, end), (sender, pages)) = (found?, mpsc::channel(2));
+                    self.decoder.update(self.connection.types())?;
+                    let fetching = fetch(
+                        Arc::clone(&self.connection),
+                        at,
+                        if self.until_end { end } else { u64::MAX },
+                        sender,
+                    );
+                    self.pages = Some((pages, discovery.tasks().spawn_owned(fetching)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the next item, or `None` at the end that [`until_end`](Self::until_end) has set.
+    ///
+    /// Removed items give one [`Error::Gap`], and an item that cannot be decoded gives [`Error::Unreadable`].
+    /// The next call continues after them. After any other error, it continues where this call was.
+    pub async fn next(&mut self) -> Result<Option<Item<T>>, Error> {
+        loop {
+            if let Some(types) = &self.types {
+                self.decoder.update(Arc::clone(types))?;
+                self.types = None;
+            }
+            while let Some(record) = Record::decode(&self.records) {
+                let (item, offset, size) = (
+                    self.decoder.decode::<T>(&record),
+                    record.offset,
+                    record.size(),
+                );
+                self.records.advance(size);
+                let item = item.map_err(|reason| Error::Unreadable { offset, reason })?;
+                if self
+                    .selector
+                    .as_mut()
+                    .is_none_or(|it| it.wants(item.value()))
+                {
+                    return Ok(Some(item));
+                }
+            }
+            let Some((pages, _)) = &mut self.pages else {
+                Box::pin(self.online()).await?;
+                continue;
+            };
+            match pages.recv().await.transpose()? {
+                Some((records, types)) => (self.records, self.types) = (records, Some(types)),
+                None if self.connection.target.discovery.tasks().is_cancelled() => {
+                    return Err(Error::Closed);
+                }
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+async fn fetch(connection: Arc<Connection>, mut next: Place, end: u64, pages: mpsc::Sender<Page>) {
+    while next.offset < end
+        && let Ok(slot) = pages.reserve().await
+    {
+        match connection.request(Request::Read(next)).await {
+            Ok(Answer::Records { at, records }) if at.offset == next.offset => {
+                next = Record::all(&records)
+                    .take_while(|it| it.offset < end)
+                    .fold(at, |at, record| at.after(record.size()));
+                slot.send(Ok((
+                    records.slice(..(next.position - at.position) as usize),
+                    connection.types(),
+                )));
+            }
+            Err(gap @ Error::Gap { first, .. }) => {
+                next.offset = first;
+                slot.send(Err(gap));
+            }
+            failed => {
+                slot.send(Err(failed.err().unwrap_or_else(unexpected)));
+                // Wait until the program has seen the error, so that errors do not pile up.
+                drop(pages.reserve_many(pages.max_capacity()).await);
+                sleep(ABSENT_INTERVAL).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! [`Worker`]: claims the items of a consumer group.
+
+use {
+    super::{
+        batches,
+        connection::{Connection, Session, unexpected},
+        job::{self, Job, Lease, Verdicts},
+        types::Decoder,
+    },
+    crate::{
+        topics::{
+            Error, Start,
+            state::{Claim, MAX_CLAIMED, Operation, Outcome, Verdict},
+            wire::{Answer, Request, check_name},
+        },
+        util::{Backoff, impl_debug, inspection::millis},
+    },
+    core::time::Duration,
+    mosaik_primitives::Datum,
+    mosaik_storage::segments::Record,
+    std::{collections::VecDeque, sync::Arc},
+    tokio::{
+        sync::{Mutex, mpsc, oneshot},
+        time::Instant,
+    },
+};
+
+/// The jobs of one claim, or `None` if the group is drained.
+type Claimed<T> = Result<Option<VecDeque<Job<T>>>, Error>;
+
+/// A member of a consumer group. The group gets every item at least once, and its workers share them.
+///
+/// The first worker creates the group, which keeps its position until it is deleted. An item that a worker cannot
+/// decode becomes a dead letter.
+///
+/// # Cancel safety
+/// `next` and `online` are cancel safe. A job that a cancelled call was claiming goes to the next call.
+#[must_use = "a worker does nothing until `next` is called"]
+pub struct Worker<T> {
+    connection: Arc<Connection>,
+    claim: Claim,
+    backoff: Backoff,
+    /// Where a new group starts. `None` once the group has been joined.
+    start: Option<Start>,
+    claimer: Arc<Mutex<(Session, Decoder)>>,
+    verdicts: Verdicts,
+    claiming: Option<oneshot::Receiver<Claimed<T>>>,
+    jobs: VecDeque<Job<T>>,
+}
+
+impl_debug! { [T] Worker<T> { topic: .connection.target.name, claim, .. } }
+
+impl<T: Datum> Worker<T> {
+    pub(super) fn new(connection: Arc<Connection>, group: &str) -> Self {
+        let (verdicts, queue) = mpsc::channel(batches::CAPACITY);
+        connection.target.discovery.tasks().spawn(job::report(
+            connection.session(),
+            group.to_owned(),
+            queue,
+        ));
+        Self {
+            claimer: Arc::new(Mutex::new((connection.session(), Decoder::new::<T>()))),
+            connection,
+            claim: Claim {
+                group: group.to_owned(),
+                count: 1,
+                lease_ms: 30_000,
+                max_deliveries: 10,
+                until_drained: false,
+            },
+            backoff: Backoff::new(Duration::from_secs(1), Duration::from_mins(10)),
+            start: Some(Start::First),
+            verdicts,
+            claiming: None,
+            jobs: VecDeque::new(),
+        }
+    }
+
+    /// Sets where the group starts if it does not exist yet. Default: [`Start::First`].
+    pub fn start(mut self, start: Start) -> Self {
+        self.start = self.start.and(Some(start));
+        self
+    }
+
+    /// Sets how long a job stays with this worker unless it is [extended](Job::extend), at least 100 ms. Default: 30 s.
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.claim.lease_ms = millis(lease);
+        self
+    }
+
+    /// Sets after how many failed deliveries an item becomes a dead letter. Default: 10.
+    pub const fn max_deliveries(mut self, max: u32) -> Self {
+        self.claim.max_deliveries = max;
+        self
+    }
+
+    /// Sets the delay after an item's first failure, which doubles up to `max`. Default: 1 s and 10 minutes.
+    pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
+        self.backoff = Backoff::new(first, max.max(first));
+        self
+    }
+
+    /// Sets how many items the worker claims at a time, up to 1,024. Their leases start together, and a job
+    /// that has waited for half of its lease is handed back. Default: 1.
+    pub const fn prefetch(mut self, count: u32) -> Self {
+        self.claim.count = count;
+        self
+    }
+
+    /// Makes `next` return `None` when the group has no unacknowledged item.
+    pub const fn until_drained(mut self) -> Self {
+        self.claim.until_drained = true;
+        self
+    }
+
+    /// Creates the topic and the group if necessary, and checks the item type. From then on, retention spares
+    /// the group's items. `next` does this too.
+    pub async fn online(&mut self) -> Result<(), Error> {
+        let Claim {
+            group,
+            count,
+            lease_ms,
+            max_deliveries,
+            ..
+        } = &self.claim;
+        check_name(group)?;
+        if !(1..=MAX_CLAIMED).contains(count) || *lease_ms < 100 || *max_deliveries == 0 {
+            return Err(Error::Invalid(format!(
+                "a worker needs a prefetch of 1 to {MAX_CLAIMED}, a lease of at least 100 ms, and at least one delivery"
+            )));
+        }
+        if let Some(start) = self.start {
+            let (session, decoder) = &mut *self.claimer.lock().await;
+            // A wrong program must not leave a group behind, which would hold items back.
+            self.connection.request(Request::Status).await?;
+            decoder.update(self.connection.types())?;
+            session
+                .place(start, |offset| Operation::Join(group.clone(), offset))
+                .await?;
+            self.start = None;
+        }
+        Ok(())
+    }
+
+    /// Waits for the next job. Returns `None` only with [`until_drained`](Self::until_drained).
+    ///
+    /// If retention has removed unacknowledged items, one worker of the group gets [`Error::Gap`].
+    pub async fn next(&mut self) -> Result<Option<Job<T>>, Error> {
+        loop {
+            while let Some(mut job) = self.jobs.pop_front() {
+                if job.lease.received.elapsed() < job.lease.length / 2 {
+                    let delay_ms = millis(self.backoff.after(job.deliveries().saturating_sub(1)));
+                    job.lease.fallback = Some(Verdict::Retry { delay_ms });
+                    return Ok(Some(job));
+                }
+            }
+            let Some(claiming) = &mut self.claiming else {
+                Box::pin(self.online()).await?;
+                self.claiming = Some(self.spawn_claim());
+                continue;
+            };
+            let claimed = claiming.await;
+            self.claiming = None;
+            match claimed.unwrap_or(Err(Error::Closed))? {
+                Some(jobs) => self.jobs = jobs,
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Hands back the jobs that `next` has not returned, and waits for all verdicts so far. Dropping the worker
+    /// does this in the background. If the process ends first, those jobs wait for their leases to end.
+    pub async fn close(mut self) -> Result<(), Error> {
+        self.jobs.clear();
+        if let Some(claiming) = self.claiming.take() {
+            drop(claiming.await);
+        }
+        batches::submit(&self.verdicts, Ok(None)).await
+    }
+
+    fn spawn_claim(&self) -> oneshot::Receiver<Claimed<T>> {
+        let (claimer, request, verdicts) = (
+            Arc::clone(&self.claimer),
+            self.claim.clone(),
+            self.verdicts.clone(),
+        );
+        let (sender, claimed) = oneshot::channel();
+        self.connection.target.discovery.tasks().spawn(async move {
+            let (session, decoder) = &mut *claimer.lock().await;
+            // If the worker is gone, dropping the jobs hands them back.
+            drop(sender.send(claim(session, decoder, &request, &verdicts).await));
+        });
+        claimed
+    }
+}
+
+async fn claim<T: Datum>(
+    session: &mut Session,
+    decoder: &mut Decoder,
+    claim: &Claim,
+    verdicts: &Verdicts,
+) -> Claimed<T> {
+    let (token, grants, records) = match session
+        .request(|turn| Request::Claim(turn, claim.clone()))
+        .await?
+    {
+        Answer::Done(Outcome::Claimed { token, grants }, records) => (token, grants, records),
+        Answer::Nothing => return Ok(Some(VecDeque::new())),
+        Answer::Drained => return Ok(None),
+        _ => return Err(unexpected()),
+    };
+    let (length, received) = (Duration::from_millis(claim.lease_ms), Instant::now());
+    let leases = grants.iter().map(|grant| Lease {
+        verdicts: verdicts.clone(),
+        offset: grant.at.offset,
+        token,
+        deliveries: grant.deliveries,
+        length,
+        received,
+        fallback: Some(Verdict::Release),
+    });
+    let leases: Vec<_> = leases.collect();
+    let types = session.connection.types();
+    decoder.update(Arc::clone(&types))?;
+    let (mut jobs, mut records) = (VecDeque::new(), Record::all(&records).peekable());
+    for mut lease in leases {
+        match records
+            .next_if(|record| record.offset == lease.offset)
+            // A reply that was overtaken may have brought an older list of types.
+            .filter(|record| types.schemas.knows(record.schema))
+            .map(|record| decoder.decode(&record))
+        {
+            Some(Ok(item)) => jobs.push_back(Job { item, lease }),
+            Some(Err(why)) => {
+                tracing::warn!(topic = session.connection.target.name, offset = lease.offset, %why, "an item cannot be decoded, and becomes a dead letter");
+                lease.fallback = Some(job::rejection(format!("the item cannot be decoded: {why}")));
+            }
+            None => {}
+        }
+    }
+    Ok(Some(jobs))
+}

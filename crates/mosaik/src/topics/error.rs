@@ -1,0 +1,104 @@
+//! [`Error`]: why an operation on a topic failed.
+
+use serde::{Deserialize, Serialize};
+
+/// Why an operation on a topic failed. Except after `Unknown` and `Closed`, the operation had no effect.
+/// Every handle remains usable after an error.
+// Keepers store and send these, so add variants only at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No server could serve the topic within the timeout, for this reason.
+    #[error("the topic is unavailable: {0}")]
+    Unavailable(String),
+    /// The operation was sent but not confirmed, for this reason. It may have taken effect.
+    #[error("the operation was not confirmed, and may have taken effect: {0}")]
+    Unknown(String),
+    /// The network has closed. An operation that had been sent may have taken effect.
+    #[error("the network is closed")]
+    Closed,
+    /// The topic has not been created, or has been deleted.
+    #[error("the topic does not exist")]
+    NotFound,
+    /// The consumer group has not been created, or has been deleted.
+    #[error("the topic has no consumer group {0:?}")]
+    NoGroup(String),
+    /// This node lacks a ticket, or declares other access rules than the topic has.
+    #[error("access to the topic is refused: {0}")]
+    NotAllowed(String),
+    /// An argument or setting is invalid, or exceeds a limit.
+    #[error("{0}")]
+    Invalid(String),
+    /// The item exceeds [`MAX_ITEM_BYTES`](super::MAX_ITEM_BYTES), or the size of the whole topic.
+    #[error("the item has {bytes} bytes, and the limit is {max}")]
+    #[non_exhaustive]
+    TooLarge {
+        /// The item's encoded size.
+        bytes: u64,
+        /// The limit.
+        max: u64,
+    },
+    /// The topic has reached its size, and its oldest items are not acknowledged.
+    #[error(
+        "the topic is full, because consumer group {slowest:?} has not acknowledged its oldest items"
+    )]
+    #[non_exhaustive]
+    Full {
+        /// The consumer group that is furthest behind.
+        slowest: String,
+    },
+    /// The servers lack disk space, or cannot write.
+    #[error("the servers cannot store more items: {0}")]
+    DiskFull(String),
+    /// More than 65,536 items or 64 MiB are waiting in this handle.
+    #[error("too many operations are waiting; await earlier ones first")]
+    Overloaded,
+    /// The handle's type, or a dynamic value, is incompatible with the topic's types.
+    #[error("wrong type: {0}")]
+    WrongType(String),
+    /// A reader cannot decode one item. The next call continues after that item.
+    #[error("item {offset} cannot be decoded: {reason}")]
+    #[non_exhaustive]
+    Unreadable {
+        /// The item's offset.
+        offset: u64,
+        /// The decoder's message.
+        reason: String,
+    },
+    /// Items were removed before this reader or consumer group got them. The next call continues after them.
+    #[error("{missed} items before offset {first} have been removed")]
+    #[non_exhaustive]
+    Gap {
+        /// The number of those items.
+        missed: u64,
+        /// The offset of the oldest item that remains.
+        first: u64,
+    },
+    /// The offset lies beyond the topic's end.
+    #[error("the offset is beyond the end of the topic, whose next item will have offset {next}")]
+    #[non_exhaustive]
+    Ahead {
+        /// The offset that the next item will get.
+        next: u64,
+    },
+    /// The job's lease has ended, or its consumer group was reset. Another worker may have the item.
+    #[error("the job is no longer leased to this worker")]
+    Stale,
+    /// No running keeper has an intact copy of some items.
+    #[error(
+        "no running keeper has an intact copy of the items from offset {first} to before {next}"
+    )]
+    #[non_exhaustive]
+    Damaged {
+        /// The first offset that is affected.
+        first: u64,
+        /// The first offset after those items.
+        next: u64,
+    },
+}
+
+impl Error {
+    pub(super) fn invalid(why: impl core::fmt::Display) -> Self {
+        Self::Invalid(why.to_string())
+    }
+}

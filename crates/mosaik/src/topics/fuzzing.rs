@@ -1,0 +1,37 @@
+//! The entry point for fuzzing the requests and records of topics.
+
+use {
+    super::{
+        config::Settings,
+        state::{Command, Operation, State},
+        wire::{Call, Reply},
+    },
+    bytes::Bytes,
+    mosaik_primitives::Datum,
+    mosaik_storage::segments::verify,
+};
+
+pub(crate) fn topic(bytes: &[u8]) -> bool {
+    let (mut state, mut appended) = (State::default(), Vec::new());
+    for operation in [
+        Operation::Create {
+            declared: Settings::default(),
+            checked: None,
+        },
+        Operation::Publish(Bytes::copy_from_slice(bytes)),
+    ] {
+        state.apply(Command(None, operation), 0, &mut appended);
+    }
+    assert!(
+        appended
+            .iter()
+            .all(|it| verify(&it.records).0 == it.records.len())
+    );
+    [
+        !appended.is_empty(),
+        verify(bytes).0 > 0,
+        Call::decode(bytes).is_ok(),
+        Reply::decode(bytes).is_ok(),
+    ]
+    .contains(&true)
+}

@@ -1,0 +1,150 @@
+//! The duties of a topic's leader: advancing the clock, and moving dead letters to their topic.
+
+use {
+    super::{Host, machine::wall_clock, replica::Replica, upkeep::INTERVAL},
+    crate::{
+        collections::state::Raw,
+        topics::{
+            DeadLetter, Error, MAX_ITEM_BYTES,
+            config::Settings,
+            state::{Draft, Grant, MAX_CLAIMED, Operation, hash},
+            wire::{DEAD, Fault, POLL},
+        },
+    },
+    core::time::Duration,
+    mosaik_storage::segments::Record,
+    std::sync::Weak,
+    tokio::time::{Instant, sleep},
+};
+
+/// Creating the topic of dead letters normally takes less than this.
+const GRACE: Duration = Duration::from_secs(15);
+
+type Letters = Vec<(Grant, u64, String)>;
+
+impl Replica {
+    pub(super) async fn tick(&self) {
+        let mut ticked_at = Instant::now();
+        loop {
+            sleep(INTERVAL).await;
+            let is_due = {
+                let (state, now) = (self.store.state.read(), wall_clock());
+                // If an earlier leader's clock was ahead, only a command shows how far the group's time has come.
+                state.needs_tick(if now < state.now && ticked_at.elapsed() > POLL {
+                    u64::MAX - 1
+                } else {
+                    now
+                })
+            };
+            if is_due && self.group.is_leader() {
+                ticked_at = Instant::now();
+                if let Err(fault) = self.commit(Operation::Tick).await {
+                    tracing::debug!(?fault, "cannot advance a topic's clock");
+                }
+            }
+        }
+    }
+
+    pub(super) async fn move_dead_letters(&self, host: &Weak<Host>) {
+        let mut worked_at = Instant::now();
+        loop {
+            let mut failure = None;
+            while failure.is_none()
+                && self.group.is_leader()
+                && let Some((group, letters)) = self.dead_letters()
+                && let Some(host) = host.upgrade()
+            {
+                failure = self.bury(&host, group, letters).await.err();
+            }
+            if failure.is_none() {
+                worked_at = Instant::now();
+            }
+            let detail = failure
+                .filter(|_| worked_at.elapsed() > GRACE)
+                .map(|fault| {
+                    format!(
+                        "dead letters cannot be moved to their topic: {}",
+                        Error::from(fault)
+                    )
+                });
+            self.show(
+                "stuck dead letters",
+                false,
+                detail,
+                "Remove the cause. Until then, they count as unacknowledged.",
+            );
+            sleep(INTERVAL).await;
+        }
+    }
+
+    fn dead_letters(&self) -> Option<(String, Letters)> {
+        self.store
+            .state
+            .read()
+            .groups
+            .iter()
+            .find_map(|(name, group)| {
+                let mut bytes = 0;
+                let letters = group
+                    .dead()
+                    .take(MAX_CLAIMED as usize)
+                    .take_while(|(grant, ..)| {
+                        bytes += grant.size as usize;
+                        bytes <= 2 * MAX_ITEM_BYTES
+                    });
+                Some(letters.collect::<Letters>())
+                    .filter(|it| !it.is_empty())
+                    .map(|it| (name.clone(), it))
+            })
+    }
+
+    async fn bury(&self, host: &Host, group: String, letters: Letters) -> Result<(), Fault> {
+        let target = host.create(&format!("{}{DEAD}", self.name)).await?;
+        target.refresh().await?;
+        if !target.store.state.read().exists {
+            let checked = target.store.state.read().settings.rules.clone();
+            target
+                .commit(Operation::Create {
+                    declared: Settings::default(),
+                    checked,
+                })
+                .await?;
+        }
+        let types = self.store.state.read().types.clone();
+        for one in types {
+            if !target.store.state.read().knows(one.fingerprint) {
+                let after = target.store.state.read().types_version;
+                target.commit(Operation::Declare(one, after)).await?;
+            }
+        }
+        let (mut drafts, mut buried) = (Vec::new(), Vec::new());
+        for (grant, token, reason) in letters {
+            let (offset, deliveries) = (grant.at.offset, grant.deliveries);
+            let note = postcard::to_allocvec(&DeadLetter {
+                group: group.clone(),
+                offset,
+                deliveries,
+                reason,
+            })
+            .map_err(Error::invalid)?;
+            // A new leader may move the same letter again.
+            let id = Some(hash(&[&token.to_le_bytes()[..], &note].concat()));
+            for Record {
+                schema, key, value, ..
+            } in Record::all(&self.granted(&[grant]).await?)
+            {
+                Draft {
+                    id,
+                    schema,
+                    key: Raw(key),
+                    note: Raw(&note),
+                    value: Raw(value),
+                }
+                .encode(&mut drafts);
+            }
+            buried.push((offset, token));
+        }
+        target.commit(Operation::Publish(drafts.into())).await?;
+        self.commit(Operation::Buried(group, buried)).await
+    }
+}

@@ -1,0 +1,244 @@
+//! Keeps a topic's files equal to its state: writes, seals, checks, fetches and removes segments.
+
+use {
+    super::{machine::Store, replica::Replica},
+    crate::{
+        topics::state::{Operation, Segment},
+        util::inspection::node,
+    },
+    core::time::Duration,
+    std::{io, sync::Arc},
+    tokio::time::{Instant, sleep, timeout},
+};
+
+pub(super) const INTERVAL: Duration = Duration::from_millis(250);
+/// How often the directory is listed, and the free space is measured.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a server verifies one more segment. Its topics take turns.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
+
+impl Store {
+    /// Removes the files that the state does not list, and doubts the segments whose files are too short.
+    fn sweep(&self) -> io::Result<()> {
+        let (segments, first, written) = {
+            let state = self.state.read();
+            (
+                state.segments.clone(),
+                state.first().position,
+                state.end.position - self.files.unwritten_bytes(),
+            )
+        };
+        self.files.discard(first);
+        let mut lengths = self.files.list()?;
+        for segment in &segments {
+            if segment.id() + lengths.remove(&segment.id()).unwrap_or(0)
+                < written.min(segment.end.position)
+            {
+                self.judge(segment, false);
+            }
+        }
+        lengths.into_keys().try_for_each(|id| {
+            self.files.remove(id, || {
+                self.state.read().segment(id).is_none() && self.is_current()
+            })
+        })
+    }
+
+    /// Verifies a segment unless it has a seal, and seals it if it is complete.
+    fn check(&self, segment: &Segment) -> io::Result<()> {
+        let is_missing = self
+            .doubts
+            .lock()
+            .get(&segment.id())
+            .is_some_and(|doubt| doubt.is_missing);
+        let is_sealed = !is_missing && self.files.is_sealed(segment);
+        let is_intact = is_sealed || self.files.read_whole(segment).is_some();
+        self.judge(segment, is_intact);
+        let is_complete = self.state.read().segment(segment.end.position).is_some();
+        if is_intact && is_complete && !is_sealed {
+            self.files.seal(segment)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn doubted(&self, is_missing: bool) -> Vec<Segment> {
+        let (state, mut doubts) = (self.state.read(), self.doubts.lock());
+        doubts.retain(|id, _| state.segment(*id).is_some());
+        doubts
+            .iter()
+            .filter(|(_, doubt)| doubt.is_missing == is_missing)
+            .filter_map(|(id, _)| state.segment(*id))
+            .collect()
+    }
+}
+
+impl Replica {
+    pub(super) async fn keep_files(&self) {
+        tokio::join!(
+            self.write(),
+            self.tidy(),
+            self.scrub(),
+            self.repair(),
+            self.announce()
+        );
+    }
+
+    /// An old state would miss the files that retention has removed, and remove those that it does not know yet.
+    async fn caught_up(&self) {
+        while !self.store.is_current() && self.refresh().await.is_err() {
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Finds damage that no reader comes across.
+    async fn scrub(&self) {
+        let mut next = 0;
+        loop {
+            self.caught_up().await;
+            let _turn = self.node.scrubbing.lock().await;
+            sleep(SCRUB_INTERVAL).await;
+            let segment = [next, 0]
+                .into_iter()
+                .find_map(|id| self.store.state.read().segment_from(id));
+            if let Some(segment) = segment {
+                self.verify(segment).await;
+                next = segment.end.position;
+            }
+        }
+    }
+
+    async fn write(&self) {
+        let (files, mut review_at) = (&self.store.files, Instant::now());
+        loop {
+            if files.unwritten_bytes() > 0
+                || files.trouble.lock().is_some()
+                || review_at <= Instant::now()
+            {
+                self.blocking(|store| store.files.flush()).await;
+                review_at = Instant::now() + REVIEW_INTERVAL;
+                let trouble = files.trouble.lock().clone();
+                self.show("no room for items", true, trouble, DISK);
+            }
+            // Records are written in either case.
+            let _ = timeout(INTERVAL, self.store.should_flush.notified()).await;
+        }
+    }
+
+    async fn tidy(&self) {
+        let (mut swept, mut sealed, mut review_at) = (0, 0, Instant::now());
+        loop {
+            self.caught_up().await;
+            let (mut unchecked, mut outcome) = (self.store.doubted(false), None);
+            let first = {
+                let state = self.store.state.read();
+                sealed = state.end.position.min(sealed);
+                while let Some(segment) =
+                    state.segment_from(sealed).filter(|it| it.end != state.end)
+                {
+                    unchecked.push(segment);
+                    sealed = segment.end.position;
+                }
+                state.first().position
+            };
+            for batch in unchecked.chunks(64).map(<[_]>::to_vec) {
+                outcome = outcome.or(self
+                    .blocking(move |store| batch.iter().try_for_each(|it| store.check(it)))
+                    .await
+                    .err());
+            }
+            let is_review = review_at <= Instant::now();
+            // A running backup may still need the files of removed items.
+            if (is_review || first != swept)
+                && let Ok(hold) = Arc::clone(&self.node.keeper.item_files).try_read_owned()
+            {
+                outcome = outcome.or(self
+                    .blocking(move |store| (store.sweep(), hold).0)
+                    .await
+                    .err());
+                swept = first;
+            }
+            if is_review || outcome.is_some() {
+                self.show(
+                    "failing disk",
+                    false,
+                    outcome.map(|error| format!("the topic's files cannot be maintained: {error}")),
+                    DISK,
+                );
+                review_at = Instant::now() + REVIEW_INTERVAL;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn repair(&self) {
+        let mut had_failed = false;
+        loop {
+            self.caught_up().await;
+            let (missing, mut failure) = (self.store.doubted(true), None);
+            if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
+                tracing::warn!(
+                    topic = self.name,
+                    segments = missing.len(),
+                    "fetching missing or damaged items from other keepers"
+                );
+            }
+            for segment in missing {
+                if self.store.files.trouble.lock().is_some() {
+                    break;
+                }
+                match self.whole(segment, false).await {
+                    Ok(_) => {
+                        if let Err(error) = self.blocking(move |store| store.check(&segment)).await
+                        {
+                            tracing::debug!(%error, "a fetched segment stays unsealed");
+                        }
+                    }
+                    Err(_) if self.store.state.read().segment(segment.id()).is_none() => {}
+                    Err(error) => failure = failure.or(Some(error.to_string())),
+                }
+            }
+            // The first attempt may precede the connections to the other keepers.
+            let has_lasted = core::mem::replace(&mut had_failed, failure.is_some());
+            let remedy = "Start the other keepers, or copy the topic's files from a backup. Readers and consumer groups \
+                          can continue after those offsets. A restart writes the latest items again from the log.";
+            self.show(
+                "missing items",
+                true,
+                failure.filter(|_| has_lasted),
+                remedy,
+            );
+            sleep(if had_failed { 8 * INTERVAL } else { INTERVAL }).await;
+        }
+    }
+
+    /// Tells the other keepers whether this one has every item.
+    async fn announce(&self) {
+        loop {
+            self.caught_up().await;
+            let own = (
+                node(&self.group.local_id()),
+                self.group.shared().status.lock().incarnation,
+            );
+            let is_listed = self.store.state.read().holders.contains(&own);
+            let has_changed = {
+                let doubts = self.store.doubts.lock();
+                if is_listed {
+                    doubts.values().any(|it| it.is_missing)
+                } else {
+                    doubts.is_empty()
+                }
+            };
+            if has_changed
+                && self.group.leader().is_some()
+                && let Err(fault) = self
+                    .commit(Operation::Holds(own.0, (!is_listed).then_some(own.1)))
+                    .await
+            {
+                tracing::debug!(?fault, "cannot tell the keepers about this copy");
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Topics: durable streams with replay and consumer groups.
+//!
+//! A topic is a log of items that the [servers](crate::keepers::Server) replicate on their disks. A [`Publisher`]
+//! appends to it, each [`Reader`] gets all items in order, and the [`Worker`]s of a consumer group share them.
+//!
+//! ```no_run
+//! use mosaik::topics::{Error, Start};
+//!
+//! mosaik::topic!(Orders = String, "orders", max_bytes: 4 << 30);
+//!
+//! # async fn example(network: mosaik::Network) -> Result<(), Error> {
+//! let offset = Orders::publisher(&network).publish("tea".to_owned()).id("order 17").await?;
+//! let first = Orders::reader(&network, Start::Offset(offset)).next().await?;
+//!
+//! let mut billing = Orders::worker(&network, "billing");
+//! while let Some(job) = billing.next().await? {
+//!     println!("charging for {}", job.value());
+//!     job.ack().await?;
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! With [`Value`](crate::dynamic::Value) as their item type, the same handles use a topic of any type.
+
+mod client;
+mod config;
+mod error;
+#[cfg(fuzzing)]
+pub(crate) mod fuzzing;
+pub(crate) mod keeper;
+mod state;
+mod wire;
+
+pub use {
+    client::{
+        Topic,
+        item::{DeadLetter, Item},
+        job::Job,
+        list,
+        publisher::{Publish, Publisher},
+        reader::Reader,
+        worker::Worker,
+    },
+    config::{Config, Start, WhenFull},
+    error::Error,
+};
+
+/// The largest encoded item.
+pub const MAX_ITEM_BYTES: usize = 1 << 20;

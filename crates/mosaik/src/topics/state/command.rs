@@ -1,0 +1,230 @@
+//! The commands in a topic's log, and their outcomes. Both are stored, so add variants only at the end.
+
+use {
+    crate::{
+        collections::state::{Declared, Raw, Schema},
+        topics::{
+            Error, MAX_ITEM_BYTES,
+            config::{Rules, Settings},
+        },
+    },
+    bytes::Bytes,
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+};
+
+/// The most items that one command publishes or settles.
+pub(crate) const MAX_BATCH: usize = 8_192;
+pub(crate) const MAX_REASON_BYTES: usize = 512;
+const MAX_KEY_BYTES: usize = 255;
+const MAX_NOTE_BYTES: usize = 1_024;
+
+/// An item's offset, and the number of bytes that the topic had stored before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) offset: u64,
+    pub(crate) position: u64,
+}
+
+impl Place {
+    /// Returns the place that follows a record of this size.
+    pub(crate) const fn after(self, size: usize) -> Self {
+        Self {
+            offset: self.offset.saturating_add(1),
+            position: self.position.saturating_add(size as u64),
+        }
+    }
+}
+
+/// Identifies a request across retries. A session has one request in flight.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Turn {
+    pub(crate) session: u128,
+    pub(crate) number: u64,
+    /// A version of the state from before the request was first sent.
+    pub(crate) after: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Command(pub(crate) Option<Turn>, pub(crate) Operation);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Operation {
+    /// Creates the topic, and sets the limits that it lacks, if its rules are still the `checked` ones.
+    Create {
+        declared: Settings,
+        checked: Option<Rules>,
+    },
+    Configure(Settings),
+    Delete,
+    /// Adds a type, unless the types have changed since this version.
+    Declare(Type, u64),
+    /// Appends consecutive encoded [`Draft`]s, up to the first that is refused.
+    Publish(Bytes),
+    /// Creates a consumer group at this offset unless it exists.
+    Join(String, u64),
+    Reset(String, u64),
+    Leave(String),
+    Claim(Claim, Listing),
+    Settle(String, Vec<Settlement>),
+    /// Forgets the dead letters with these offsets and tokens, because their topic has them.
+    Buried(String, Vec<(u64, u64)>),
+    /// Applies the limit on age, and ends leases.
+    Tick,
+    /// Records that this incarnation of a keeper has every item, or with `None`, that the keeper lacks some.
+    Holds(Digest, Option<u64>),
+    /// Makes the next item start a new segment.
+    Roll,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    Done,
+    Refused(Error),
+    /// The request may repeat one whose outcome is no longer known. It was not executed again.
+    Forgotten,
+    /// The batch has a type that the topic lacks, and none of it was stored.
+    Undeclared,
+    /// The offsets as runs of a first offset and a count, and why the remaining items were refused.
+    Published(Vec<(u64, u32)>, Option<Error>),
+    Claimed {
+        token: u64,
+        grants: Vec<Grant>,
+    },
+    /// The indices of the settlements that were stale.
+    Settled(Vec<u32>),
+}
+
+/// A declared item type.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Type {
+    pub(crate) fingerprint: u32,
+    pub(crate) name: String,
+    pub(crate) shape: Bytes,
+}
+
+impl Type {
+    pub(crate) fn of(schema: &Schema) -> Self {
+        let Declared {
+            fingerprint,
+            name,
+            shape,
+        } = schema.declared();
+        Self {
+            fingerprint,
+            name: name.to_owned(),
+            shape: Bytes::copy_from_slice(shape.0),
+        }
+    }
+
+    pub(crate) fn declared(&self) -> Declared<'_> {
+        Declared {
+            fingerprint: self.fingerprint,
+            name: &self.name,
+            shape: Raw(&self.shape),
+        }
+    }
+}
+
+/// An item that has no offset yet.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Draft<'a> {
+    pub(crate) id: Option<u128>,
+    pub(crate) schema: u32,
+    #[serde(borrow)]
+    pub(crate) key: Raw<'a>,
+    pub(crate) note: Raw<'a>,
+    pub(crate) value: Raw<'a>,
+}
+
+impl<'a> Draft<'a> {
+    pub(crate) fn check(key: &[u8], value: &[u8]) -> Result<(), Error> {
+        if value.len() > MAX_ITEM_BYTES {
+            Err(Error::TooLarge {
+                bytes: value.len() as u64,
+                max: MAX_ITEM_BYTES as u64,
+            })
+        } else if key.len() > MAX_KEY_BYTES {
+            Err(Error::Invalid(format!(
+                "the key has {} bytes, and the limit is {MAX_KEY_BYTES}",
+                key.len()
+            )))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        *out = postcard::to_extend(self, core::mem::take(out))
+            .expect("numbers and bytes can be encoded");
+    }
+
+    pub(super) fn decode_all(mut bytes: &'a [u8]) -> Result<Vec<Self>, Error> {
+        let mut drafts = Vec::new();
+        while !bytes.is_empty() {
+            let draft: Self;
+            (draft, bytes) = postcard::take_from_bytes(bytes).map_err(Error::invalid)?;
+            Self::check(draft.key.0, draft.value.0)?;
+            if drafts.len() == MAX_BATCH || draft.note.0.len() > MAX_NOTE_BYTES {
+                return Err(Error::invalid("malformed batch"));
+            }
+            drafts.push(draft);
+        }
+        Ok(drafts)
+    }
+}
+
+/// Shortens an id or a key.
+pub(crate) fn hash(bytes: &[u8]) -> u128 {
+    u128::from_le_bytes(
+        *blake3::hash(bytes)
+            .as_bytes()
+            .first_chunk()
+            .expect("32 bytes"),
+    )
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    pub(crate) group: String,
+    pub(crate) count: u32,
+    pub(crate) lease_ms: u64,
+    pub(crate) max_deliveries: u32,
+    pub(crate) until_drained: bool,
+}
+
+/// The sizes and key hashes of consecutive items. A keeper reads them for a claim, because the state
+/// machine never reads the disk.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Listing {
+    pub(crate) at: Place,
+    pub(crate) items: Vec<(u32, Option<u64>)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Grant {
+    pub(crate) at: Place,
+    pub(crate) size: u32,
+    pub(crate) deliveries: u32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Settlement {
+    pub(crate) offset: u64,
+    pub(crate) token: u64,
+    pub(crate) verdict: Verdict,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Verdict {
+    Ack,
+    Extend {
+        lease_ms: u64,
+    },
+    Retry {
+        delay_ms: u64,
+    },
+    /// The worker has not started on the item, so the delivery does not count.
+    Release,
+    Reject(String),
+}

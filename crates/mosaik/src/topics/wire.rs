@@ -1,0 +1,213 @@
+//! The function through which clients use topics, and keepers fetch items from each other.
+
+use {
+    super::{
+        Error, Start,
+        config::Settings,
+        state::{Claim, Operation, Outcome, Place, Turn, Type},
+    },
+    crate::{
+        discovery::Discovery,
+        functions::{Caller, Functions},
+        groups::naming::TOPICS,
+        tickets::{Denial, Policy},
+        util::{
+            PeerId,
+            inspection::{millis, report::TopicReport},
+        },
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    serde::{Deserialize, Serialize},
+    std::time::SystemTime,
+};
+
+/// How long a keeper waits for items before it answers that there are none.
+pub(super) const POLL: Duration = Duration::from_secs(2);
+/// The suffix of the topic that holds another's dead letters.
+pub(super) const DEAD: &str = ".dead";
+const MAX_NAME_BYTES: usize = 128;
+
+pub(super) type Calls = Caller<Call, Reply, Fault>;
+
+pub(super) fn caller(functions: &Functions) -> Calls {
+    let caller = functions
+        .caller()
+        .with_function_id(TOPICS)
+        .include_local(true);
+    caller
+        .with_call_timeout(Duration::from_mins(2))
+        .online_when(|when| when.minimum_of(0))
+        .build()
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Call {
+    pub(super) topic: String,
+    /// The version of the topic's types that the caller has.
+    pub(super) types: u64,
+    pub(super) request: Request,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Checks that the keeper is current, and that the topic has the declared access rules.
+    Hello {
+        declared: Settings,
+        create: bool,
+    },
+    List,
+    Status,
+    Seek(Seek),
+    Read(Place),
+    Claim(Turn, Claim),
+    Execute(Turn, Operation),
+    /// Asks for bytes of the segment that starts at `segment`. Only for keepers.
+    Fetch {
+        segment: u64,
+        from: u64,
+        len: u32,
+    },
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) enum Seek {
+    First,
+    Offset(u64),
+    Time(u64),
+    Now,
+}
+
+pub(super) fn unix_ms(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH)
+        .map_or(0, millis)
+}
+
+impl From<Start> for Seek {
+    fn from(start: Start) -> Self {
+        match start {
+            Start::First => Self::First,
+            Start::Offset(offset) => Self::Offset(offset),
+            Start::Time(time) => Self::Time(unix_ms(time)),
+            Start::Now => Self::Now,
+        }
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Reply {
+    /// Whether the keeper leads the topic and can store items.
+    pub(super) is_preferred: bool,
+    /// The number of commands that the keeper has applied.
+    pub(super) version: u64,
+    /// The topic's types with their version, unless the caller has them.
+    pub(super) types: Option<(u64, Vec<Type>)>,
+    pub(super) answer: Answer,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) enum Answer {
+    /// A poll has found no items, or the topic does not exist.
+    #[default]
+    Nothing,
+    Settings(Settings),
+    Topics(Vec<TopicReport>),
+    Found {
+        at: Place,
+        end: u64,
+    },
+    Records {
+        at: Place,
+        records: Bytes,
+    },
+    /// A command's outcome, with the records that a claim has leased.
+    Done(Outcome, Bytes),
+    /// The consumer group has acknowledged every item.
+    Drained,
+    Part(Bytes),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Fault {
+    /// The request had no effect, and repeating it would not help.
+    Refused(Error),
+    /// The request had no effect, but may succeed later or at another keeper.
+    Offline(String),
+    /// The request may have taken effect.
+    Unknown(String),
+}
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Refused(error) => error,
+            Fault::Offline(why) => Self::Unavailable(why),
+            Fault::Unknown(why) => Self::Unknown(why),
+        }
+    }
+}
+
+/// Returns the topic whose access rules apply to `name`.
+pub(super) fn root(name: &str) -> &str {
+    name.trim_end_matches(DEAD)
+}
+
+/// Checks the name of a topic or consumer group. The suffix for dead letters may exceed the limit.
+pub(super) fn check_name(name: &str) -> Result<(), Error> {
+    let fits = (1..=MAX_NAME_BYTES).contains(&root(name).len()) && name.len() <= 2 * MAX_NAME_BYTES;
+    if fits && name.trim() == name && !name.contains(char::is_control) {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!(
+        "the name of a topic or consumer group must have 1 to {MAX_NAME_BYTES} bytes, without control characters or spaces at its ends"
+    )))
+}
+
+/// Checks the current tickets of a client or keeper.
+pub(super) async fn admit(
+    discovery: &Discovery,
+    policy: &Policy,
+    peer: &PeerId,
+) -> Result<(), Fault> {
+    if !policy.needs_tickets() {
+        return Ok(());
+    }
+    let is_local = *peer == discovery.links().local_id();
+    let info = if is_local {
+        Some(discovery.my_info())
+    } else {
+        discovery.entry(peer)
+    };
+    let info =
+        info.ok_or_else(|| Fault::Offline("a node's tickets are not known yet".to_owned()))?;
+    match policy
+        .admit_when_decided(&info, discovery.links().limits())
+        .await
+    {
+        Ok(_) => Ok(()),
+        Err(why) if why == Denial::UNDECIDED || why == Denial::PENDING => {
+            Err(Fault::Offline(why.to_string()))
+        }
+        Err(why) => Err(Error::NotAllowed(format!(
+            "node {} has no valid ticket ({why})",
+            peer.fmt_short()
+        ))
+        .into()),
+    }
+}
+
+/// The error of a node that would trust any node with a protected topic's items.
+pub(super) fn unguarded(who: &str) -> Error {
+    Error::NotAllowed(format!(
+        "the topic requires tickets, but {who} would accept any node as a keeper. Give clients and servers a role, and \
+         --require-keeper-ticket or --keeper-id (`require_keeper_ticket`, `with_keeper_ids`)"
+    ))
+}
+
+crate::util::pinned::shapes!("requests to topics": Call, Reply, Fault);

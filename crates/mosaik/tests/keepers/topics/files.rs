@@ -1,0 +1,200 @@
+//! The files that hold the items: their size, their repair, and their backups.
+
+use {
+    super::{
+        super::{problem, ready},
+        Running, Site, one_server, publish, read, until_status,
+    },
+    crate::support::{start_node, until},
+    core::{ops::Range, time::Duration},
+    mosaik::{
+        Bytes,
+        keepers::Server,
+        topics::{Config, Error, Start, Topic},
+    },
+    std::{
+        fs,
+        path::{Path, PathBuf},
+    },
+};
+
+/// Returns the files below `path` with their sizes, by name.
+fn files(path: &Path) -> Vec<(PathBuf, u64)> {
+    let Ok(entries) = fs::read_dir(path) else {
+        return Vec::from_iter(path.metadata().map(|it| (path.to_owned(), it.len())));
+    };
+    let mut all: Vec<_> = entries.flat_map(|it| files(&it.unwrap().path())).collect();
+    all.sort();
+    all
+}
+
+fn blobs(numbers: Range<u8>) -> Vec<Bytes> {
+    numbers
+        .map(|number| vec![number; 100 << 10].into())
+        .collect()
+}
+
+fn flip(file: &Path) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes[50_000] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+// Guarantees: L3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disk_use_stays_flat_over_fifty_cycles_of_retention_and_falls_while_idle() {
+    const LIMIT: u64 = 8 << 20;
+    let (site, _server, client) = one_server().await;
+    let topic = Topic::with_config(&client, "blobs", Config::default().with_max_bytes(LIMIT));
+    let size = |path| {
+        files(&site.directory.file(path))
+            .iter()
+            .map(|it| it.1)
+            .sum::<u64>()
+    };
+    let mut sizes = Vec::new();
+    for _ in 0..50 {
+        publish(&topic, blobs(0..82)).await;
+        until("old files are removed", || {
+            size("a/topics") <= LIMIT + 1_024
+        })
+        .await;
+        sizes.push(size("a") >> 20);
+    }
+    // The store's tables can double once more. A leak of the items would add 320 MiB.
+    assert!(
+        sizes[49] <= sizes[9] + 64,
+        "MiB after each cycle: {sizes:?}"
+    );
+    topic
+        .configure(Config::default().with_max_age(Duration::from_secs(2)))
+        .await
+        .unwrap();
+    until("an idle topic is emptied", || size("a/topics") == 0).await;
+}
+
+// Guarantees: L4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keepers_repair_each_other_and_say_when_no_copy_is_left() {
+    let site = Site::new().await;
+    let start = |name| Running::start(site.keeper(name, 2), Server::new());
+    let ((a, b), client) = (tokio::join!(start("a"), start("b")), site.client().await);
+    let topic = Topic::with_config(&client, "blobs", Config::default().with_max_bytes(32 << 20));
+    publish(&topic, blobs(0..250)).await;
+    until_status(&topic, |it| it.incomplete.is_empty()).await;
+    tokio::join!(a.stop(), b.stop());
+    let [of_a, of_b] = ["a/topics", "b/topics"].map(|path| files(&site.directory.file(path)));
+    fs::remove_file(&of_a[0].0).unwrap();
+    fs::write(&of_b[1].0, "cut").unwrap();
+    flip(&of_a[2].0);
+    flip(&of_b[3].0);
+    let (a, b) = tokio::join!(start("a"), start("b"));
+    assert!(read(&topic, Start::First).await == blobs(0..250));
+    until("unread damage is repaired too", || {
+        (0..4).all(|at| fs::read(&of_a[at].0).ok() == fs::read(&of_b[at].0).ok())
+    })
+    .await;
+
+    b.stop().await;
+    fs::rename(&of_a[0].0, site.directory.file("saved")).unwrap();
+    fs::remove_file(&of_b[0].0).unwrap();
+    let b = start_node(site.keeper("b", 2)).await;
+    let check = async {
+        assert!(
+            problem(&b, "from offset 0 to before 20").await.is_error
+                && Server::check_ready(&b).is_err()
+        );
+        let error = topic.reader(Start::First).next().await.err();
+        assert!(
+            matches!(
+                error,
+                Some(Error::Damaged {
+                    first: 0,
+                    next: 20,
+                    ..
+                })
+            ),
+            "{error:?}"
+        );
+        assert!(read(&topic, Start::Offset(20)).await == blobs(20..250));
+        fs::rename(site.directory.file("saved"), &of_a[0].0).unwrap();
+        tokio::join!(ready(&a.node), ready(&b));
+    };
+    tokio::select! {
+        () = check => {}
+        Err(error) = Server::new().run(&b) => panic!("{error}"),
+    }
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_under_load_and_retention_has_every_item_of_its_cut() {
+    use mosaik::network::control;
+    let (site, server, client) = one_server().await;
+    let open =
+        |client| Topic::with_config(client, "blobs", Config::default().with_max_bytes(12 << 20));
+    let (topic, [data, backup, restored]) = (
+        open(&client),
+        ["a", "backup", "restored"].map(|it| site.directory.file(it)),
+    );
+    publish(&topic, blobs(0..150)).await;
+    topic.reset_group("g", Start::Offset(149)).await.unwrap();
+    tokio::join!(
+        control::back_up(&data, &backup, || true),
+        publish(&topic, blobs(150..250))
+    )
+    .0
+    .unwrap();
+    server.stop().await;
+
+    let sealed = files(&backup.join("topics")).remove(0).0;
+    flip(&sealed);
+    assert!(
+        control::restore(&backup, &restored, || true)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("checksum")
+            && !restored.exists()
+    );
+    flip(&sealed);
+    control::restore(&backup, &restored, || true).await.unwrap();
+    control::order_recovery(&restored).unwrap();
+    let _server = Running::start(site.keeper("restored", 1), Server::new()).await;
+    let next = publish(&topic, blobs(0..9)).await[0];
+    let status = topic.status().await.unwrap();
+    assert!(next >= 150 && status.groups[0].offset == 149);
+    assert!(
+        read(&topic, Start::First).await
+            == [blobs(status.first as u8..next as u8), blobs(0..9)].concat()
+    );
+}
+
+// Guarantees: L1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_items_do_not_join_a_segment_that_is_known_to_be_lost() {
+    let (site, server, client) = one_server().await;
+    let (topic, segments) = (Topic::new(&client, "blobs"), || {
+        files(&site.directory.file("a/topics"))
+    });
+    for (damage, at) in [flip, |file: &Path| fs::remove_file(file).unwrap()]
+        .into_iter()
+        .zip(0..)
+    {
+        let offset = publish(&topic, blobs(0..1)).await[0];
+        let bytes = topic.status().await.unwrap().bytes;
+        until("the items are written", || {
+            segments().iter().map(|it| it.1).sum::<u64>() >= bytes
+        })
+        .await;
+        let (file, _) = segments().remove(at);
+        let backup = fs::read(&file).unwrap();
+        damage(&file);
+        problem(&server.node, &format!("to before {}", offset + 1)).await;
+        publish(&topic, blobs(1..2)).await;
+        assert!(read(&topic, Start::Offset(offset + 1)).await == blobs(1..2));
+        fs::write(file, backup).unwrap();
+        ready(&server.node).await;
+        assert!(read(&topic, Start::Offset(offset)).await == blobs(0..2));
+    }
+}
