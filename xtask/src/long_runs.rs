@@ -43,6 +43,14 @@ pub(crate) fn lifecycles(root: &Path, runs: u32, histories: u32) -> Result<()> {
     )
 }
 
+pub(crate) fn topics(root: &Path, seeds: u32) -> Result<()> {
+    call(
+        cargo_test(root)
+            .args(["--test=tool", "--", "--nocapture", "lifecycles::topics"])
+            .env("MOSAIK_LIFECYCLE_TOPIC_SEEDS", seeds.to_string()),
+    )
+}
+
 /// Tests upgrading from the `mosaik` binary at `old` to the current build.
 pub(crate) fn upgrade(root: &Path, old: &str) -> Result<()> {
     // Make the path absolute, because the test runs in another directory.

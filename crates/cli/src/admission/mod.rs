@@ -17,7 +17,7 @@ pub(crate) use {
     mosaik::network::environment::bare_token,
     node::AdmissionArgs,
     presented::refusal,
-    required::{CollectionTickets, FunctionTickets, StreamTickets},
+    required::{CollectionTickets, FunctionTickets, StreamTickets, TopicTickets},
     role::RoleArgs,
     rule::{Rule, parse_claim},
     trust::Trust,

@@ -1,11 +1,11 @@
-//! The options that require tickets for one stream, function or collection.
+//! The options that require tickets for one stream, function, collection or topic.
 //!
 //! Each option has the name of the library's method that it calls.
 
 use {
     super::{HEADING, Rule},
     clap::Args,
-    mosaik::{collections::CollectionConfig, tickets::Jwt},
+    mosaik::{collections::CollectionConfig, tickets::Jwt, topics},
 };
 
 #[derive(Debug, Args)]
@@ -73,5 +73,37 @@ impl CollectionTickets {
         let writers = self.require_writer_ticket.iter().map(Rule::validator);
         let config = members.fold(config, CollectionConfig::require_ticket);
         writers.fold(config, CollectionConfig::require_writer_ticket)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TopicTickets {
+    /// Every user of the topic needs a ticket that meets the rule. Repeatable. The given rules replace all
+    /// earlier ones, and the servers need each as a --validator.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_ticket: Vec<Rule>,
+    /// Like --require-ticket, but only for publishers.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_publisher_ticket: Vec<Rule>,
+    /// Like --require-ticket, but only for readers and workers.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_reader_ticket: Vec<Rule>,
+    /// Remove the topic's access rules.
+    #[arg(long, help_heading = HEADING, conflicts_with_all = ["require_ticket", "require_publisher_ticket", "require_reader_ticket"])]
+    without_tickets: bool,
+}
+
+impl TopicTickets {
+    pub(crate) fn config(&self) -> topics::Config {
+        if self.without_tickets {
+            return topics::Config::default().without_tickets();
+        }
+        let [publishers, readers] = [&self.require_publisher_ticket, &self.require_reader_ticket]
+            .map(|own| self.require_ticket.iter().chain(own).map(Rule::validator));
+        let config = publishers.fold(
+            topics::Config::default(),
+            topics::Config::require_publisher_ticket,
+        );
+        readers.fold(config, topics::Config::require_reader_ticket)
     }
 }

@@ -193,6 +193,7 @@ fn everything(overview: &Overview, columns: Option<usize>) -> Vec<Line<'static>>
         table_lines(&lagging, limit),
         table(Section::Functions),
         table(Section::Groups),
+        table(Section::Topics),
         table(Section::Tickets),
         table(Section::Refusals),
         table(Section::Waits),

@@ -25,6 +25,7 @@ pub(crate) mod server;
 pub(crate) mod subscribe;
 pub(crate) mod ticket;
 pub(crate) mod top;
+pub(crate) mod topic;
 #[cfg(feature = "attest")]
 pub(crate) mod zone;
 
@@ -107,7 +108,10 @@ pub(crate) enum Command {
     /// Add jobs to a queue that all nodes of a network share, and work on them.
     #[command(after_help = queue::HELP)]
     Queue(queue::QueueArgs),
-    /// Keep every collection and lock that clients open, until interrupted.
+    /// Publish, replay and work on durable streams that the servers keep.
+    #[command(subcommand, after_help = topic::HELP)]
+    Topic(topic::TopicCommand),
+    /// Keep every collection, lock and topic that clients open, until interrupted.
     #[command(after_help = server::HELP)]
     Server(server::ServerArgs),
     /// List, add, replace and retire the keepers of all groups.
@@ -153,6 +157,7 @@ impl Command {
             | Self::Serve(_)
             | Self::Server(_)
             | Self::Sub(_)
+            | Self::Topic(_)
             | Self::Top(_) => true,
             _ => false,
         }
@@ -184,6 +189,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Map(command) => Box::pin(map::run(command)).await,
         Command::Lock(args) => Box::pin(lock::run(args)).await,
         Command::Queue(args) => Box::pin(queue::run(args)).await,
+        Command::Topic(command) => Box::pin(topic::run(command)).await,
         Command::Server(args) => Box::pin(server::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,
         Command::Group(command) => Box::pin(group::run(command)).await,

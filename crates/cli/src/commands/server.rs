@@ -56,11 +56,11 @@ pub(crate) struct ServerArgs {
     /// Serve Prometheus metrics over HTTP.
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics: Option<SocketAddr>,
-    /// Also keep collections that require tickets with this rule. Repeatable. The server needs such a
-    /// ticket itself.
+    /// Also keep collections and topics that require tickets with this rule. Repeatable. For
+    /// collections, the server needs such a ticket itself.
     #[arg(long, value_name = "RULE")]
     validator: Vec<Rule>,
-    /// Refuse new collections beyond this number [default: 1000]
+    /// Refuse new collections and topics beyond this number [default: 1000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     max_collections: Option<u32>,
     /// Refuse writes that add data while all keys and values exceed this many bytes [default: 4294967296]

@@ -68,12 +68,15 @@ pub(crate) struct SubArgs {
     /// Receive only the items that match this selection. See below for the syntax.
     #[arg(long = "where", value_name = "SELECTION", value_parser = parse_criteria)]
     pub(crate) criteria: Option<Criteria>,
+    /// Share the stream with the other subscribers of this name, so that each item goes to one of them.
+    #[arg(long, value_name = "NAME", value_parser = names::parse)]
+    pub(crate) share: Option<String>,
     /// Print every item as JSON, even if it is text.
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-fn parse_criteria(text: &str) -> Result<Criteria, String> {
+pub(super) fn parse_criteria(text: &str) -> Result<Criteria, String> {
     text.parse().map_err(|error| format!("{error:#}"))
 }
 
@@ -96,6 +99,11 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         .consumer::<Shown>()
         .with_stream_id(stream)
         .with_criteria(args.criteria.clone().unwrap_or_default());
+    let consumer = args
+        .share
+        .as_deref()
+        .into_iter()
+        .fold(consumer, Builder::share);
     let validators = args.tickets.validators();
     let mut consumer = validators.fold(consumer, Builder::require_ticket).build();
     say!("subscribing as {}", network.local().id());

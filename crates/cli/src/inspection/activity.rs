@@ -313,6 +313,16 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
             lag: members.iter().filter_map(|it| it.lag).max().unwrap_or(0),
             members,
             failed_writes: total(parts.iter().map(|part| part.now[0].failed_writes)),
+            topic: view.topic.clone().filter(|it| it.exists).map(|mut topic| {
+                let groups = topic.groups.iter_mut().map(|it| &mut it.name);
+                for name in groups
+                    .chain([&mut topic.name, &mut topic.item_type])
+                    .chain(&mut topic.blocked_by)
+                {
+                    *name = clean_name(name);
+                }
+                topic
+            }),
             queue: content.and_then(|it| it.queue.clone()),
             locks: content.and_then(|it| it.locks.as_ref()).map(|locks| Locks {
                 held: locks.held,

@@ -4,7 +4,10 @@
 //! from peers. Control characters are already escaped, but markup is not. A rate is `None` until a
 //! node has answered twice. Every list has a stable order, so that rows do not jump between frames.
 
-use {mosaik::inspect::QueueReport, serde::Serialize};
+use {
+    mosaik::inspect::{QueueReport, TopicReport},
+    serde::Serialize,
+};
 
 /// The state of all inspected nodes at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -170,6 +173,7 @@ pub(crate) struct Group {
     pub(crate) failed_writes: u64,
     pub(crate) queue: Option<QueueReport>,
     pub(crate) locks: Option<Locks>,
+    pub(crate) topic: Option<TopicReport>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -36,6 +36,7 @@ mod suspended;
 mod tickets;
 mod tool;
 mod top;
+mod topics;
 mod typed;
 mod typed_map;
 #[cfg(target_os = "linux")]

@@ -23,7 +23,7 @@ use {
 
 const CLIENT: &str = "-n shop --role client";
 
-fn server(shell: &Shell, name: &str, of: usize) -> Process {
+pub(crate) fn server(shell: &Shell, name: &str, of: usize) -> Process {
     // A node's port derives from its identity, so tests that shared identities would meet.
     let secret = mosaik::Digest::hash(shell.0.file(name).as_os_str().as_encoded_bytes());
     shell.start(&format!(
@@ -42,7 +42,7 @@ fn get(server: &Process, path: &str) -> String {
 }
 
 /// Waits until `count` groups, including the registry, have exactly the keepers as voters.
-fn wait_kept(shell: &Shell, servers: &[Process], count: usize) {
+pub(crate) fn wait_kept(shell: &Shell, servers: &[Process], count: usize) {
     for server in servers {
         until("the server is ready", || {
             get(server, "/readyz").starts_with("HTTP/1.1 200")
@@ -159,7 +159,7 @@ fn one_recovery_covers_the_newest_collection_after_two_disks_are_lost() {
 }
 
 /// Starts a program's node that is a client of `server`.
-fn program(runtime: &Runtime, server: &Process) -> Network {
+pub(crate) fn program(runtime: &Runtime, server: &Process) -> Network {
     let line = says(server, "join with --peer");
     let (id, address) = line.rsplit(' ').next().unwrap().split_once('@').unwrap();
     let seed = EndpointAddr::new(id.parse().unwrap()).with_ip_addr(address.parse().unwrap());
@@ -171,7 +171,7 @@ fn program(runtime: &Runtime, server: &Process) -> Network {
     node
 }
 
-fn succeeds<T, E: core::fmt::Debug>(
+pub(crate) fn succeeds<T, E: core::fmt::Debug>(
     runtime: &Runtime,
     work: impl Future<Output = Result<T, E>>,
 ) -> T {

@@ -20,7 +20,7 @@ use {
 
 pub(crate) const HELP: &str = "\
 Keys:
-  Left, Right, Tab, 1-9    choose a tab
+  Left, Right, Tab, 0-9    choose a tab
   Up, Down, j, k           select a row; also PageUp, PageDown, Home and End
   Enter                    show the selected row in full, with the remedy for a problem
   /                        show only the rows that contain the words you type

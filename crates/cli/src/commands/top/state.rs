@@ -95,6 +95,7 @@ impl State {
                 self.open((tab + tabs - 1) % tabs);
             }
             KeyCode::Char(digit @ '1'..='9') => self.open(digit as usize - '1' as usize),
+            KeyCode::Char('0') => self.open(9),
             KeyCode::Down | KeyCode::Char('j') => self.step(|at| at.saturating_add(1)),
             KeyCode::Up | KeyCode::Char('k') => self.step(|at| at.saturating_sub(1)),
             KeyCode::PageDown => self.step(|at| at.saturating_add(page)),

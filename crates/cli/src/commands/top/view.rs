@@ -19,8 +19,9 @@ use {
 };
 
 /// The tables below the problems, in the order in which they get room.
-const COMPACT: [Section; 7] = [
+const COMPACT: [Section; 8] = [
     Section::Streams,
+    Section::Topics,
     Section::Functions,
     Section::Groups,
     Section::Nodes,

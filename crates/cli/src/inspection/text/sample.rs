@@ -122,6 +122,7 @@ pub(crate) fn overview(count: usize) -> Overview {
             failed_writes: 0,
             queue: None,
             locks: None,
+            topic: None,
         }],
         tickets: vec![Ticket {
             node: name(2),

@@ -10,7 +10,7 @@ use {
         io::units,
     },
     core::time::Duration,
-    mosaik::inspect::QueueReport,
+    mosaik::inspect::{ConsumerGroupReport, QueueReport, TopicReport},
     ratatui::{
         style::{Style, Stylize},
         text::Span,
@@ -34,10 +34,11 @@ pub(crate) enum Section {
     Tickets,
     Refusals,
     Waits,
+    Topics,
 }
 
 impl Section {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Problems,
         Self::Nodes,
         Self::Peers,
@@ -47,6 +48,7 @@ impl Section {
         Self::Tickets,
         Self::Refusals,
         Self::Waits,
+        Self::Topics,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -60,6 +62,7 @@ impl Section {
             Self::Tickets => "tickets",
             Self::Refusals => "refusals",
             Self::Waits => "waits",
+            Self::Topics => "topics",
         }
     }
 
@@ -76,6 +79,12 @@ impl Section {
             Self::Tickets => tickets(overview),
             Self::Refusals => refusals(overview),
             Self::Waits => waits(overview),
+            Self::Topics => topics(
+                overview
+                    .groups
+                    .iter()
+                    .filter_map(|it| Some((network(overview, &it.network), it.topic.as_ref()?))),
+            ),
         }
     }
 }
@@ -225,6 +234,58 @@ fn groups(overview: &Overview) -> Table {
 /// Returns an empty cell for other groups, so that the column is omitted if there is no queue.
 fn of_queue(group: &Group, cell: impl Fn(&QueueReport) -> Span<'static>) -> Span<'static> {
     group.queue.as_ref().map(cell).unwrap_or_default()
+}
+
+/// Returns a row for each consumer group, and for each topic without one. A topic comes with its network's name.
+pub(crate) fn topics<'a>(topics: impl Iterator<Item = (&'a str, &'a TopicReport)>) -> Table {
+    let rows = topics.flat_map(|(network, topic)| {
+        let groups = topic
+            .groups
+            .iter()
+            .map(Some)
+            .chain(topic.groups.is_empty().then_some(None));
+        groups.map(move |group| (network, topic, group))
+    });
+    let of_group = |cell: fn(&ConsumerGroupReport) -> Span<'static>| {
+        move |(_, _, group): (_, _, Option<_>)| group.map(cell).unwrap_or_default()
+    };
+    Builder::new(rows, |(network, t, g)| {
+        format!("{network}\n{}\n{:?}", t.name, g.map(|it| &it.name))
+    })
+    .text("TOPIC", |(_, t, _)| &t.name)
+    .text("NETWORK", |(network, ..)| network)
+    .text("STATE", |(_, t, _)| match t.blocked_by {
+        Some(_) => "full".red(),
+        None if t.bytes > 0 && !t.incomplete.is_empty() => "incomplete".yellow(),
+        None => Span::default(),
+    })
+    .number("ITEMS", |(_, t, _)| {
+        units::count(t.next.saturating_sub(t.first))
+    })
+    .number("SIZE", |(_, t, _)| units::bytes(t.bytes as f64))
+    .number("LIMIT", |(_, t, _)| units::bytes(t.max_bytes as f64))
+    .text("GROUP", of_group(|g| g.name.clone().into()))
+    .number("LAG", of_group(|g| units::count(g.lag).into()))
+    .number("LEASED", of_group(|g| units::count(g.leased).into()))
+    .number("DEAD", of_group(|g| faults(g.dead_letters)))
+    .number("MISSED", of_group(|g| faults(g.missed)))
+    .detail("OFFSETS", |(_, t, _)| format!("{}..{}", t.first, t.next))
+    .detail("MAX AGE", |(_, t, _)| {
+        t.max_age_ms.map(|ms| span(ms / 1000)).unwrap_or_default()
+    })
+    .detail("WHEN FULL", |(_, t, _)| {
+        if t.drops_oldest {
+            "drop-oldest"
+        } else {
+            "refuse"
+        }
+    })
+    .detail(
+        "TICKETS",
+        |(_, t, _)| if t.requires_tickets { "required" } else { "" },
+    )
+    .detail("TYPE", |(_, t, _)| &t.item_type)
+    .build()
 }
 
 pub(crate) fn members(groups: &[Group]) -> Table {

@@ -20,4 +20,5 @@ mod program;
 mod released;
 mod runner;
 mod servers;
+mod topics;
 mod world;

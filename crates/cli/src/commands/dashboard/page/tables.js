@@ -24,7 +24,7 @@ const ROWS = 20;
  * @param {View} view
  */
 export function tableSections(view) {
-  const all = [streams, functions, groups, queues, locks, nodes, tickets, refusals, waits];
+  const all = [streams, functions, groups, topics, queues, locks, nodes, tickets, refusals, waits];
   // A network can have thousands of flows and links, so they are listed for one node at a time.
   if (view.selected !== null) all.push(flows, links);
   return all.map((table) => table(view)).filter((section) => section !== null);
@@ -157,6 +157,33 @@ function groups(view) {
       ],
       ["Lag", (group) => count(group.lag), "number"],
       ["Failed writes", (group) => count(group.failed_writes), "number"],
+    ],
+  });
+}
+
+/** @param {View} view */
+function topics(view) {
+  // One row for each consumer group, and for each topic without one.
+  const rows = view.overview.groups.flatMap(({ topic, ...row }) => {
+    if (!topic) return [];
+    const groups = topic.groups.length > 0 ? topic.groups : [null];
+    return groups.map((group) => ({ ...row, topic, group }));
+  });
+  return table(view, {
+    title: "Topics",
+    rows,
+    key: (row) => `${row.network} ${row.id} ${row.group?.name}`,
+    nodes: (row) => row.members.map(({ node }) => node),
+    columns: [
+      ["Topic", (row) => subject(view, row, row.topic.item_type)],
+      ["Consumer group", ({ group }) => group?.name ?? NONE],
+      ["Items", ({ topic }) => count(topic.next - topic.first), "number"],
+      ["Size", ({ topic }) => scaled(topic.bytes, "B"), "number"],
+      ["Limit", ({ topic }) => scaled(topic.max_bytes, "B"), "number"],
+      ["Lag", ({ group }) => count(group?.lag ?? null), "number"],
+      ["Leased", ({ group }) => count(group?.leased ?? null), "number"],
+      ["Dead letters", ({ group }) => count(group?.dead_letters ?? null), "number"],
+      ["Missed", ({ group }) => count(group?.missed ?? null), "number"],
     ],
   });
 }

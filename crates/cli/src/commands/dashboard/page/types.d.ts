@@ -100,6 +100,17 @@ export interface Group {
   failed_writes: number;
   queue: { depth: number; claimed: number; dead_letters: number; oldest_ms: number | null } | null;
   locks: { held: number; holders: string[] } | null;
+  topic: Topic | null;
+}
+
+/** The fields of `TopicReport` that the page shows. */
+export interface Topic {
+  item_type: string;
+  first: number;
+  next: number;
+  bytes: number;
+  max_bytes: number;
+  groups: { name: string; lag: number; leased: number; dead_letters: number; missed: number }[];
 }
 
 export interface Member {

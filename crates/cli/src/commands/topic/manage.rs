@@ -1,0 +1,191 @@
+//! `mosaik topic list`, `configure`, `reset` and `delete`.
+
+use {
+    super::{Client, Target, parse},
+    crate::{
+        admission::TopicTickets,
+        failure::Failure,
+        inspection::text::sections,
+        io::{confirm::confirm, shown::escape_controls},
+        names,
+        session::{say, unless_interrupted},
+        terminal::text::printable,
+    },
+    clap::{Args, ValueEnum},
+    core::time::Duration,
+    mosaik::{
+        inspect::TopicReport,
+        topics::{self, Config, Error, Start, WhenFull},
+    },
+    std::io::{self, Write},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    #[command(flatten)]
+    client: Client,
+    /// Print a JSON object for each topic.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Policy {
+    Refuse,
+    DropOldest,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ConfigureArgs {
+    #[command(flatten)]
+    target: Target,
+    /// Remove the oldest items beyond this size, such as 500MB or 4GiB. A new topic has 1GiB.
+    #[arg(long, value_name = "SIZE", value_parser = parse::size)]
+    max_bytes: Option<u64>,
+    /// Remove items at this age, such as 7d. A new topic has `none`.
+    #[arg(long, value_name = "AGE", value_parser = parse::age)]
+    max_age: Option<Duration>,
+    /// Whether to keep unacknowledged items and refuse new ones, as a new topic does, or to remove them too.
+    #[arg(long, value_name = "POLICY", ignore_case = true)]
+    when_full: Option<Policy>,
+    #[command(flatten)]
+    tickets: TopicTickets,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ResetArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The consumer group.
+    #[arg(long, value_parser = names::parse)]
+    group: String,
+    /// The group's next item: first, now, an offset, an age such as 2h, or a time such as 2026-01-31T08:00:00Z
+    #[arg(long, value_name = "START", value_parser = parse::start)]
+    to: Start,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArgs {
+    #[command(flatten)]
+    target: Target,
+    /// Delete only this consumer group.
+    #[arg(long, value_parser = names::parse)]
+    group: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+fn print(topics: &[TopicReport]) -> Result<(), Failure> {
+    let table = sections::topics(topics.iter().map(|topic| ("", topic))).with_details();
+    Ok(io::stdout().write_all(printable(&table.lines(usize::MAX), false).as_bytes())?)
+}
+
+pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
+    args.client
+        .run(async |network| {
+            let listed = async {
+                loop {
+                    match topics::list(network).await {
+                        // The library has logged the cause, and --timeout decides when to give up.
+                        Err(Error::Unavailable(_)) => {}
+                        listed => return listed,
+                    }
+                }
+            };
+            let listed = args.client.timeout.bound(
+                listed,
+                || 0,
+                || "no server has listed the topics".to_owned(),
+            );
+            let topics = unless_interrupted(listed).await??;
+            if topics.is_empty() {
+                say!("there are no topics that this node may use");
+            } else if !args.json {
+                return print(&topics);
+            }
+            Ok(topics.iter().try_for_each(|topic| {
+                writeln!(
+                    io::stdout(),
+                    "{}",
+                    escape_controls(&serde_json::json!(topic).to_string())
+                )
+            })?)
+        })
+        .await
+}
+
+pub(super) async fn configure(args: &ConfigureArgs) -> Result<(), Failure> {
+    let policy = args.when_full.map(|policy| match policy {
+        Policy::Refuse => WhenFull::Refuse,
+        Policy::DropOldest => WhenFull::DropOldest,
+    });
+    let config = policy
+        .into_iter()
+        .fold(args.tickets.config(), Config::when_full);
+    let config = args
+        .max_bytes
+        .into_iter()
+        .fold(config, Config::with_max_bytes);
+    let config = args.max_age.into_iter().fold(config, Config::with_max_age);
+    args.target
+        .run(async |topic| {
+            topic.configure(config).await?;
+            match topic.status().await {
+                Ok(status) => print(&[status])?,
+                Err(why) => say!("the settings are changed, but cannot be shown: {why}"),
+            }
+            Ok(())
+        })
+        .await
+}
+
+pub(super) async fn reset(args: &ResetArgs) -> Result<(), Failure> {
+    args.target
+        .run(async |topic| {
+            let before = topic
+                .status()
+                .await?
+                .groups
+                .into_iter()
+                .find(|it| it.name == args.group);
+            let offset = topic.reset_group(&args.group, args.to).await?;
+            match before {
+                Some(before) => say!(
+                    "moved {:?} from offset {} to {offset}",
+                    args.group,
+                    before.offset
+                ),
+                None => say!(
+                    "created the consumer group {:?} at offset {offset}",
+                    args.group
+                ),
+            }
+            Ok(())
+        })
+        .await
+}
+
+pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
+    args.target
+        .run(async |topic| {
+            let status = topic.status().await?;
+            let what = match &args.group {
+                Some(group) => format!("the consumer group {group:?}"),
+                None => format!(
+                    "the topic with its {} items",
+                    status.next.saturating_sub(status.first)
+                ),
+            };
+            if !args.yes {
+                confirm(&format!("delete {what}")).await?;
+            }
+            match &args.group {
+                Some(group) => topic.delete_group(group).await?,
+                None => topic.delete().await?,
+            }
+            say!("deleted {what}");
+            Ok(())
+        })
+        .await
+}

@@ -1,0 +1,83 @@
+//! Parses positions, sizes and ages.
+
+use {
+    crate::args::parse_time, chrono::DateTime, core::time::Duration, mosaik::topics::Start,
+    std::time::SystemTime,
+};
+
+pub(super) fn start(text: &str) -> Result<Start, &'static str> {
+    let text = text.trim().to_ascii_lowercase();
+    let ago = || {
+        let age = Some(text.trim_end_matches("ago").trim())
+            .filter(|it| it.ends_with(char::is_alphabetic))?;
+        SystemTime::now().checked_sub(parse_time(age).ok()?)
+    };
+    match (text.as_str(), text.replace([',', '_'], "").parse()) {
+        ("first", _) => Ok(Start::First),
+        ("now", _) => Ok(Start::Now),
+        (_, Ok(offset)) => Ok(Start::Offset(offset)),
+        _ => DateTime::parse_from_rfc3339(&text).ok().map(SystemTime::from).or_else(ago).map(Start::Time)
+            .ok_or("expected first, now, an offset, an age such as 2h, or a time such as 2026-01-31T08:00:00Z"),
+    }
+}
+
+pub(super) fn size(text: &str) -> Result<u64, &'static str> {
+    const EXPECTED: &str = "expected a size such as 1048576, 500MB or 4GiB";
+    let text = text.trim().to_ascii_lowercase();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let unit = unit.strip_suffix('b').unwrap_or(unit);
+    let (prefix, base) = unit
+        .strip_suffix('i')
+        .map_or((unit, 1e3), |prefix| (prefix, 1024.0));
+    let power = ["", "k", "m", "g", "t"]
+        .into_iter()
+        .zip(0..)
+        .find(|(it, _)| *it == prefix)
+        .ok_or(EXPECTED)?
+        .1;
+    let number = number
+        .trim()
+        .parse::<f64>()
+        .ok()
+        .filter(|it| *it >= 0.0)
+        .ok_or(EXPECTED)?;
+    Ok((number * f64::powi(base, power)) as u64)
+}
+
+pub(super) fn age(text: &str) -> Result<Duration, &'static str> {
+    match text.trim() {
+        none if none.eq_ignore_ascii_case("none") => Ok(Duration::MAX),
+        // Taking days for seconds would remove every item.
+        bare if bare.parse::<f64>().is_ok() => {
+            Err("an age needs a unit, as in 7d or 90s, or must be `none`")
+        }
+        age => parse_time(age),
+    }
+}
+
+#[test]
+fn arguments_are_read_as_people_write_them() {
+    let noon = Start::Time(SystemTime::UNIX_EPOCH + Duration::from_hours(12));
+    assert_eq!(
+        [" First\r", "1,000", "1970-01-01T13:00:00+01:00"].map(start),
+        [Start::First, Start::Offset(1_000), noon].map(Ok)
+    );
+    assert!(
+        matches!(start("2h ago"), Ok(Start::Time(time)) if time.elapsed().unwrap() >= Duration::from_hours(2))
+    );
+    assert!(
+        ["", "-1", "1.5", "2026-01-31", "last"]
+            .iter()
+            .all(|it| start(it).is_err())
+    );
+    assert_eq!(
+        ["2048", "1.5 kB", "4GiB", "1Mi"].map(size),
+        [2_048, 1_500, 4 << 30, 1 << 20].map(Ok)
+    );
+    assert!(
+        ["", "GB", "-1", "1,5GB", "1e3", "4 gigs"]
+            .iter()
+            .all(|it| size(it).is_err())
+    );
+    assert!(age("7").is_err() && age("7d").is_ok() && age("None") == Ok(Duration::MAX));
+}

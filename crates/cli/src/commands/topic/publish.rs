@@ -1,0 +1,219 @@
+//! `mosaik topic pub`.
+
+use {
+    super::Target,
+    crate::{
+        collection::values::{FormatArgs, plain},
+        failure::Failure,
+        io::{
+            input::{self, Framing},
+            json::warn_if_fenced,
+            numbers,
+        },
+        session::say,
+    },
+    bytes::Bytes,
+    clap::Args,
+    core::cell::Cell,
+    mosaik::{
+        dynamic::Value,
+        topics::{Publish, Publisher},
+    },
+    std::io::{self, IsTerminal, Write},
+};
+
+pub(super) const HELP: &str = "\
+If a program has published to the topic, each item must be JSON that fits its type. Otherwise an item is
+JSON if it is an object, an array or a number, and text if not. The command succeeds once a majority of the
+servers has synced every item. It stops at the first item that is refused, and says how many were acknowledged.";
+
+const BATCH: usize = 8_192;
+
+#[derive(Debug, Args)]
+pub(crate) struct PubArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The items. Their offsets are printed.
+    #[arg(value_name = "ITEM", allow_negative_numbers = true)]
+    items: Vec<String>,
+    /// The ordering key of all items. A consumer group works on one item of a key at a time.
+    #[arg(long, conflicts_with = "key_field")]
+    key: Option<String>,
+    /// Take each item's ordering key from this field, such as customer.name
+    #[arg(long, value_name = "PATH")]
+    key_field: Option<String>,
+    /// The id of the one ITEM. An item whose id is among the topic's last 100,000 is not stored again.
+    #[arg(long, conflicts_with = "id_field", value_parser = crate::names::parse)]
+    id: Option<String>,
+    /// Take each item's id from this field, or with `.`, from the whole item.
+    #[arg(long, value_name = "PATH")]
+    id_field: Option<String>,
+    #[command(flatten)]
+    format: FormatArgs,
+}
+
+fn field(item: &Value, path: &str) -> Result<String, Failure> {
+    let found = path
+        .split('.')
+        .filter(|name| !name.is_empty())
+        .try_fold(item, |value, name| match value {
+            Value::Struct(fields) => fields.iter().find(|it| it.0 == name).map(|it| &it.1),
+            Value::Map(fields) => fields
+                .iter()
+                .find(|it| plain(&it.0) == name)
+                .map(|it| &it.1),
+            Value::Seq(items) => items.get(name.parse::<usize>().ok()?),
+            _ => None,
+        });
+    // Items without an id must not count as repeats of each other.
+    let found = found
+        .filter(|it| !matches!(it, Value::None | Value::Unit))
+        .map(plain)
+        .filter(|it| !it.is_empty());
+    found.ok_or_else(|| Failure::usage(format!("the field {path:?} is missing or empty")))
+}
+
+impl PubArgs {
+    fn value(&self, line: &str, publisher: &Publisher<Value>) -> Result<Value, Failure> {
+        let fitting = |value: Value| publisher.check(&value).map(|()| value);
+        let as_text = || fitting(Value::Text(line.to_owned()));
+        if self.format.text {
+            return Ok(as_text()?);
+        }
+        warn_if_fenced(line);
+        let is_structured = line.trim_start().starts_with(['{', '[']);
+        // A log line may well start with a bracket, as in `[INFO]`.
+        let inside = line.trim_start_matches(['[', ' ', '\t']);
+        let is_meant_as_json =
+            is_structured && (inside.is_empty() || inside.starts_with(['{', '"']));
+        let json = match Value::from_json(line) {
+            Ok(json) => json,
+            Err(why)
+                if self.format.json || is_meant_as_json || is_structured && as_text().is_err() =>
+            {
+                return Err(Failure::usage(format!(
+                    "{why}. Put each item on one line (`jq -c`), or pass --text"
+                )));
+            }
+            Err(_) => return Ok(as_text()?),
+        };
+        // Text such as 1.10 must come back as it was written.
+        if !self.format.json
+            && !is_structured
+            && plain(&json) != line
+            && let Ok(text) = as_text()
+        {
+            return Ok(text);
+        }
+        match fitting(json) {
+            Ok(json) => numbers::check(line, |probe| publisher.check(probe).is_ok())
+                .map(|()| json)
+                .map_err(Failure::usage),
+            Err(misfit) => as_text()
+                .ok()
+                .filter(|_| !self.format.json)
+                .ok_or_else(|| misfit.into()),
+        }
+    }
+
+    fn item(&self, line: &[u8], publisher: &Publisher<Value>) -> Result<Publish, Failure> {
+        let line = str::from_utf8(line).map_err(|_| Failure::usage("it is not UTF-8"))?;
+        if line.contains('\0') {
+            return Err(Failure::usage(
+                "it has a zero byte; is it UTF-16 without a byte-order mark?",
+            ));
+        }
+        let value = self.value(line, publisher)?;
+        let of = |path: &Option<String>| path.as_ref().map(|path| field(&value, path)).transpose();
+        let (key, id) = (
+            of(&self.key_field)?.or(self.key.clone()),
+            of(&self.id_field)?.or(self.id.clone()),
+        );
+        let item = id.into_iter().fold(
+            publisher.publish(value).key(key.unwrap_or_default()),
+            Publish::id,
+        );
+        Ok(item.checked()?)
+    }
+
+    /// Publishes numbered lines up to the first that is refused, and returns their offsets.
+    async fn publish(
+        &self,
+        publisher: &Publisher<Value>,
+        lines: &[(Bytes, u64)],
+        stored: &Cell<u64>,
+    ) -> Result<Vec<u64>, Failure> {
+        let (mut items, mut outcome, mut offsets) = (Vec::new(), Ok(()), Vec::new());
+        for (line, number) in lines {
+            match self.item(line, publisher) {
+                Ok(item) => items.push(item),
+                Err(why) => {
+                    let noun = if self.items.is_empty() {
+                        "line"
+                    } else {
+                        "item"
+                    };
+                    outcome = Err(Failure::usage(format!("{noun} {number}: {why}")));
+                    break;
+                }
+            }
+        }
+        for sent in items.into_iter().map(Publish::send).collect::<Vec<_>>() {
+            offsets.push(sent.await?);
+            stored.set(stored.get() + 1);
+        }
+        outcome.map(|()| offsets)
+    }
+}
+
+pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
+    if args.id.is_some() && args.items.len() != 1 {
+        return Err(Failure::usage(
+            "--id takes one item as an argument; for several, use --id-field",
+        ));
+    }
+    let stored = Cell::new(0);
+    let outcome = args.target.run(async |topic| {
+        let publisher = topic.publisher();
+        publisher.online().await?;
+        if !args.items.is_empty() {
+            let items: Vec<_> = args
+                .items
+                .iter()
+                .cloned()
+                .map(Bytes::from)
+                .zip(1..)
+                .collect();
+            let offsets = args.publish(&publisher, &items, &stored).await?;
+            return Ok(offsets
+                .iter()
+                .try_for_each(|offset| writeln!(io::stdout(), "{offset}"))?);
+        }
+        if io::stdin().is_terminal() {
+            say!("reading one item per line from standard input; end it with Ctrl-D");
+        }
+        let (mut input, mut numbers) = (input::read(io::stdin(), Framing::Lines)?, 1..);
+        while let Some(lines) = input.recv().await {
+            let mut lines = lines?;
+            // A pipe gives little at a time, and each batch waits for a commit.
+            let more = core::iter::from_fn(|| input.try_recv().ok())
+                .take(4)
+                .try_for_each(|more| more.map(|more| lines.extend(more)));
+            let lines: Vec<_> = lines
+                .into_iter()
+                .zip(&mut numbers)
+                .filter(|(line, _)| !line.trim_ascii().is_empty())
+                .collect();
+            for batch in lines.chunks(BATCH) {
+                args.publish(&publisher, batch, &stored).await?;
+            }
+            more?;
+        }
+        Ok(())
+    });
+    let outcome = outcome.await;
+    if args.items.is_empty() || outcome.is_err() && stored.get() > 0 {
+        say!("items acknowledged: {}", stored.get());
+    }
+    outcome
+}
