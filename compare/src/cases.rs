@@ -1,6 +1,9 @@
 //! What is compared: the systems and the cases.
 
-use {crate::job::Task, std::time::Duration};
+use {
+    crate::job::{Task, TopicTask},
+    std::time::Duration,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
@@ -11,13 +14,23 @@ pub(crate) enum System {
     Nats,
     Etcd,
     JetStream,
+    /// With `sync_interval: always`, which needs nats-server 2.10.
+    JetStreamSynced,
 }
 
 use System::*;
 
 impl System {
-    pub(crate) const ALL: [Self; 7] =
-        [Mosaik, ZenohTls, ZenohQuic, ZenohTcp, Nats, Etcd, JetStream];
+    pub(crate) const ALL: [Self; 8] = [
+        Mosaik,
+        ZenohTls,
+        ZenohQuic,
+        ZenohTcp,
+        Nats,
+        Etcd,
+        JetStream,
+        JetStreamSynced,
+    ];
 
     pub(crate) const fn label(self) -> &'static str {
         match self {
@@ -28,6 +41,7 @@ impl System {
             Nats => "NATS",
             Etcd => "etcd",
             JetStream => "JetStream",
+            JetStreamSynced => "synced JetStream",
         }
     }
 
@@ -39,7 +53,7 @@ impl System {
     /// Returns the server that the system needs, and the Debian package that contains it.
     pub(crate) const fn server(self) -> Option<(&'static str, &'static str)> {
         match self {
-            Nats | JetStream => Some(("nats-server", "nats-server")),
+            Nats | JetStream | JetStreamSynced => Some(("nats-server", "nats-server")),
             Etcd => Some(("etcd", "etcd-server")),
             Mosaik | ZenohTls | ZenohQuic | ZenohTcp => None,
         }
@@ -62,6 +76,8 @@ pub(crate) enum Load {
     },
     /// A client process of three servers. The case's name is the client's role.
     Client(Task),
+    /// Like `Client`, on a topic.
+    Topic(TopicTask),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -80,6 +96,8 @@ impl Case {
             Load::Writes { .. } => &[Mosaik, Etcd, JetStream],
             Load::Client(Task::Write | Task::Read) => &[Mosaik, Etcd],
             Load::Client(_) => &[Mosaik],
+            Load::Topic(TopicTask::Publish) => &[Mosaik, JetStream, JetStreamSynced],
+            Load::Topic(_) => &[Mosaik, JetStream],
             _ => &[Mosaik, ZenohTls, ZenohQuic, ZenohTcp, Nats],
         }
     }
@@ -90,7 +108,10 @@ impl Case {
             // Congestion control takes many round trips to find the rate, and to recover from loss.
             Load::LongStream { .. } => (25 * ROUND_TRIP, 2 * window),
             // These take as long as they need, and the window only bounds them.
-            Load::Client(Task::Watch | Task::Migrate) => (Duration::ZERO, Duration::from_mins(2)),
+            Load::Client(Task::Watch | Task::Migrate)
+            | Load::Topic(TopicTask::Replay | TopicTask::Work { .. }) => {
+                (Duration::ZERO, Duration::from_mins(2))
+            }
             _ => (Duration::from_millis(500), window),
         }
     }
@@ -106,7 +127,7 @@ const fn case(name: &'static str, what: &'static str, load: Load, bytes: usize) 
 }
 
 #[rustfmt::skip]
-pub(crate) const CASES: [Case; 13] = [
+pub(crate) const CASES: [Case; 18] = [
     case("long-clean", "1 KiB items, 80 ms round trip", Load::LongStream { loss: 0.0 }, 1 << 10),
     case("long-loss-0.1", "1 KiB items, 80 ms, 0.1 % loss", Load::LongStream { loss: 0.001 }, 1 << 10),
     case("long-loss-1", "1 KiB items, 80 ms, 1 % loss", Load::LongStream { loss: 0.01 }, 1 << 10),
@@ -120,4 +141,9 @@ pub(crate) const CASES: [Case; 13] = [
     case("client-read", "256 B linearizable reads of a client", Load::Client(Task::Read), 256),
     case("client-watch", "time until 2,000 watchers have a change", Load::Client(Task::Watch), 256),
     case("client-migrate", "pause to migrate a million entries", Load::Client(Task::Migrate), 8),
+    case("topic-publish", "256 B publishes to a topic", Load::Topic(TopicTask::Publish), 256),
+    case("topic-publish-4k", "4 KiB publishes to a topic", Load::Topic(TopicTask::Publish), 4 << 10),
+    case("topic-replay", "replay of 256 B items", Load::Topic(TopicTask::Replay), 256),
+    case("topic-work", "four workers, 64 items each at a time", Load::Topic(TopicTask::Work { at_once: 64 }), 256),
+    case("topic-work-1", "four workers, one item each at a time", Load::Topic(TopicTask::Work { at_once: 1 }), 256),
 ];

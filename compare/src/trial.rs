@@ -63,7 +63,7 @@ pub(crate) fn run(case: &Case, system: System, options: &Options, round: u64) ->
             [(&host()?, Ipv4Addr::LOCALHOST); 2],
         ),
         Load::Calls => trial.pair(["serve", "call"], [(&host()?, Ipv4Addr::LOCALHOST); 2]),
-        Load::Client(_) => trial.cluster(case.name, &host()?),
+        Load::Topic(_) | Load::Client(_) => trial.cluster(case.name, &host()?),
         Load::Writes { at_leader: true } => trial.cluster("write-leader", &host()?),
         Load::Writes { at_leader: false } => trial.cluster("write-follower", &host()?),
     }
@@ -110,7 +110,7 @@ impl Trial<'_> {
     /// Runs three members. The callers are in a fourth process, except for mosaik's writes at a member.
     fn cluster(mut self, role: &str, host: &Namespace) -> Result<Measured> {
         if self.system == System::Mosaik {
-            let has_client = matches!(self.case.load, Load::Client(_));
+            let has_client = matches!(self.case.load, Load::Client(_) | Load::Topic(_));
             for (index, member) in MEMBERS.into_iter().enumerate() {
                 self.start_end(
                     if has_client { "keep" } else { role },
@@ -129,6 +129,13 @@ impl Trial<'_> {
             let data = self.directory.join(member.port().to_string());
             let server = match self.system {
                 System::Etcd => etcd(member, &data),
+                System::JetStreamSynced => {
+                    let (file, mut server) =
+                        (data.with_extension("conf"), jetstream(member, &data));
+                    std::fs::write(&file, "jetstream { sync_interval: always }")?;
+                    server.arg("--config").arg(file);
+                    server
+                }
                 _ => jetstream(member, &data),
             };
             self.processes

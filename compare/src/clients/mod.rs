@@ -20,7 +20,7 @@ pub(crate) fn run(mut words: impl Iterator<Item = String>) -> Result<()> {
     let measured = runtime.block_on(async {
         match (system.as_str(), system.strip_prefix("zenoh-")) {
             (_, Some(transport)) => zenoh::run(&job, transport).await,
-            ("nats" | "jetstream", _) => nats::run(&job).await,
+            ("nats" | "jetstream" | "synced-jetstream", _) => nats::run(&job).await,
             ("etcd", _) => etcd::run(&job).await,
             _ => Err(format!("unknown system `{system}`").into()),
         }

@@ -5,20 +5,27 @@
 use {
     super::eventually,
     crate::{
-        job::{Job, Measured, READY, Result, Role},
+        job::{Job, Measured, READY, Result, Role, TopicTask},
         method::{self, Meter},
     },
     async_nats::{
         Client, ConnectOptions, Event, Subject,
-        jetstream::{self, stream},
+        jetstream::{self, consumer::pull, stream},
     },
     bytes::Bytes,
-    futures::StreamExt,
-    std::{net::SocketAddr, sync::Arc, time::Duration},
+    futures::{StreamExt, TryStreamExt},
+    std::{
+        net::SocketAddr,
+        sync::Arc,
+        time::{Duration, Instant},
+    },
 };
 
 const START: Subject = Subject::from_static("start");
 const ITEMS: Subject = Subject::from_static("items");
+const TOPIC: Subject = Subject::from_static("keys.all");
+/// Longer than a server caches a block that nobody reads.
+const CACHE_EXPIRY: Duration = Duration::from_secs(12);
 const CALLS: Subject = Subject::from_static("calls");
 
 pub(super) async fn run(job: &Job) -> Result<Measured> {
@@ -28,7 +35,10 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
         Role::Subscribe => subscribe(server, job).await,
         Role::Serve => serve(&connect(server).await, job).await,
         Role::Call => call(&connect(server).await, job).await,
-        Role::Keep | Role::Client(_) => Err("NATS is not measured in this role".into()),
+        Role::Topic(task) => topic(connect(server).await, job, task).await,
+        Role::LargeTopic | Role::Keep | Role::Client(_) => {
+            Err("NATS is not measured in this role".into())
+        }
         Role::Write { at_leader } => write(connect(server).await, job, at_leader).await,
     }
 }
@@ -94,8 +104,96 @@ async fn call(client: &Client, job: &Job) -> Result<Measured> {
     method::calls(job, call).await
 }
 
-/// Appends to a stream with three replicas in files, with the key in the subject.
+/// Appends to a stream, with the key in the subject.
 async fn write(client: Client, job: &Job, at_leader: bool) -> Result<Measured> {
+    with_stream(client, job, at_leader, async |context| {
+        append(context, job, |key| format!("keys.{key}").into()).await
+    })
+    .await
+}
+
+async fn append(
+    context: jetstream::Context,
+    job: &Job,
+    subject: fn(String) -> Subject,
+) -> Result<Measured> {
+    method::writes(job, move |key, value| {
+        let context = context.clone();
+        async move {
+            context.publish(subject(key), value).await?.await?;
+            Ok(())
+        }
+    })
+    .await
+}
+
+async fn topic(client: Client, job: &Job, task: TopicTask) -> Result<Measured> {
+    with_stream(client, job, true, async |context| {
+        let (stream, value, items) = (
+            context.get_stream("compare").await?,
+            method::payload(job.bytes),
+            task.items(),
+        );
+        for _ in 0..items / method::FILL_BATCH {
+            let mut sent = Vec::new();
+            for _ in 0..method::FILL_BATCH {
+                sent.push(context.publish(TOPIC, value.clone()).await?);
+            }
+            for acknowledgement in sent {
+                acknowledgement.await?;
+            }
+        }
+        match task {
+            TopicTask::Publish => append(context, job, |_| TOPIC).await,
+            TopicTask::Replay => {
+                tokio::time::sleep(CACHE_EXPIRY).await;
+                let started = Instant::now();
+                let mut messages = stream
+                    .create_consumer(pull::OrderedConfig::default())
+                    .await?
+                    .messages()
+                    .await?;
+                for _ in 0..items {
+                    messages.try_next().await?.ok_or("an item is missing")?;
+                }
+                Ok(Measured::new(
+                    items as f64 / started.elapsed().as_secs_f64(),
+                ))
+            }
+            TopicTask::Work { at_once } => {
+                let group = stream
+                    .create_consumer(pull::Config {
+                        durable_name: Some("workers".into()),
+                        ..pull::Config::default()
+                    })
+                    .await?;
+                let mut workers = Vec::new();
+                for _ in 0..method::WORKERS {
+                    let messages = group
+                        .stream()
+                        .max_messages_per_batch(at_once)
+                        .messages()
+                        .await?;
+                    workers.push(
+                        messages
+                            .err_into()
+                            .map_ok(|message| async move { message.double_ack().await }),
+                    );
+                }
+                method::work(workers, items, at_once).await
+            }
+        }
+    })
+    .await
+}
+
+/// Measures a stream with three replicas in files, through its leader or a follower.
+async fn with_stream(
+    client: Client,
+    job: &Job,
+    at_leader: bool,
+    measure: impl AsyncFnOnce(jetstream::Context) -> Result<Measured>,
+) -> Result<Measured> {
     let mut setup = jetstream::new(client);
     // The cluster does not answer requests that arrive before it has a leader.
     setup.set_timeout(Duration::from_millis(500));
@@ -125,16 +223,9 @@ async fn write(client: Client, job: &Job, at_leader: bool) -> Result<Measured> {
     let mut servers = job.peers.iter();
     let server = servers.find(|server| (server.port() == leader) == at_leader);
     let context = jetstream::new(connect(*server.ok_or("no server has that role")?).await);
-    let publish = move |key: String, value: Bytes| {
-        let context = context.clone();
-        async move {
-            context.publish(format!("keys.{key}"), value).await?.await?;
-            Ok(())
-        }
-    };
     // A follower refuses writes until it has learned where the stream is.
-    eventually(async || publish("first".into(), Bytes::new()).await).await;
-    let measured = method::writes(job, publish).await?;
+    eventually(async || Ok(context.publish(TOPIC, Bytes::new()).await?.await?)).await;
+    let measured = measure(context).await?;
     if eventually(&find_leader).await != leader {
         return Err("the leader changed during the measurement".into());
     }

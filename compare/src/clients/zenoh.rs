@@ -32,7 +32,7 @@ pub(super) async fn run(job: &Job, transport: &str) -> Result<Measured> {
         Role::Subscribe => subscribe(&session, job).await,
         Role::Serve => serve(&session, job).await,
         Role::Call => call(&session, job).await,
-        Role::Write { .. } | Role::Keep | Role::Client(_) => {
+        Role::Write { .. } | Role::Keep | Role::Client(_) | Role::Topic(_) | Role::LargeTopic => {
             Err("Zenoh has no replicated writes".into())
         }
     }

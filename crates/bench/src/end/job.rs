@@ -25,6 +25,9 @@ end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
                     print the same for a client of three `keep` processes, or its linearizable reads
   client-watch      prints the longest time in microseconds until 2,000 watchers have a change
   client-migrate    prints for how many microseconds a migration of a million entries pauses writes
+  topic-publish, topic-replay, topic-work, topic-work-1
+                    print the items per second of a topic's client
+  large-topic       starts three servers on the next ports, fills a topic with --bytes, and reports on it
 
   --bytes N         the size of an item, a request or a value, at least 8 (64)
   --answer-bytes N  the size of the answers of `serve` (that of a request)
@@ -42,6 +45,27 @@ pub(crate) enum Role {
     Write { at_leader: bool },
     Keep,
     Client(Task),
+    Topic(TopicTask),
+    LargeTopic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TopicTask {
+    Publish,
+    Replay,
+    Work { at_once: usize },
+}
+
+impl TopicTask {
+    /// Returns how many items the topic has when the measurement begins.
+    pub(crate) const fn items(self) -> usize {
+        match self {
+            Self::Publish => 1_000,
+            Self::Replay => 500_000,
+            Self::Work { at_once: 1 } => 5_000,
+            Self::Work { .. } => 100_000,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +103,11 @@ impl Job {
             "client-read" => Role::Client(Task::Read),
             "client-watch" => Role::Client(Task::Watch),
             "client-migrate" => Role::Client(Task::Migrate),
+            "topic-publish" | "topic-publish-4k" => Role::Topic(TopicTask::Publish),
+            "topic-replay" => Role::Topic(TopicTask::Replay),
+            "topic-work" => Role::Topic(TopicTask::Work { at_once: 64 }),
+            "topic-work-1" => Role::Topic(TopicTask::Work { at_once: 1 }),
+            "large-topic" => Role::LargeTopic,
             other => return Err(format!("unknown role `{other}`").into()),
         };
         let (mut bind, mut peers, mut bytes, mut answer_bytes) = (None, Vec::new(), 64, None);

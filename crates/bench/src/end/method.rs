@@ -5,6 +5,7 @@
 use {
     super::job::{Job, Measured, Result},
     bytes::Bytes,
+    futures::{Stream, TryStreamExt},
     std::{
         sync::{
             Arc,
@@ -19,6 +20,9 @@ use {
 /// so that the loss of whole batches does not go unnoticed.
 const NUMBERS: u64 = 4_093;
 
+pub(crate) const WORKERS: usize = 4;
+/// How many publishes are in flight while a topic is filled.
+pub(crate) const FILL_BATCH: usize = 1_000;
 const CALLERS: usize = 64;
 const KEYS_PER_CALLER: usize = 1_000;
 
@@ -137,6 +141,39 @@ where
         rate = meter.rate(job) => rate,
         Some(ended) = callers.join_next() => ended?.and(Err("a caller stopped".into())),
     }
+}
+
+/// Measures how fast workers finish `items`. Each yields acknowledgements, and waits for `at_once` of them to be confirmed.
+pub(crate) async fn work<S, F>(
+    workers: impl IntoIterator<Item = S>,
+    items: usize,
+    at_once: usize,
+) -> Result<Measured>
+where
+    S: Stream<Item = Result<F>> + Send + 'static,
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    let (meter, started, mut tasks) = (Arc::new(Meter::default()), Instant::now(), JoinSet::new());
+    for worker in workers {
+        let meter = Arc::clone(&meter);
+        tasks.spawn(
+            worker
+                .try_buffer_unordered(at_once)
+                .try_for_each(move |()| {
+                    meter.count.fetch_add(1, Relaxed);
+                    std::future::ready(Ok(()))
+                }),
+        );
+    }
+    while meter.count.load(Relaxed) < items as u64 {
+        if let Some(ended) = tasks.try_join_next() {
+            return ended?.and(Err("a worker stopped".into()));
+        }
+        sleep(Duration::from_millis(2)).await;
+    }
+    Ok(Measured::new(
+        items as f64 / started.elapsed().as_secs_f64(),
+    ))
 }
 
 #[cfg(test)]

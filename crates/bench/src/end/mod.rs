@@ -4,8 +4,10 @@
 
 mod clients;
 pub(crate) mod job;
+mod large_topic;
 mod method;
 mod roles;
+mod topics;
 
 use {job::Job, std::process::ExitCode};
 

@@ -13,6 +13,8 @@ use {
     std::{collections::BTreeSet, future::pending, net::SocketAddr, sync::Arc, time::Duration},
 };
 
+/// The line that a server prints once it is an up-to-date voter.
+pub(super) const VOTING: &str = "voting";
 /// How often a member checks whether it is the one to write.
 const ROLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -26,7 +28,9 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
     }
     builder = match job.role {
         Role::Keep => builder.with_role(keepers::Role::Keeper { of: 3 }),
-        Role::Client(_) => builder.with_role(keepers::Role::Client),
+        Role::Topic(_) | Role::LargeTopic | Role::Client(_) => {
+            builder.with_role(keepers::Role::Client)
+        }
         _ => builder,
     };
     let network = builder.build().await?;
@@ -40,9 +44,18 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
         Role::Serve => serve(&network, job).await,
         Role::Keep => {
             println!("{READY}");
-            match keepers::Server::new().run(&network).await? {}
+            let announce = async {
+                while keepers::Server::check_ready(&network).is_err() {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                println!("{VOTING}");
+                Ok(())
+            };
+            match tokio::try_join!(keepers::Server::new().run(&network), announce)?.0 {}
         }
         Role::Client(task) => super::clients::run(&network, job, task).await,
+        Role::Topic(task) => super::topics::run(&network, job, task).await,
+        Role::LargeTopic => super::large_topic::run(&network, job).await,
         Role::Call => call(&network, job).await,
         Role::Write { at_leader } => write(&network, job, at_leader).await,
     }
