@@ -116,3 +116,23 @@ tests:
           - exp_labels: { severity: critical, instance: a, group: forked }
             exp_annotations: { summary: "Group forked has an error on a. Run `mosaik group status` there." }
       - { alertname: MosaikGroupError, eval_time: 3m }
+
+  - name: a consumer group fires once for all servers, and a burst does not
+    interval: 1m
+    input_series:
+      - { series: 'mosaik_topics_lag{instance="a",topic="t",consumer_group="slow"}', values: 20000x10 }
+      - { series: 'mosaik_topics_lag{instance="b",topic="t",consumer_group="slow"}', values: 20000x10 }
+      - { series: 'mosaik_topics_lag{instance="a",topic="t",consumer_group="burst"}', values: 0x7 20000x2 }
+      - { series: 'mosaik_problems{instance="a",kind="stalled_consumer_group"}', values: 1x5 0x4 }
+      - { series: 'mosaik_problems{instance="b",kind="stalled_consumer_group"}', values: 0x5 1x4 }
+    alert_rule_test:
+      - alertname: MosaikConsumerGroupLag
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: t, consumer_group: slow }
+            exp_annotations: { summary: "Consumer group slow of topic t is 20000 items behind." }
+      - alertname: MosaikConsumerGroupStalled
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: stalled_consumer_group }
+            exp_annotations: { summary: "A consumer group finishes no items. Run `mosaik topic list`." }

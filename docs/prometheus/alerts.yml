@@ -60,6 +60,22 @@ groups:
         annotations:
           summary: "Consumers of stream {{ $labels.stream }} missed items from {{ $labels.instance }}."
 
+      - alert: MosaikConsumerGroupLag
+        expr: max without (instance) (mosaik_topics_lag) > 10000
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumer group {{ $labels.consumer_group }} of topic {{ $labels.topic }} is {{ $value }} items behind."
+
+      - alert: MosaikConsumerGroupStalled
+        expr: max without (instance) (mosaik_problems{kind="stalled_consumer_group"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A consumer group finishes no items. Run `mosaik topic list`."
+
       # `Renewal` replaces a ticket when a third of its lifetime is left. Keep the threshold below that.
       - alert: MosaikTicketExpiring
         expr: (mosaik_tickets_expiry - time() > 0) < 3600
