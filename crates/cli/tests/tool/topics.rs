@@ -8,7 +8,7 @@ use {
     },
     serde::{Deserialize, Serialize},
     serde_json::Value,
-    std::process::Stdio,
+    std::{fs, process::Stdio},
     testkit::{Process, seconds},
     tokio::runtime::Runtime,
 };
@@ -157,6 +157,23 @@ fn a_programs_items_are_json() {
         *succeeds(&runtime, reader.next()).unwrap(),
         Order { cents: 2 }
     );
+}
+
+#[test]
+fn a_missing_seal_is_added_without_a_restart() {
+    let shell = Shell(Place::new());
+    let _server = server(&shell, "a", 1);
+    shell.output("topic configure -n shop t --max-bytes 1KiB");
+    shell.output("topic pub -n shop t one two");
+    let (file, sealed) = testkit::until_some("a seal", || {
+        let topic = fs::read_dir(shell.0.file("a/topics")).ok()?.next()?.ok()?;
+        let file = topic.path().join("0".repeat(20));
+        let bytes = fs::read(&file).ok()?;
+        bytes.ends_with(b"sealed\x01").then_some((file, bytes))
+    });
+    let cut = fs::File::options().write(true).open(&file).unwrap();
+    cut.set_len(sealed.len() as u64 - 16).unwrap();
+    testkit::until("the seal is back", || fs::read(&file).unwrap() == sealed);
 }
 
 // Guarantees: L4

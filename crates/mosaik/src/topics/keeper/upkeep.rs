@@ -92,7 +92,13 @@ impl Replica {
         }
     }
 
-    /// Finds damage that no reader comes across.
+    async fn seal(&self, segment: Segment) {
+        if let Err(error) = self.blocking(move |store| store.check(&segment)).await {
+            tracing::debug!(%error, "a segment stays unsealed until it is verified again");
+        }
+    }
+
+    /// Finds damage that no reader comes across, and adds the seals that a full disk or a repair has left out.
     async fn scrub(&self) {
         let mut next = 0;
         loop {
@@ -104,6 +110,7 @@ impl Replica {
                 .find_map(|id| self.store.state.read().segment_from(id));
             if let Some(segment) = segment {
                 self.verify(segment).await;
+                self.seal(segment).await;
                 next = segment.end.position;
             }
         }
@@ -189,12 +196,7 @@ impl Replica {
                     break;
                 }
                 match self.whole(segment, false).await {
-                    Ok(_) => {
-                        if let Err(error) = self.blocking(move |store| store.check(&segment)).await
-                        {
-                            tracing::debug!(%error, "a fetched segment stays unsealed");
-                        }
-                    }
+                    Ok(_) => self.seal(segment).await,
                     Err(_) if self.store.state.read().segment(segment.id()).is_none() => {}
                     Err(error) => failure = failure.or(Some(error.to_string())),
                 }
