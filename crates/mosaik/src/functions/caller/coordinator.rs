@@ -13,7 +13,7 @@ use {
         },
         functions::status::{CandidateInfo, CandidatesMap},
     },
-    core::convert::Infallible,
+    core::{convert::Infallible, time::Duration},
     std::sync::Arc,
 };
 
@@ -28,13 +28,28 @@ pub(super) async fn run(pool: Arc<Pool>) {
 
 /// Drops pooled sub-streams that have gone unused, since they keep their connections open.
 async fn release_idle(pool: &Pool) -> Infallible {
+    /// A caller that outlives its network would otherwise keep the node's socket bound.
+    struct ReleaseAll<'p>(&'p Pool);
+
+    impl Drop for ReleaseAll<'_> {
+        fn drop(&mut self) {
+            let candidates = Arc::clone(&self.0.candidates.borrow());
+            for one in candidates.values() {
+                one.record.release_idle(Duration::ZERO);
+            }
+        }
+    }
+
+    let _at_the_end = ReleaseAll(pool);
     loop {
         pool.kept.notified().await;
         let mut has_more = true;
         while has_more {
             tokio::time::sleep(IDLE_TIMEOUT).await;
             let candidates = Arc::clone(&pool.candidates.borrow());
-            let busy = candidates.values().filter(|one| one.record.release_idle());
+            let busy = candidates
+                .values()
+                .filter(|one| one.record.release_idle(IDLE_TIMEOUT));
             has_more = busy.count() > 0;
         }
     }

@@ -171,10 +171,10 @@ impl Record {
         count == 0
     }
 
-    /// Drops expired idle sub-streams. Returns `true` if any remain.
-    pub(super) fn release_idle(&self) -> bool {
+    /// Drops the sub-streams that have been idle for `timeout`. Returns `true` if any remain.
+    pub(super) fn release_idle(&self, timeout: Duration) -> bool {
         let mut state = self.0.lock();
-        let old = |(since, _): &(Instant, RequestStream)| since.elapsed() >= IDLE_TIMEOUT;
+        let old = |(since, _): &(Instant, RequestStream)| since.elapsed() >= timeout;
         let count = state
             .idle_streams
             .iter()
