@@ -301,6 +301,15 @@ impl NetworkBuilder {
         self
     }
 
+    /// Publishes the JSON Web Token in a file, and the new one whenever the file changes.
+    pub fn with_ticket_file(mut self, path: impl Into<PathBuf>) -> std::io::Result<Self> {
+        let path = path.into();
+        let file = TicketFile::read(&path)
+            .map_err(|why| std::io::Error::other(format!("{}: {why}", path.display())))?;
+        self.from_env.tickets.push(file);
+        Ok(self)
+    }
+
     /// States where the node runs, so that [callers](functions::Preference::Nearest) and
     /// [consumers](streams::consumer::Builder::prefer_nearest) can prefer nearby peers. Derived networks
     /// inherit the location.

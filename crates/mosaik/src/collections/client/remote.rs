@@ -186,7 +186,14 @@ impl Remote {
         loop {
             match self.call(Request::Read(vec![Read::Len])).await {
                 Err(error) if error.is_transient() => tokio::time::sleep(RETRY_DELAY).await,
-                outcome => return outcome.map(drop),
+                Err(error) => return Err(error),
+                Ok(_) => {
+                    // Handles of Rust types come online in any case, and fail at the first write.
+                    let mismatch = self
+                        .lasting_mismatch()
+                        .filter(|_| self.reader.schema.is_dynamic);
+                    return mismatch.map_or(Ok(()), |it| Err(Error::OtherType((), it)));
+                }
             }
         }
     }

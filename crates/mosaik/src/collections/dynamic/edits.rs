@@ -3,7 +3,7 @@
 use {
     super::{
         CollectionType,
-        codec::{Codec, invalid},
+        codec::{Codec, invalid, undeclared},
     },
     crate::{
         collections::{
@@ -115,11 +115,33 @@ pub(super) trait Edits {
                 }
                 return Ok(Err(current));
             }
+            if let (Some(item), Some(current), Some(_)) = (&stored, &current, new) {
+                self.check_known(item, current)?;
+            }
             let version = self.replace(&key, stored.as_ref(), new, ttl).await?;
             if version.applied() {
                 return Ok(Ok(version));
             }
             conflicts.pause().await;
+        }
+    }
+
+    /// Fails if `current`, which this handle has read from `item`, lacks some of the stored fields.
+    fn check_known(&self, item: &Item, current: &Value) -> Result<(), Error<()>> {
+        if self.access().reader.schema.is_undeclared() {
+            return Ok(());
+        }
+        let untyped = self.access().writing_as(undeclared());
+        let whole = self.codec().decode_value(&untyped, Some(item))?;
+        match whole
+            .as_ref()
+            .and_then(|whole| dropped_field(whole, current))
+        {
+            Some(name) => Err(Error::UnknownFields {
+                item: (),
+                reason: format!("the stored value has the field {name:?}"),
+            }),
+            None => Ok(()),
         }
     }
 
@@ -219,6 +241,40 @@ pub(super) trait Edits {
         self.codec()
             .decode_value(self.access(), sum.as_ref())?
             .ok_or(Error::Unknown(()))
+    }
+}
+
+/// Returns a field of `whole` that was dropped in its conversion to `read`.
+fn dropped_field<'v>(whole: &'v Value, read: &Value) -> Option<&'v str> {
+    let look_up = |fields: &[(String, Value)], name: &'v str, whole| match fields
+        .iter()
+        .find(|field| field.0 == name)
+    {
+        Some((_, read)) => dropped_field(whole, read),
+        None => Some(name),
+    };
+    match (whole, read) {
+        (Value::Some(whole), _) => dropped_field(whole, read),
+        (_, Value::Some(read)) => dropped_field(whole, read),
+        (Value::Variant(_, Some(whole)), Value::Variant(_, Some(read))) => {
+            dropped_field(whole, read)
+        }
+        (Value::Seq(whole), Value::Seq(read)) => whole
+            .iter()
+            .zip(read)
+            .find_map(|(whole, read)| dropped_field(whole, read)),
+        (Value::Map(whole), Value::Map(read)) => whole
+            .iter()
+            .zip(read)
+            .find_map(|(whole, read)| dropped_field(&whole.1, &read.1)),
+        (Value::Struct(whole), Value::Struct(read)) => whole
+            .iter()
+            .find_map(|(name, whole)| look_up(read, name, whole)),
+        (Value::Map(whole), Value::Struct(read)) => whole.iter().find_map(|entry| match entry {
+            (Value::Text(name), whole) => look_up(read, name, whole),
+            _ => None,
+        }),
+        _ => None,
     }
 }
 

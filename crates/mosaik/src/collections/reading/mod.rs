@@ -155,6 +155,7 @@ impl<S: State> Access<S> {
         } else {
             self.reading(written_as)?
         };
+        let reading = self.reader.schema.complete(reading);
         reading.decode(bytes).map_err(|why| why.to_string())
     }
 

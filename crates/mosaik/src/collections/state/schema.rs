@@ -29,6 +29,8 @@ pub(crate) struct Schema {
     /// The type's structure, or `None` if it has a custom encoding.
     shape: Option<Arc<Shape>>,
     wire: Vec<u8>,
+    /// Whether the program's values are dynamic, so that decoding needs `shape`.
+    pub(crate) is_dynamic: bool,
 }
 
 /// The serialized form of a [`Schema`].
@@ -49,6 +51,23 @@ impl Schema {
     pub(crate) fn of_shape(shape: Shape) -> Self {
         let name = shape.to_string();
         Self::new(Some(Arc::new(shape)), &name)
+    }
+
+    /// Returns the schema of a program whose dynamic values have this shape.
+    pub(crate) fn of_values(shape: Shape) -> Self {
+        Self {
+            is_dynamic: true,
+            ..Self::of_shape(shape)
+        }
+    }
+
+    /// Makes `reading` convert dynamic values to this type. A Rust type needs no such help.
+    pub(crate) fn complete(&self, reading: Reading) -> Reading {
+        if self.is_dynamic {
+            reading.into_shape(self.shape.clone())
+        } else {
+            reading
+        }
     }
 
     /// Returns a schema that is never declared. Readers cannot look its shape up, so its values must
@@ -80,6 +99,7 @@ impl Schema {
             name: name.chars().take(NAME_BYTES / 4).collect(),
             shape,
             wire,
+            is_dynamic: false,
         }
     }
 
@@ -90,6 +110,7 @@ impl Schema {
             name: String::new(),
             shape: None,
             wire: Vec::new(),
+            is_dynamic: false,
         }
     }
 
@@ -103,6 +124,7 @@ impl Schema {
             name: declared.name.to_owned(),
             shape: Shape::from_wire(declared.shape.0).ok().map(Arc::new),
             wire: declared.shape.0.to_owned(),
+            is_dynamic: false,
         }
     }
 

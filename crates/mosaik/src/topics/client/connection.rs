@@ -4,6 +4,7 @@ use {
     super::types::Types,
     crate::{
         discovery::Discovery,
+        dynamic::Shape,
         functions::CallError,
         network::Network,
         tickets::Policy,
@@ -57,6 +58,8 @@ pub(super) struct Target {
     pub(super) name: String,
     pub(super) declared: Settings,
     pub(super) timeout: Duration,
+    /// The type of dynamic items, if the program has one.
+    pub(super) shape: Option<Arc<Shape>>,
     pub(super) discovery: Discovery,
     calls: Calls,
     keepers: Option<Policy>,
@@ -73,6 +76,7 @@ impl Target {
             name: name.to_owned(),
             declared,
             timeout: Duration::from_secs(30),
+            shape: None,
             discovery: network.discovery().clone(),
             calls: wire::caller(network.functions()),
             keepers: rule.filter(|it| it.needs_tickets()).cloned(),

@@ -17,12 +17,14 @@ use {
         wire::{Answer, DEAD, Request},
     },
     crate::{
+        dynamic::{Shape, Value},
         network::Network,
         util::{impl_debug, inspection::report::TopicReport},
     },
     connection::{Target, unexpected},
     core::{marker::PhantomData, time::Duration},
     mosaik_primitives::Datum,
+    std::sync::Arc,
 };
 
 /// Opens the handles of a topic with items of the type `T`, and manages it. [`topic!`](crate::topic) declares one.
@@ -69,6 +71,15 @@ impl<T: Datum> Topic<T> {
     /// Opens a worker of a consumer group, which creates the topic and the group if necessary.
     pub fn worker(&self, group: &str) -> Worker<T> {
         Worker::new(self.0.connect(true), group)
+    }
+}
+
+impl Topic<Value> {
+    /// Gives the items this shape. Handles then declare, check and convert types as those of a Rust type do.
+    #[must_use]
+    pub fn with_shape(mut self, shape: impl Into<Arc<Shape>>) -> Self {
+        self.0.shape = Some(shape.into());
+        self
     }
 }
 

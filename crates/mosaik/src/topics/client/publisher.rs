@@ -69,8 +69,10 @@ impl<T> Clone for Publisher<T> {
 
 impl<T: Datum> Publisher<T> {
     pub(super) fn new(connection: Arc<Connection>) -> Self {
-        let ((queue, queued), schema) =
-            (mpsc::channel(batches::CAPACITY), Arc::new(schema_of::<T>()));
+        let ((queue, queued), schema) = (
+            mpsc::channel(batches::CAPACITY),
+            Arc::new(schema_of::<T>(&connection.target)),
+        );
         connection.target.discovery.tasks().spawn(run(
             connection.session(),
             Arc::clone(&schema),
@@ -98,6 +100,12 @@ impl<T: Datum> Publisher<T> {
     }
 
     fn encode(&self, item: &T) -> Result<(u32, Bytes), Error> {
+        if let Some(shape) = &self.connection.target.shape {
+            return Ok((
+                self.schema.fingerprint,
+                item.encode_as(shape).map_err(Error::invalid)?,
+            ));
+        }
         if let Some(value) = (item as &dyn Any).downcast_ref() {
             return self.connection.types().encode(value);
         }

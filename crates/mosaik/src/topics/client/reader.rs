@@ -53,11 +53,11 @@ impl_debug! { [T] Reader<T> { topic: .connection.target.name, start, .. } }
 impl<T: Datum> Reader<T> {
     pub(super) fn new(connection: Arc<Connection>, start: Start) -> Self {
         Self {
+            decoder: Decoder::new::<T>(&connection.target),
             connection,
             start,
             until_end: false,
             selector: None,
-            decoder: Decoder::new::<T>(),
             pages: None,
             records: Bytes::new(),
             types: None,

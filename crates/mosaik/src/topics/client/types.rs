@@ -1,13 +1,13 @@
 //! Converts between a handle's item type and the types that a topic's publishers have declared.
 
 use {
-    super::item::Item,
+    super::{connection::Target, item::Item},
     crate::{
         collections::{
             dynamic::undeclared,
             state::{Schema, Schemas},
         },
-        dynamic::Value,
+        dynamic::{Shape, Value},
         topics::{Error, state::Type},
     },
     bytes::Bytes,
@@ -17,8 +17,10 @@ use {
     std::sync::Arc,
 };
 
-pub(super) fn schema_of<T: Datum>() -> Schema {
-    if TypeId::of::<T>() == TypeId::of::<Value>() {
+pub(super) fn schema_of<T: Datum>(target: &Target) -> Schema {
+    if let Some(shape) = &target.shape {
+        Schema::of_values(Shape::clone(shape))
+    } else if TypeId::of::<T>() == TypeId::of::<Value>() {
         undeclared()
     } else {
         Schema::of::<T>()
@@ -91,9 +93,9 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) fn new<T: Datum>() -> Self {
+    pub(super) fn new<T: Datum>(target: &Target) -> Self {
         Self {
-            ours: schema_of::<T>(),
+            ours: schema_of::<T>(target),
             types: Arc::default(),
             readings: Vec::new(),
         }
@@ -120,7 +122,9 @@ impl Decoder {
             };
             self.readings.push((
                 record.schema,
-                reading.ok_or("the topic does not have the item's type")?,
+                reading
+                    .ok_or("the topic does not have the item's type")?
+                    .map(|it| self.ours.complete(it)),
             ));
         }
         let (_, reading) = self

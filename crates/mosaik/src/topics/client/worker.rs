@@ -59,7 +59,10 @@ impl<T: Datum> Worker<T> {
             queue,
         ));
         Self {
-            claimer: Arc::new(Mutex::new((connection.session(), Decoder::new::<T>()))),
+            claimer: Arc::new(Mutex::new((
+                connection.session(),
+                Decoder::new::<T>(&connection.target),
+            ))),
             connection,
             claim: Claim {
                 group: group.to_owned(),
