@@ -2,7 +2,7 @@
 
 use {
     crate::session::complain,
-    std::{fmt, io, process::ExitCode},
+    std::{fmt, io},
 };
 
 /// An error message and an exit code.
@@ -83,11 +83,11 @@ impl Failure {
     }
 
     /// Prints the message, if there is one, and returns the code.
-    pub(crate) fn report(&self) -> ExitCode {
+    pub(crate) fn report(&self) -> u8 {
         if !self.message.is_empty() {
             complain(format_args!("{}", self.message));
         }
-        ExitCode::from(self.code)
+        self.code
     }
 }
 

@@ -42,6 +42,7 @@ static DRAWS: AtomicBool = AtomicBool::new(false);
 static EXITS_ON_SIGNAL: AtomicBool = AtomicBool::new(true);
 /// The running command, such as `mosaik map keep`.
 static COMMAND: OnceLock<String> = OnceLock::new();
+static REDIRECTED: OnceLock<fn(fmt::Arguments<'_>)> = OnceLock::new();
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 /// The environment variable that stands in for `--relay-ca`.
 const RELAY_CA_ENV: &str = "MOSAIK_RELAY_CA";
@@ -98,8 +99,16 @@ pub(crate) fn warn(text: fmt::Arguments<'_>) {
 
 /// Prints a message to standard error, even with `--quiet`.
 pub(crate) fn complain(text: fmt::Arguments<'_>) {
+    if let Some(report) = REDIRECTED.get() {
+        return report(text);
+    }
     // `Stderr` returns no errors.
     let _ = Stderr.write_all(format!("mosaik: {text}\n").as_bytes());
+}
+
+/// Passes all messages to `report` instead of printing them.
+pub fn redirect_messages(report: fn(fmt::Arguments<'_>)) {
+    REDIRECTED.get_or_init(|| report);
 }
 
 /// Awaits `work`, and prints the message `what` if it takes longer than `PROGRESS_DELAY`.

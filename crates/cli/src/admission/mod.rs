@@ -12,6 +12,7 @@ mod role;
 mod rule;
 mod trust;
 
+pub use rule::Rule;
 pub(crate) use {
     identity::IdentityArgs,
     mosaik::network::environment::bare_token,
@@ -19,7 +20,7 @@ pub(crate) use {
     presented::refusal,
     required::{CollectionTickets, FunctionTickets, StreamTickets, TopicTickets},
     role::RoleArgs,
-    rule::{Rule, parse_claim},
+    rule::parse_claim,
     trust::Trust,
 };
 

@@ -34,15 +34,20 @@ const SINGLE: [&str; 7] = [
 ///
 /// Parsing a rule reads its files, so a command with an unusable rule never joins the network.
 #[derive(Clone, Debug)]
-pub(crate) struct Rule {
+pub struct Rule {
     validator: Jwt,
     trust: Trust,
     following: Arc<Once>,
 }
 
 impl Rule {
+    /// Builds a rule from the names and values of its settings.
+    pub fn new(settings: &[(String, Option<String>)]) -> Result<Self, String> {
+        parse(settings).map_err(|why| why.to_string())
+    }
+
     /// Returns the validator, which from now on follows changes to its key set and revocations.
-    pub(crate) fn validator(&self) -> Jwt {
+    pub fn validator(&self) -> Jwt {
         self.following.call_once(|| {
             let trust = self.trust.clone();
             trust.report_skipped();
@@ -56,12 +61,11 @@ impl FromStr for Rule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text).map_err(|why| why.to_string())
+        Self::new(&settings(text).map_err(|why| why.to_string())?)
     }
 }
 
-fn parse(text: &str) -> Result<Rule, Failure> {
-    let settings = settings(text)?;
+fn parse(settings: &[(String, Option<String>)]) -> Result<Rule, Failure> {
     let all = |wanted: &'static str| {
         let named = settings.iter().filter(move |(name, _)| name == wanted);
         named.filter_map(|(_, value)| value.as_deref())
@@ -79,7 +83,7 @@ fn parse(text: &str) -> Result<Rule, Failure> {
         VerifyingKey::from_text(&read(file)?).map_err(|why| in_file(file, why))
     });
     let mut validator = trust.policy(fixed.collect::<Result<_, _>>()?)?;
-    for (name, value) in &settings {
+    for (name, value) in settings {
         validator = apply(validator, name, value.as_deref()).map_err(Failure::new)?;
     }
     Ok(Rule {

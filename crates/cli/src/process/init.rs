@@ -5,7 +5,7 @@
 
 use {
     rustix::process::{WaitOptions, wait},
-    std::{io, panic::resume_unwind, process::ExitCode, thread},
+    std::{io, panic::resume_unwind, thread},
     tokio::{
         runtime::Builder,
         signal::unix::{SignalKind, signal},
@@ -19,7 +19,7 @@ const OWN_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 const STACK_BYTES: usize = 8 << 20;
 
 /// Runs `tool`, and reaps orphans until it returns.
-pub(crate) fn run(tool: fn() -> ExitCode) -> io::Result<ExitCode> {
+pub(crate) fn run(tool: impl FnOnce() -> u8 + Send + 'static) -> io::Result<u8> {
     Builder::new_current_thread()
         .enable_io()
         .build()?

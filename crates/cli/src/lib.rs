@@ -1,0 +1,77 @@
+//! The command-line tool; see `mosaik --help`.
+//!
+//! The tool uses only the library's public API, except that `mosaik group` and `mosaik map` use its
+//! control interface to reach running nodes and data directories. Results go to standard output,
+//! everything else to standard error.
+//!
+//! This library exists so that the Python package can contain the tool. It has no stable API.
+
+mod admission;
+mod args;
+mod collection;
+mod commands;
+mod demo;
+mod environment;
+mod failure;
+mod files;
+mod inspection;
+mod io;
+#[cfg(all(test, feature = "attest", feature = "relay"))]
+mod manual_tests;
+mod names;
+mod process;
+mod session;
+mod terminal;
+
+#[doc(hidden)]
+pub use {admission::Rule, session::redirect_messages};
+use {
+    clap::{CommandFactory, FromArgMatches},
+    commands::Cli,
+    failure::Failure,
+    std::ffi::OsString,
+};
+
+/// Runs the tool, and returns its exit code. The first argument is the program's name.
+#[doc(hidden)]
+pub fn main(arguments: Vec<OsString>) -> u8 {
+    #[cfg(target_os = "linux")]
+    if std::process::id() == 1 {
+        return process::init::run(|| run(arguments))
+            .unwrap_or_else(|error| Failure::from(error).report());
+    }
+    run(arguments)
+}
+
+fn run(arguments: Vec<OsString>) -> u8 {
+    let matches = Cli::command().get_matches_from(arguments);
+    let cli = Cli::from_arg_matches(&matches);
+    let cli = cli.unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
+    session::remember_command(&matches);
+    environment::choose(&matches);
+    if cli.command.may_run_unattended() {
+        io::stderr::never_block();
+    }
+    session::start_logging(cli.command.draws(), cli.quiet);
+    let runtime = match tokio::runtime::Runtime::new() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            return Failure::new(format!("failed to start the runtime: {error}")).report();
+        }
+    };
+    let outcome = runtime.block_on(async {
+        session::watch_signals(|| {
+            demo::restore_terminal();
+            process::job::kill_all();
+        });
+        commands::run(cli.command).await
+    });
+    // Do not wait for threads that are blocked on standard input: they cannot be interrupted.
+    runtime.shutdown_background();
+    let code = match outcome {
+        Ok(()) => 0,
+        Err(failure) => failure.report(),
+    };
+    io::stderr::flush();
+    code
+}
