@@ -34,7 +34,7 @@ jobs:
         steps:
           - fmt tidy manual
           - clippy rustdoc
-          - outside test demo examples sdk
+          - python outside test demo examples sdk
           - simulator
     steps:
       - uses: actions/checkout@v4

@@ -32,8 +32,24 @@ jobs:
           path: target/archive/*.tar.gz
           if-no-files-found: error
 
+  wheels:
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 60
+    strategy:
+      matrix:
+        system: [ubuntu-22.04, ubuntu-22.04-arm, macos-15]
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: pipx run 'maturin>=1.16,<2' build --out dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: wheel-${{ matrix.system }}
+          path: dist/*.whl
+          if-no-files-found: error
+
   draft:
-    needs: binaries
+    needs: [binaries, wheels]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -45,5 +61,5 @@ jobs:
         with:
           merge-multiple: true
       - run: |
-          sha256sum -- *.tar.gz >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --draft --notes "See CHANGELOG.md." ./*.tar.gz SHA256SUMS
+          sha256sum -- *.tar.gz *.whl >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --draft --notes "See CHANGELOG.md." ./*.tar.gz ./*.whl SHA256SUMS

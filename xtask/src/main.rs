@@ -1,6 +1,6 @@
 //! Project checks that the compiler and clippy do not cover.
 //!
-//! CI runs `test`, `tidy`, `outside` and the programs that `examples` lists. `release` and `image` run
+//! CI runs `test`, `tidy`, `outside`, `python lint` and the programs that `examples` lists. `release` and `image` run
 //! before a release (see `CONTRIBUTING.md`). `compare` measures mosaik beside other systems (see
 //! `BENCHMARKS.md`). `container` builds an OCI image of the tool.
 //! mdBook calls `book-links`. The other commands are long test runs (see
@@ -19,6 +19,7 @@ mod long_runs;
 mod manual;
 mod mixed;
 mod outside;
+mod python;
 mod release;
 mod soak;
 mod test;
@@ -32,9 +33,9 @@ use std::{
 };
 
 const USAGE: &str = "usage: cargo xtask \
-     <test [--lib | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
+     <test [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
      | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | upgrade OLD_TOOL \
-     | container [TOOL] | release [CHECK] | compare [OPTION...]>";
+     | python <lint  | bench> | container [TOOL] | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
 const SOAK_RUNS: u32 = 20;
@@ -65,6 +66,9 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         ["compare", ref options @ ..] => compare::run(root, options),
         ["container"] | ["container", _] => container::run(root, first),
         ["confidential"] => confidential::run(root),
+        ["python", "lint"] => python::lint(root),
+
+        ["python", "bench", ref options @ ..] => python::bench(root, options),
         ["tidy"] => run_tidy(root),
         ["outside"] => outside::check(root, false).map_err(Error::other),
         ["book-links"] => manual::book::preprocess(root),

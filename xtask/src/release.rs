@@ -42,12 +42,13 @@ const LIBRARIES: [&str; 11] = [
 
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 8] = [
+const CHECKS: [(&str, Check); 9] = [
     ("semver", semver),
     ("mixed", crate::mixed::run),
     ("packages", |root| {
         crate::outside::check(root, true).map_err(Error::other)
     }),
+    ("python", crate::python::wheel),
     ("deny", deny),
     ("targets", targets),
     ("image", |root| image::run(root, 1)),

@@ -1,7 +1,10 @@
 //! Builds the test binaries and lists their tests.
 
 use {
-    crate::cargo,
+    crate::{
+        cargo,
+        python::{self, Environment},
+    },
     serde_json::Value,
     std::{
         fmt,
@@ -16,7 +19,13 @@ pub(super) struct Test {
     package: PathBuf,
     target: String,
     name: String,
-    binary: PathBuf,
+    runner: Runner,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Runner {
+    Binary(PathBuf),
+    Python(Environment),
 }
 
 impl Test {
@@ -25,7 +34,10 @@ impl Test {
     }
 
     pub(super) fn command(&self) -> Command {
-        let mut command = cargo::without_package(Command::new(&self.binary));
+        let mut command = match &self.runner {
+            Runner::Binary(binary) => cargo::without_package(Command::new(binary)),
+            Runner::Python(python) => return python.pytest(&self.target, &self.name),
+        };
         // Pass `--nocapture`, because captured output is lost if the test is killed on timeout.
         command
             .args(["--exact", &self.name, "--nocapture"])
@@ -42,21 +54,31 @@ impl fmt::Display for Test {
     }
 }
 
-/// Returns a `cargo test` command for the whole workspace. Selecting only some packages
+/// Returns a Cargo command for the whole workspace. Selecting only some packages
 /// would change the enabled features and force rebuilds.
-pub(crate) fn cargo_test(root: &Path) -> Command {
+pub(crate) fn workspace(root: &Path, verb: &str) -> Command {
     let mut command = cargo::fresh();
     command
-        .args(["test", "--workspace", "--locked", "--no-fail-fast"])
+        .args([verb, "--workspace", "--locked"])
         .args(["--features", "mosaik-cli/attest"])
         .current_dir(root);
     command
 }
 
+pub(crate) fn cargo_test(root: &Path) -> Command {
+    let mut command = workspace(root, "test");
+    command.arg("--no-fail-fast");
+    command
+}
+
 /// Builds the tests, and returns Cargo's description of everything that they need.
 pub(crate) fn artifacts(root: &Path, options: &[&str]) -> Result<Vec<Value>> {
-    let arguments = ["--no-run", "--message-format=json-render-diagnostics"];
-    let printed = stdout(cargo_test(root).args(arguments).args(options))?;
+    messages(cargo_test(root).arg("--no-run").args(options))
+}
+
+/// Runs a build, and returns Cargo's messages about it.
+pub(crate) fn messages(build: &mut Command) -> Result<Vec<Value>> {
+    let printed = stdout(build.arg("--message-format=json-render-diagnostics"))?;
     printed.lines().map(|line| Ok(line.parse()?)).collect()
 }
 
@@ -74,12 +96,39 @@ pub(super) fn build(root: &Path, options: &[&str]) -> Result<Vec<Test>> {
                 package: Path::new(manifest).with_file_name(""),
                 target: target.to_owned(),
                 name: name.to_owned(),
-                binary: binary.into(),
+                runner: Runner::Binary(binary.into()),
             }));
         }
     }
     tests.sort_unstable();
     Ok(tests)
+}
+
+/// Adds the wanted tests of the Python package. Returns their number if they are skipped, and otherwise 0.
+pub(super) fn add_python(
+    root: &Path,
+    is_wanted: impl Fn(&str) -> bool,
+    tests: &mut Vec<Test>,
+) -> Result<usize> {
+    let mut found = python::tests(root)?;
+    found.retain(|(file, name)| is_wanted(&format!("python/{file} {name}")));
+    if found.is_empty() {
+        return Ok(0);
+    }
+    let Some(python) = testkit::or_skip(
+        "Python 3.10 or later, with venv and pip, for the package's tests",
+        Environment::with_tools(root),
+    ) else {
+        return Ok(found.len());
+    };
+    python.develop()?;
+    tests.extend(found.into_iter().map(|(target, name)| Test {
+        package: root.join("python"),
+        target,
+        name,
+        runner: Runner::Python(python.clone()),
+    }));
+    Ok(0)
 }
 
 fn stdout(command: &mut Command) -> Result<String> {

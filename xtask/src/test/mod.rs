@@ -6,7 +6,7 @@
 
 mod list;
 
-pub(crate) use list::{artifacts, cargo_test};
+pub(crate) use list::{artifacts, cargo_test, messages, workspace};
 
 use {
     list::Test,
@@ -55,14 +55,24 @@ struct Outcome {
 
 /// Runs the tests whose binary or name contains one of the arguments, or all tests and the doctests.
 /// Options such as `--lib` and `--test=NAME` go to Cargo, which then builds only those binaries.
+/// `--python` selects the tests of the Python package.
 pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     let (options, filters): (Vec<&str>, Vec<&str>) =
         arguments.iter().partition(|word| word.starts_with("--"));
-    let mut tests = list::build(root, &options)?;
-    if !filters.is_empty() {
-        tests.retain(|test| filters.iter().any(|part| test.to_string().contains(part)));
+    let is_wanted =
+        |name: &str| filters.is_empty() || filters.iter().any(|part| name.contains(part));
+    let only_python = options == ["--python"];
+    let mut tests = if only_python {
+        Vec::new()
+    } else {
+        list::build(root, &options)?
+    };
+    tests.retain(|test| is_wanted(&test.to_string()));
+    let mut skipped = 0;
+    if only_python || options.is_empty() {
+        skipped = list::add_python(root, is_wanted, &mut tests)?;
     }
-    if tests.is_empty() {
+    if tests.is_empty() && skipped == 0 {
         return Err(Error::other("no test matches"));
     }
     let processors = thread::available_parallelism()?.get();
@@ -77,7 +87,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     results.extend(run_all(&timed, processors, &TIMED));
 
     let mut failed = Vec::new();
-    let mut skipped = 0;
+    let total = results.len() + skipped;
     for (test, outcome) in &results {
         if let Some(failure) = &outcome.failure {
             println!("\n---- {test}: {failure}\n{}", outcome.output);
@@ -87,7 +97,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
             skipped += 1;
         }
     }
-    let passed = results.len() - failed.len() - skipped;
+    let passed = total - failed.len() - skipped;
     println!(
         "{passed} passed, {} failed, {skipped} skipped",
         failed.len()

@@ -126,6 +126,9 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                 _ if to.starts_with("near-intents") => name != "near-intents",
                 _ if to.starts_with("zipnet") => name != "zipnet",
                 Some((_, may)) => internal && !may.contains(&to),
+                None if name == "mosaik-python" => {
+                    internal && !["mosaik", "mosaik-cli", "mosaik-toolkit"].contains(&to)
+                }
                 None if to == "mosaik-toolkit" => {
                     !["mosaik-cli", "near-intents", "zipnet"].contains(&name)
                 }

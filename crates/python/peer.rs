@@ -1,0 +1,165 @@
+//! A typed Rust node for the tests in `python/tests`. Its argument is the network's name.
+//!
+//! `python/tests/models.py` has the same types.
+
+use {
+    futures::SinkExt,
+    mosaik::{
+        Bytes, Datum, Network,
+        collections::{CollectionConfig, Lock, Locks, Map, PriorityQueue},
+        topics::Topic,
+    },
+    serde::{Deserialize, Serialize},
+    std::{collections::BTreeMap, convert::Infallible, num::ParseIntError, time::Duration},
+};
+
+type Outcome = Result<(), Box<dyn std::error::Error>>;
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Reading {
+    site: String,
+    celsius: f64,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+enum Colour {
+    Red,
+    Green,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Place {
+    city: String,
+    at: (i32, i32),
+    street: Option<String>,
+    colour: Colour,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Payment {
+    Cash,
+    Card { number: u64 },
+    Voucher(String),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Everything {
+    flag: bool,
+    numbers: (u8, i8, u16, u64, i64, u128, i128, f32),
+    letter: char,
+    blob: Bytes,
+    octets: Vec<u8>,
+    digest: [u8; 4],
+    from: Option<Place>,
+    payments: BTreeMap<u32, Payment>,
+    children: Vec<Self>,
+}
+
+/// A number with an encoding of its own.
+struct Digits(u64);
+
+impl Datum for Digits {
+    type DecodeError = ParseIntError;
+    type EncodeError = Infallible;
+
+    fn encode(&self) -> Result<Bytes, Infallible> {
+        Ok(self.0.to_string().into())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, ParseIntError> {
+        String::from_utf8_lossy(bytes).parse().map(Self)
+    }
+}
+
+/// Sends the items of the stream `NAME` back on `NAME.back`.
+async fn mirror<D: Datum>(network: &Network, name: &str) -> Outcome {
+    let mut items = network
+        .streams()
+        .consumer::<D>()
+        .with_stream_id(name)
+        .build();
+    let back = network
+        .streams()
+        .producer()
+        .with_stream_id(&*format!("{name}.back"));
+    let mut back = back.disconnect_lagging(false).build()?;
+    while let Some(item) = items.recv().await {
+        back.send(item).await?;
+    }
+    Ok(())
+}
+
+/// Records the queue's jobs in the map.
+async fn work(network: &Network) -> Outcome {
+    let records = Map::<String, Reading>::writer(network, "records");
+    let jobs = PriorityQueue::<u8, u64, Reading>::writer(network, "jobs");
+    records.when().online().await;
+    loop {
+        let job = jobs.claim_next(Duration::from_secs(30)).await?;
+        records
+            .insert(job.value().site.clone(), job.value().clone())
+            .await?;
+        job.done().await?;
+    }
+}
+
+/// Moves one item from the topic `NAME` to `NAME.back`.
+async fn forward(from: Topic<Reading>, to: Topic<Reading>) -> Result<(), mosaik::topics::Error> {
+    let mut worker = from.worker("rust");
+    if let Some(job) = worker.next().await? {
+        to.publisher().publish(job.value()).await?;
+        job.ack().await?;
+    }
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Outcome {
+    let network = Network::new(&*std::env::args().nth(1).ok_or("no network")?).await?;
+    let functions = network.functions();
+    let _advise =
+        functions
+            .handler()
+            .with_function_id("advise")
+            .serve(|it: Reading, _| async move {
+                if it.celsius < -273.15 {
+                    Err("that is below absolute zero".to_owned())
+                } else {
+                    Ok(format!("take a coat to {}", it.site))
+                }
+            })?;
+    let _double = functions
+        .handler::<_, _, ()>()
+        .with_function_id("double")
+        .serve(|it: Digits, _| async move { Ok(Digits(it.0 * 2)) })?;
+    let caller = functions
+        .caller::<Reading, String, u32>()
+        .with_function_id("python")
+        .build();
+    let _relay = functions
+        .handler::<_, _, ()>()
+        .with_function_id("relay")
+        .serve(move |it, _| {
+            let caller = caller.clone();
+            async move { Ok(format!("{:?}", caller.call(it).await)) }
+        })?;
+    let topics = ["log", "log.back"].map(|name| Topic::new(&network, name));
+    let _forward = functions
+        .handler()
+        .with_function_id("forward")
+        .serve(move |(), _| forward(topics[0].clone(), topics[1].clone()))?;
+
+    let unusual = || CollectionConfig::default().with_voters(1, 3);
+    let _places = Map::<Place, u64>::writer_with_config(&network, "places", unusual());
+    let _locks = (
+        Lock::new(&network, "report"),
+        Locks::new_with_config(&network, "orders", unusual()),
+    );
+    tokio::try_join!(
+        mirror::<Reading>(&network, "readings"),
+        mirror::<Everything>(&network, "everything"),
+        mirror::<Digits>(&network, "digits"),
+        work(&network)
+    )?;
+    Ok(())
+}

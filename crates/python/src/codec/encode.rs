@@ -1,0 +1,256 @@
+//! Checks a Python object against its hint, and converts it to a dynamic value.
+
+use {
+    super::{Codec, Converted, Member, Misfit, Part},
+    mosaik::dynamic::{Id, Node, Number, Value},
+    pyo3::{
+        prelude::*,
+        types::{
+            PyBool, PyByteArray, PyBytes, PyDict, PyFloat, PyInt, PyList, PyMemoryView, PyString,
+            PyTuple,
+        },
+    },
+};
+
+/// Below the library's limit, so that the error has a path. It also ends a cycle.
+const MAX_DEPTH: u16 = 200;
+const QUOTED_CHARS: usize = 48;
+
+type Object<'py> = Bound<'py, PyAny>;
+
+fn quoted(object: &Object<'_>) -> String {
+    let text = object
+        .repr()
+        .map_or_else(|_| "an unprintable object".to_owned(), |it| it.to_string());
+    match text.char_indices().nth(QUOTED_CHARS) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
+    }
+}
+
+fn expected(part: &Part, found: &Object<'_>) -> Misfit {
+    Misfit::new(format_args!(
+        "expected {}, found {}",
+        part.label,
+        quoted(found)
+    ))
+}
+
+fn deeper(depth: u16) -> Converted<u16> {
+    if depth == MAX_DEPTH {
+        return Err(Misfit::new(format_args!(
+            "the value contains itself, or is nested more than {MAX_DEPTH} deep"
+        )));
+    }
+    Ok(depth + 1)
+}
+
+fn bytes(object: &Object<'_>) -> Option<Vec<u8>> {
+    if let Ok(bytes) = object.cast::<PyBytes>() {
+        return Some(bytes.as_bytes().to_vec());
+    }
+    let is_buffer =
+        object.is_instance_of::<PyByteArray>() || object.is_instance_of::<PyMemoryView>();
+    Some(is_buffer.then(|| PyByteArray::from(object))?.ok()?.to_vec())
+}
+
+fn is_sequence(object: &Object<'_>) -> bool {
+    object.is_instance_of::<PyList>() || object.is_instance_of::<PyTuple>()
+}
+
+fn number(kind: Number, object: &Object<'_>) -> Option<Value> {
+    macro_rules! integer {
+        ($variant:ident, $type:ty) => {
+            Value::$variant(object.extract::<$type>().ok()?.into())
+        };
+    }
+    if object.is_instance_of::<PyBool>() {
+        return None;
+    }
+    Some(match kind {
+        Number::I8 => integer!(Signed, i8),
+        Number::I16 => integer!(Signed, i16),
+        Number::I32 => integer!(Signed, i32),
+        Number::I64 => integer!(Signed, i64),
+        Number::I128 => integer!(Signed, i128),
+        Number::U8 => integer!(Unsigned, u8),
+        Number::U16 => integer!(Unsigned, u16),
+        Number::U32 => integer!(Unsigned, u32),
+        Number::U64 => integer!(Unsigned, u64),
+        Number::U128 => integer!(Unsigned, u128),
+        Number::F32 => {
+            let wide: f64 = object.extract().ok()?;
+            Value::F32(Some(wide as f32).filter(|it| it.is_finite() == wide.is_finite())?)
+        }
+        _ => Value::F64(object.extract().ok()?),
+    })
+}
+
+fn elements(
+    object: &Object<'_>,
+    convert: impl Fn(usize, &Object<'_>) -> Converted<Value>,
+) -> Converted<Value> {
+    let all = object.try_iter()?.enumerate().map(|(at, element)| {
+        convert(at, &element?).map_err(|why| why.within(format_args!("[{at}]")))
+    });
+    all.collect::<Converted<_>>().map(Value::Seq)
+}
+
+fn entries(
+    dict: &Bound<'_, PyDict>,
+    convert: impl Fn(&Object<'_>, &Object<'_>) -> Converted<(Value, Value)>,
+) -> Converted<Value> {
+    // Another thread may change the original whenever a conversion runs Python code.
+    let all = dict.copy()?.into_iter().map(|(key, value)| {
+        convert(&key, &value).map_err(|why| why.within(format_args!("[{}]", quoted(&key))))
+    });
+    all.collect::<Converted<_>>().map(Value::Map)
+}
+
+impl Codec {
+    pub(super) fn lower(&self, id: Id, given: &Object<'_>, depth: u16) -> Converted<Value> {
+        let (py, (node, part), depth) = (given.py(), self.part(id), deeper(depth)?);
+        let misfit = || expected(part, given);
+        if let Some(class) = &part.cls
+            && !given.is_instance(class.bind(py))?
+        {
+            return Err(misfit());
+        }
+        let lowered = part
+            .lower
+            .as_ref()
+            .map(|it| it.bind(py).call1((given,)))
+            .transpose()?;
+        let object = lowered.as_ref().unwrap_or(given);
+        Ok(match node {
+            Node::Any => self.lower_any(object, depth)?,
+            Node::Unit if object.is_none() => Value::Unit,
+            Node::Bool => Value::Bool(object.extract().map_err(|_| misfit())?),
+            Node::Number(kind) => number(*kind, object).ok_or_else(misfit)?,
+            Node::Char => Value::Char(object.extract().map_err(|_| misfit())?),
+            Node::Text if object.is_instance_of::<PyString>() => Value::Text(object.extract()?),
+            Node::Bytes => Value::Bytes(bytes(object).ok_or_else(misfit)?),
+            Node::Option(_) if object.is_none() => Value::None,
+            Node::Option(of) => Value::Some(Box::new(self.lower(*of, object, depth)?)),
+            Node::Array(..) | Node::Tuple(_) if object.len().ok() != Some(part.length as usize) => {
+                return Err(misfit());
+            }
+            Node::Seq(of) | Node::Array(_, of) if is_sequence(object) => {
+                elements(object, |_, it| self.lower(*of, it, depth))?
+            }
+            Node::Seq(of) | Node::Array(_, of) if *self.part(*of).0 == Node::Number(Number::U8) => {
+                Value::Bytes(bytes(object).ok_or_else(misfit)?)
+            }
+            Node::Tuple(of) if is_sequence(object) => elements(object, |at, it| {
+                self.lower(*of.get(at).ok_or_else(misfit)?, it, depth)
+            })?,
+            Node::Map(keys, values) => {
+                entries(object.cast().map_err(|_| misfit())?, |key, value| {
+                    Ok((
+                        self.lower(*keys, key, depth)?,
+                        self.lower(*values, value, depth)?,
+                    ))
+                })?
+            }
+            Node::Struct(_) => self.lower_struct(part, object, depth)?,
+            Node::Enum(_) => self.lower_variant(part, object, depth)?,
+            _ => return Err(misfit()),
+        })
+    }
+
+    fn lower_struct(&self, part: &Part, object: &Object<'_>, depth: u16) -> Converted<Value> {
+        let dict = part
+            .cls
+            .is_none()
+            .then(|| object.cast::<PyDict>())
+            .transpose()
+            .map_err(|_| expected(part, object))?;
+        let mut fields = Vec::with_capacity(part.members.len());
+        for member in &part.members {
+            let mut convert = || {
+                let given = match dict {
+                    Some(dict) => dict.get_item(&member.attribute)?,
+                    None => Some(object.getattr(&member.attribute)?),
+                };
+                match given.zip(member.part) {
+                    Some((given, of)) => {
+                        fields.push((member.name.clone(), self.lower(of, &given, depth)?));
+                    }
+                    None if member.is_required => return Err(Misfit::new("missing field")),
+                    None => {}
+                }
+                Ok(())
+            };
+            convert().map_err(|why| why.within(format_args!(".{}", member.attribute)))?;
+        }
+        if let Some(dict) = dict.filter(|it| it.len() > fields.len()) {
+            let is_known = |key: &Object<'_>| {
+                part.members
+                    .iter()
+                    .any(|it| key.eq(&it.attribute).unwrap_or(false))
+            };
+            let unknown = dict.keys().into_iter().find(|key| !is_known(key));
+            return Err(Misfit::new(format_args!(
+                "{} has no field {}",
+                part.label,
+                quoted(unknown.as_ref().unwrap_or(object))
+            )));
+        }
+        Ok(Value::Struct(fields))
+    }
+
+    /// Prefers the variant of exactly the object's class, so that a subclass keeps its fields and an `int` its digits.
+    fn lower_variant(&self, part: &Part, object: &Object<'_>, depth: u16) -> Converted<Value> {
+        let (py, class) = (object.py(), object.get_type());
+        for member in part.members.iter().filter(|it| it.part.is_none()) {
+            let constant = member.constant.bind(py);
+            if constant.get_type().is(&class) && constant.eq(object)? {
+                return Ok(Value::Variant(member.name.clone(), None));
+            }
+        }
+        let is_exact = |member: &Member| member.constant.is(&class);
+        let has_exact = part.members.iter().any(is_exact);
+        let mut refusal = None;
+        for member in part.members.iter().filter(|it| !has_exact || is_exact(it)) {
+            match member.part.map(|of| self.lower(of, object, depth)) {
+                Some(Ok(content)) => {
+                    return Ok(Value::Variant(member.name.clone(), Some(Box::new(content))));
+                }
+                Some(Err(why)) if why.is_interrupt(py) => return Err(why),
+                Some(Err(why)) => refusal = refusal.or(Some(why)),
+                None => {}
+            }
+        }
+        Err(refusal
+            .filter(|_| has_exact)
+            .unwrap_or_else(|| expected(part, object)))
+    }
+
+    fn lower_any(&self, object: &Object<'_>, depth: u16) -> Converted<Value> {
+        let depth = deeper(depth)?;
+        Ok(if object.is_none() {
+            Value::Unit
+        } else if object.is_instance_of::<PyString>() {
+            Value::Text(object.extract()?)
+        } else if object.is_instance_of::<PyBool>() {
+            Value::Bool(object.is_truthy()?)
+        } else if object.is_instance_of::<PyInt>() {
+            let integer = [Number::U64, Number::U128, Number::I128]
+                .into_iter()
+                .find_map(|kind| number(kind, object));
+            integer.ok_or_else(|| Misfit::new("the integer has more than 128 bits"))?
+        } else if object.is_instance_of::<PyFloat>() {
+            Value::F64(object.extract()?)
+        } else if let Ok(dict) = object.cast() {
+            entries(dict, |key, value| {
+                Ok((self.lower_any(key, depth)?, self.lower_any(value, depth)?))
+            })?
+        } else if is_sequence(object) {
+            elements(object, |_, it| self.lower_any(it, depth))?
+        } else if let Some(bytes) = bytes(object) {
+            Value::Bytes(bytes)
+        } else {
+            self.lower_any(&self.simplify.bind(object.py()).call1((object,))?, depth)?
+        })
+    }
+}

@@ -1,0 +1,187 @@
+//! [`Codec`]: converts between Python objects and dynamic values, by a table that `_shapes.py` derives from a type hint.
+
+mod decode;
+mod encode;
+mod payload;
+
+pub(crate) use payload::{Payload, Raw};
+use {
+    crate::failure::{Failure, Kind, Result},
+    mosaik::dynamic::{Field, Id, Node, Record, Shape, Value, Variant},
+    pyo3::{exceptions::PyException, prelude::*, types::PyString},
+    std::sync::Arc,
+};
+
+/// A dynamic value while Python holds it.
+#[pyclass(frozen, from_py_object)]
+#[derive(Clone)]
+pub(crate) struct Data(pub(crate) Value);
+
+/// One type within a hint. `_shapes.Part` documents the fields.
+#[derive(FromPyObject)]
+struct Part {
+    kind: String,
+    label: String,
+    length: u32,
+    members: Vec<Member>,
+    cls: Option<Py<PyAny>>,
+    is_positional: bool,
+    lower: Option<Py<PyAny>>,
+    lift: Option<Py<PyAny>>,
+}
+
+/// An element, field or variant. `_shapes.Member` documents the fields.
+#[derive(FromPyObject)]
+struct Member {
+    part: Option<Id>,
+    name: String,
+    attribute: Py<PyString>,
+    is_required: bool,
+    constant: Py<PyAny>,
+}
+
+impl Part {
+    fn node(&self) -> Option<Node> {
+        let nth = |at: usize| self.members.get(at)?.part;
+        let field = |member: &Member| {
+            let mut field = Field::new(&*member.name, member.part?);
+            field.is_required = member.is_required;
+            Some(field)
+        };
+        let members = self.members.iter();
+        Some(match &*self.kind {
+            "optional" => Node::Option(nth(0)?),
+            "list" => Node::Seq(nth(0)?),
+            "array" => Node::Array(self.length, nth(0)?),
+            "map" => Node::Map(nth(0)?, nth(1)?),
+            "tuple" => Node::Tuple(members.map(|it| it.part).collect::<Option<_>>()?),
+            "struct" => Node::Struct(Record::new(members.map(field).collect::<Option<_>>()?)),
+            "enum" => Node::Enum(members.map(|it| Variant::new(&*it.name, it.part)).collect()),
+            "raw" => Node::Bytes,
+            leaf => leaf.parse::<Shape>().ok()?.nodes()[0].clone(),
+        })
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Codec {
+    shape: Arc<Shape>,
+    parts: Vec<Part>,
+    /// Turns an object without a hint, such as a dataclass, into built-in types.
+    simplify: Py<PyAny>,
+}
+
+impl Codec {
+    /// Returns `None` without a hint, and for raw bytes.
+    pub(crate) fn shape(&self) -> Option<Arc<Shape>> {
+        (self.shape.nodes()[0] != Node::Any && !self.is_raw()).then(|| Arc::clone(&self.shape))
+    }
+
+    /// Like [`Codec::shape`], for stored data, where a type without a shape is known by its Rust name.
+    pub(crate) fn stored_shape(&self) -> Result<Option<Shape>> {
+        if self.is_raw() {
+            return Err(Failure::invalid(
+                "only streams and functions can carry Raw; use bytes",
+            ));
+        }
+        Ok(self.shape().as_deref().cloned())
+    }
+
+    pub(crate) fn is_raw(&self) -> bool {
+        self.parts[0].kind == "raw"
+    }
+
+    pub(crate) fn is_bytes(&self) -> bool {
+        self.parts[0].kind == "bytes"
+    }
+
+    fn part(&self, id: Id) -> (&Node, &Part) {
+        (
+            &self.shape.nodes()[usize::from(id)],
+            &self.parts[usize::from(id)],
+        )
+    }
+
+    pub(crate) fn value(&self, object: &Bound<'_, PyAny>) -> PyResult<Value> {
+        self.lower(0, object, 0)
+            .map_err(|why| why.raise(object.py(), Kind::InvalidValue))
+    }
+
+    pub(crate) fn object<'py>(
+        &self,
+        py: Python<'py>,
+        value: &Value,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.lift(py, 0, value)
+            .map_err(|why| why.raise(py, Kind::Unreadable))
+    }
+}
+
+#[pymethods]
+impl Codec {
+    #[new]
+    fn new(parts: Vec<Part>, simplify: Py<PyAny>) -> Result<Self> {
+        let nodes = parts
+            .iter()
+            .map(Part::node)
+            .collect::<Option<_>>()
+            .ok_or_else(|| Failure::invalid("malformed table of types"))?;
+        Ok(Self {
+            shape: Arc::new(Shape::from_nodes(nodes).map_err(Failure::invalid)?),
+            parts,
+            simplify,
+        })
+    }
+
+    fn encode(&self, value: &Bound<'_, PyAny>) -> PyResult<Data> {
+        self.value(value).map(Data)
+    }
+
+    fn decode<'py>(&self, py: Python<'py>, data: &Data) -> PyResult<Bound<'py, PyAny>> {
+        self.object(py, &data.0)
+    }
+
+    fn text(&self) -> String {
+        self.shape.to_text()
+    }
+}
+
+/// Why a conversion has failed, and the exception in the program's code that caused it.
+struct Misfit(Box<Failure>, Option<PyErr>);
+
+type Converted<T> = core::result::Result<T, Misfit>;
+
+impl Misfit {
+    fn new(why: impl core::fmt::Display) -> Self {
+        Self(Box::new(Failure::invalid(why)), None)
+    }
+
+    fn within(self, step: impl core::fmt::Display) -> Self {
+        Self(Box::new(self.0.within(step)), self.1)
+    }
+
+    /// Returns whether the cause is an exception such as `KeyboardInterrupt`, which must not be wrapped.
+    fn is_interrupt(&self, py: Python<'_>) -> bool {
+        self.1
+            .as_ref()
+            .is_some_and(|it| !it.is_instance_of::<PyException>(py))
+    }
+
+    fn raise(mut self, py: Python<'_>, kind: Kind) -> PyErr {
+        if self.is_interrupt(py)
+            && let Some(interrupt) = self.1
+        {
+            return interrupt;
+        }
+        self.0.kind = kind;
+        let error = PyErr::from(*self.0);
+        error.set_cause(py, self.1);
+        error
+    }
+}
+
+impl From<PyErr> for Misfit {
+    fn from(cause: PyErr) -> Self {
+        Self(Self::new(&cause).0, Some(cause))
+    }
+}

@@ -1,0 +1,250 @@
+//! Decides which collection a name stands for.
+//!
+//! Types and voter limits are part of a collection's id, so a wrong guess would open a second, empty one. Whatever
+//! the program does not state is therefore taken from the collection that exists.
+
+use {
+    crate::{
+        failure::{Failure, Kind, Result},
+        node::Node,
+        operation::Seconds,
+        tickets::{Validator, require},
+    },
+    core::{any::Any, time::Duration},
+    futures::FutureExt,
+    mosaik::{
+        GroupId, Network,
+        collections::{
+            CollectionConfig, Error,
+            dynamic::{CollectionType, Found, Search},
+        },
+        dynamic::Shape,
+        groups::ConsensusConfig,
+    },
+    pyo3::prelude::*,
+    tokio::time::{Instant, sleep, timeout},
+};
+
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(super) struct Settings {
+    name: String,
+    keep: bool,
+    secret: Option<String>,
+    require_ticket: Vec<Validator>,
+    require_writer_ticket: Vec<Validator>,
+    timeout: Seconds,
+}
+
+pub(super) type Opened<T> = core::result::Result<T, Error<()>>;
+
+pub(super) trait Client: Sized + Send + Sync {
+    type Replica: Any + Send + Sync;
+
+    fn open(
+        network: &Network,
+        name: &str,
+        of: &CollectionType,
+        config: CollectionConfig,
+    ) -> Opened<Self>;
+    fn keep(
+        network: &Network,
+        name: &str,
+        of: &CollectionType,
+        config: CollectionConfig,
+    ) -> Opened<Self::Replica>;
+    fn online(&self) -> impl Future<Output = Opened<()>> + Send;
+}
+
+/// The collections that a program's hints allow.
+pub(super) struct Wanted {
+    /// The collection to create if there is none.
+    pub(super) new: CollectionType,
+    pub(super) key: Option<Shape>,
+    pub(super) value: Option<Shape>,
+}
+
+/// A type, and the voter limits.
+type Choice = (CollectionType, u32, u32);
+
+pub(super) fn shape<T: mosaik::Datum>() -> Shape {
+    Shape::clone(&Shape::of::<T>().expect("the built-in types have shapes"))
+}
+
+impl Wanted {
+    fn allows(&self, of: &CollectionType) -> bool {
+        // A key that is a struct or enum is described by its outline and a hash.
+        let hash = |of: &CollectionType| {
+            Some(
+                of.to_string()
+                    .split_once('#')?
+                    .1
+                    .split([' ', ','])
+                    .next()?
+                    .to_owned(),
+            )
+        };
+        (self.key.is_none()
+            || of.key_outline() == self.new.key_outline() && hash(of) == hash(&self.new))
+            && (self.value.is_none() || of.value_outline() == self.new.value_outline())
+    }
+
+    /// Returns the existing collection to open. Fails if the name is in use, but not by exactly one that is allowed.
+    fn among(&self, name: &str, found: Vec<Found>) -> Result<Option<Choice>> {
+        let open = found
+            .into_iter()
+            .filter(|it| it.group.is_some() && !it.voters.is_empty() && !it.is_closed);
+        let choices =
+            open.filter_map(|it| Some((it.collection_type?, it.min_voters, it.max_voters)));
+        let same_kind = |of: &CollectionType| {
+            of.to_string().split(' ').next() == self.new.to_string().split(' ').next()
+        };
+        let (mut allowed, others): (Vec<_>, Vec<_>) = choices
+            .filter(|it| same_kind(&it.0))
+            .partition(|it| self.allows(&it.0));
+        let listed = |all: &[Choice]| {
+            all.iter()
+                .map(|it| it.0.to_string())
+                .collect::<Vec<_>>()
+                .join(" and a ")
+        };
+        match allowed.len() {
+            0 if !others.is_empty() => Err(Kind::WrongType.of(format_args!(
+                "{name:?} is a {}, but this program's types make it a {}",
+                listed(&others),
+                self.new
+            ))),
+            0 | 1 => Ok(allowed.pop()),
+            _ => Err(Failure::invalid(format_args!(
+                "{name:?} stands for a {}, whose types or voter limits differ; state the types",
+                listed(&allowed)
+            ))),
+        }
+    }
+
+    fn open<C: Client>(
+        &self,
+        node: &Node,
+        settings: &Settings,
+        (of, min, max): Choice,
+    ) -> Result<(C, Option<C::Replica>)> {
+        let of = self.key.iter().cloned().fold(of, CollectionType::with_key);
+        let of = self
+            .value
+            .iter()
+            .cloned()
+            .fold(of, CollectionType::with_declared_value);
+        let config = settings.config().with_voters(min, max);
+        node.with(|network| {
+            let replica = settings
+                .keep
+                .then(|| C::keep(network, &settings.name, &of, config.clone()))
+                .transpose()?;
+            Ok((C::open(network, &settings.name, &of, config)?, replica))
+        })
+    }
+
+    /// Opens the collection, and waits until it answers.
+    pub(super) async fn connect<C: Client>(
+        &self,
+        node: &Node,
+        settings: &Settings,
+    ) -> Result<(C, CollectionType)> {
+        let (name, started) = (&*settings.name, Instant::now());
+        let search = node.with(|network| {
+            Ok(Search::new(network, name, settings.config()).with_hint(self.new.clone()))
+        })?;
+        let existing = || self.among(name, search.results());
+        // Servers know whether the other collection has content, and refuse the new one if so.
+        let current = || {
+            existing().or_else(|why| {
+                if node.is_client() && why.kind == Kind::WrongType {
+                    Ok(None)
+                } else {
+                    Err(why)
+                }
+            })
+        };
+        let other_than = |chosen: Option<Choice>| async move {
+            loop {
+                if let found @ Some(_) = current()?
+                    && found != chosen
+                {
+                    return Ok::<_, Failure>(found);
+                }
+                sleep(
+                    (started.elapsed() / 4)
+                        .clamp(Duration::from_millis(5), Duration::from_millis(250)),
+                )
+                .await;
+            }
+        };
+        let connecting = async {
+            let mut chosen = tokio::select! { biased; found = other_than(None) => found?, () = search.settled() => current()? };
+            loop {
+                let usual = ConsensusConfig::default();
+                let choice = chosen
+                    .unwrap_or_else(|| (self.new.clone(), usual.min_voters, usual.max_voters));
+                let (client, replica) = self.open::<C>(node, settings, choice.clone())?;
+                let group = choice
+                    .0
+                    .group_id(name, &settings.config().with_voters(choice.1, choice.2));
+                let online = tokio::select! {
+                                    biased;
+                why = stranded(node, group), if settings.keep => return Err(why?),
+                                    found = other_than(Some(choice.clone())) => { chosen = found?; continue; }
+                                    online = client.online() => online,
+                                };
+                online.map_err(|why| existing().err().unwrap_or_else(|| why.into()))?;
+                if let Some(replica) = replica {
+                    node.keep(replica)?;
+                }
+                return Ok((client, choice.0));
+            }
+        };
+        timeout(settings.timeout.0, connecting.boxed()).await.unwrap_or_else(|_| {
+            let advice = if existing()?.is_some() || settings.keep { "its nodes lack a majority or refuse this node; see `mosaik inspect`" }
+            else if !search.voters_with_other_secret().is_empty() { "its nodes have another secret" }
+            else if node.is_client() { "start `mosaik server` in this network" }
+            else { "start `mosaik server` and open the Network with role=\"client\", or pass keep=True to hold it in this process" };
+            Err(Kind::Unavailable.of(format_args!("no node has served {name:?} within {:?}; {advice}", settings.timeout.0)))
+        })
+    }
+}
+
+/// Resolves if the node's data directory holds an earlier form of `group`, which would otherwise open empty.
+async fn stranded(node: &Node, group: GroupId) -> Result<Failure> {
+    loop {
+        let problems = node.with(|network| Ok(network.inspect().problems))?;
+        if let Some(problem) = problems
+            .iter()
+            .find(|it| it.kind == "stranded data" && it.subject.id == group)
+        {
+            return Ok(Kind::WrongType.of(format_args!(
+                "{}. State those types, or use another name",
+                problem.detail
+            )));
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+impl Settings {
+    fn config(&self) -> CollectionConfig {
+        let config = self
+            .secret
+            .as_deref()
+            .into_iter()
+            .fold(CollectionConfig::default(), CollectionConfig::with_secret);
+        let config = require(
+            config,
+            &self.require_ticket,
+            CollectionConfig::require_ticket,
+        );
+        require(
+            config,
+            &self.require_writer_ticket,
+            CollectionConfig::require_writer_ticket,
+        )
+    }
+}

@@ -1,0 +1,246 @@
+//! [`Map`], and its listings and watches.
+
+use {
+    super::finding::{Client, Opened, Settings, Wanted, shape},
+    crate::{
+        codec::{Codec, Data},
+        exclusive::Exclusive,
+        failure::{Kind, Result},
+        job::Token,
+        node::Node,
+        operation::{Operation, Seconds},
+        runtime::{Owned, in_background},
+    },
+    futures::{FutureExt, StreamExt, stream::BoxStream},
+    mosaik::{
+        Network,
+        collections::{
+            Change, CollectionConfig, Update,
+            dynamic::{CollectionType, DynamicMap, DynamicMapClient},
+        },
+        dynamic::Value,
+    },
+    pyo3::prelude::*,
+    std::{collections::HashSet, sync::Arc},
+};
+
+impl Client for DynamicMapClient {
+    type Replica = DynamicMap;
+
+    fn open(
+        network: &Network,
+        name: &str,
+        of: &CollectionType,
+        config: CollectionConfig,
+    ) -> Opened<Self> {
+        Self::open(network, name, of, config)
+    }
+
+    fn keep(
+        network: &Network,
+        name: &str,
+        of: &CollectionType,
+        config: CollectionConfig,
+    ) -> Opened<DynamicMap> {
+        DynamicMap::open(network, name, of, config)
+    }
+
+    async fn online(&self) -> Opened<()> {
+        self.online().await
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Map {
+    node: Node,
+    client: Arc<Owned<DynamicMapClient>>,
+}
+
+impl Map {
+    fn of(node: &Node, client: DynamicMapClient) -> Self {
+        Self {
+            node: node.clone(),
+            client: Arc::new(Owned::new(client)),
+        }
+    }
+}
+
+#[pymethods]
+impl Map {
+    #[staticmethod]
+    fn open(node: &Node, key: &Codec, value: &Codec, settings: Settings) -> Result<Operation> {
+        let (key, value, owner) = (key.stored_shape()?, value.stored_shape()?, node.clone());
+        let new = CollectionType::map(
+            &key.clone().unwrap_or_else(shape::<String>),
+            &value.clone().unwrap_or_else(shape::<Value>),
+        );
+        Ok(node.read(
+            "a server",
+            in_background(async move {
+                Ok(Self::of(
+                    &owner,
+                    Wanted { new, key, value }
+                        .connect(&owner, &settings)
+                        .await?
+                        .0,
+                ))
+            }),
+        ))
+    }
+
+    fn fenced(&self, token: &Token) -> Result<Self> {
+        self.node
+            .with(|_| Ok(Self::of(&self.node, self.client.fenced(token.0))))
+    }
+
+    fn get(&self, key: Data) -> Operation {
+        let map = Arc::clone(&self.client);
+        self.node.read(
+            "a server",
+            async move { Ok(map.get(&key.0).await?.map(Data)) },
+        )
+    }
+
+    fn contains(&self, key: Data) -> Operation {
+        let map = Arc::clone(&self.client);
+        self.node.read(
+            "a server",
+            async move { Ok(map.contains_key(&key.0).await?) },
+        )
+    }
+
+    fn size(&self) -> Operation {
+        let map = Arc::clone(&self.client);
+        self.node
+            .read("a server", async move { Ok(map.len().await?) })
+    }
+
+    fn insert(&self, entries: Vec<(Data, Data)>, ttl: Option<Seconds>) -> Operation {
+        let (map, ttl) = (Arc::clone(&self.client), ttl.map(|it| it.0));
+        let entries: Vec<_> = entries
+            .into_iter()
+            .map(|(key, value)| (key.0, value.0))
+            .collect();
+        self.node.write(async move {
+            match &entries[..] {
+                [(key, value)] => map.insert(key, value, ttl).await?,
+                all => map.extend(all, ttl).await?,
+            };
+            Ok(())
+        })
+    }
+
+    fn remove(&self, key: Data) -> Operation {
+        let map = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(map.remove(&[key.0]).await?.applied()) })
+    }
+
+    fn add(&self, key: Data, delta: Data, ttl: Option<Seconds>) -> Operation {
+        let map = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(Data(map.add(&key.0, &delta.0, ttl.map(|it| it.0)).await?)) })
+    }
+
+    /// The result tells whether the value was `expected`, and otherwise what it was.
+    fn exchange(
+        &self,
+        key: Data,
+        expected: Option<Data>,
+        new: Data,
+        ttl: Option<Seconds>,
+    ) -> Operation {
+        let map = Arc::clone(&self.client);
+        self.node.write(async move {
+            let outcome = map
+                .compare_exchange(
+                    &key.0,
+                    expected.as_ref().map(|it| &it.0),
+                    Some(&new.0),
+                    ttl.map(|it| it.0),
+                )
+                .await?;
+            Ok((outcome.is_ok(), outcome.err().flatten().map(Data)))
+        })
+    }
+
+    fn entries(&self, prefix: &str) -> Result<Entries> {
+        let _runtime = self.node.enter()?;
+        let batches = self
+            .client
+            .entries(prefix)
+            .map(|entry| Ok((false, vec![present(entry?)])));
+        Ok(Entries(Exclusive::new(
+            &self.node,
+            "listing",
+            batches.boxed(),
+        )?))
+    }
+
+    fn changes(&self, prefix: &str) -> Result<Entries> {
+        let _runtime = self.node.enter()?;
+        let batches = self.client.changes(prefix).map(|update| batch(update?));
+        Ok(Entries(Exclusive::new(
+            &self.node,
+            "watch",
+            batches.boxed(),
+        )?))
+    }
+}
+
+/// A key, and its value unless it was removed.
+type Entry = (Data, Option<Data>);
+/// Entries, and whether they replace all earlier ones.
+type Batch = (bool, Vec<Entry>);
+
+fn present((key, value): (Value, Value)) -> Entry {
+    (Data(key), Some(Data(value)))
+}
+
+fn batch(update: Update<(Value, Value)>) -> Result<Batch> {
+    let changes = match update {
+        Update::Content { entries, .. } => {
+            return Ok((true, entries.into_iter().map(present).collect()));
+        }
+        Update::Changed { changes, .. } => changes,
+        other => {
+            return Err(Kind::Unavailable.of(format_args!("the watch is interrupted: {other:?}")));
+        }
+    };
+    let (mut is_whole, mut entries) = (false, Vec::new());
+    for change in changes {
+        match change {
+            Change::Added(entry) | Change::Replaced { after: entry, .. } => {
+                entries.push(present(entry));
+            }
+            Change::Removed((key, _)) | Change::Expired((key, _)) => {
+                entries.push((Data(key), None));
+            }
+            Change::Cleared => (is_whole, entries) = (true, Vec::new()),
+            other => return Err(Kind::Unreadable.of(format_args!("unknown change: {other:?}"))),
+        }
+    }
+    // Python gets insertions and removals apart, so only the last change of each key may remain.
+    let mut seen = HashSet::new();
+    entries.reverse();
+    entries.retain(|(key, _)| seen.insert(key.0.to_json()));
+    entries.reverse();
+    Ok((is_whole, entries))
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Entries(Exclusive<BoxStream<'static, Result<Batch>>>);
+
+#[pymethods]
+impl Entries {
+    fn next(&self) -> Operation {
+        self.0.node.read(
+            "a change",
+            self.0.turn(|it| it.next().map(Option::transpose).boxed()),
+        )
+    }
+
+    fn close(&self) -> Result<()> {
+        self.0.close()
+    }
+}

@@ -1,0 +1,236 @@
+//! [`Queue`], and the claims on its jobs.
+
+use {
+    super::finding::{Client, Opened, Settings, Wanted, shape},
+    crate::{
+        codec::{Codec, Data},
+        exclusive::Exclusive,
+        failure::{Failure, Kind, Result},
+        job::{Claim, Job, RETRY_DELAY, Terms, Token, Verdict},
+        node::Node,
+        operation::Operation,
+        runtime::{Owned, in_background},
+    },
+    core::time::Duration,
+    mosaik::{
+        Network,
+        collections::{
+            CollectionConfig, Error, RetryPolicy,
+            dynamic::{CollectionType, DynamicClaim, DynamicQueue, DynamicQueueClient},
+        },
+        dynamic::Value,
+    },
+    pyo3::prelude::*,
+    std::sync::Arc,
+};
+
+/// How often a verdict is sent if its outcome stays unknown.
+const VERDICT_ATTEMPTS: u32 = 3;
+
+impl Client for DynamicQueueClient {
+    type Replica = DynamicQueue;
+
+    fn open(
+        network: &Network,
+        name: &str,
+        of: &CollectionType,
+        config: CollectionConfig,
+    ) -> Opened<Self> {
+        Self::open(network, name, of, config)
+    }
+
+    fn keep(
+        network: &Network,
+        name: &str,
+        of: &CollectionType,
+        config: CollectionConfig,
+    ) -> Opened<DynamicQueue> {
+        DynamicQueue::open(network, name, of, config)
+    }
+
+    async fn online(&self) -> Opened<()> {
+        self.online().await
+    }
+}
+
+fn lost() -> Failure {
+    Kind::LeaseLost.of("the job's lease has ended, so another worker may repeat the job")
+}
+
+struct Claimed {
+    claim: DynamicClaim,
+    queue: DynamicQueueClient,
+}
+
+impl Claim for Claimed {
+    async fn renew(&self, lease: Duration) -> Result<()> {
+        self.claim
+            .renew(lease)
+            .await?
+            .applied()
+            .then_some(())
+            .ok_or_else(lost)
+    }
+
+    /// Repeats the verdict after a server has failed, because a claim ends only once.
+    async fn settle(self, verdict: Verdict) -> Result<()> {
+        let (key, mut claim) = (self.claim.key().clone(), self.claim);
+        for attempt in 0..VERDICT_ATTEMPTS {
+            let outcome = match verdict {
+                Verdict::Done => claim.done().await,
+                Verdict::Release => claim.release().await,
+                Verdict::Retry(None) => claim.fail().await,
+                Verdict::Retry(Some(delay)) => claim.retry_after(delay).await,
+                Verdict::Reject(_) => claim.dead_letter().await,
+            };
+            claim = match (outcome, &verdict) {
+                (Ok(version), _) if version.applied() => return Ok(()),
+                (Err(Error::Unknown(claim)), _) => claim,
+                (outcome, _) if attempt == 0 => {
+                    return Err(outcome.map_or_else(Failure::from, |_| lost()));
+                }
+                // Either the earlier attempt or the end of the lease has ended the claim.
+                (Ok(_), Verdict::Release | Verdict::Retry(_)) => return Ok(()),
+                (Ok(_), Verdict::Done) => match self.queue.contains_key(&key).await {
+                    Ok(false) => return Ok(()),
+                    Ok(true) => return Err(lost().having_run(None)),
+                    Err(_) => break,
+                },
+                _ => break,
+            };
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        Err(Failure::unknown(
+            "the end of the job was not confirmed, so another worker may repeat the job",
+        ))
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Queue {
+    node: Node,
+    client: Arc<Owned<DynamicQueueClient>>,
+    #[pyo3(get)]
+    key_outline: String,
+    is_bounded: bool,
+}
+
+#[pymethods]
+impl Queue {
+    #[staticmethod]
+    fn open(node: &Node, key: &Codec, value: &Codec, settings: Settings) -> Result<Operation> {
+        let (key, value, owner) = (key.stored_shape()?, value.stored_shape()?, node.clone());
+        let new = CollectionType::queue(
+            &shape::<i64>(),
+            &key.clone().unwrap_or_else(shape::<String>),
+            &value.clone().unwrap_or_else(shape::<Value>),
+        );
+        Ok(node.read(
+            "a server",
+            in_background(async move {
+                let (client, of) = Wanted { new, key, value }
+                    .connect(&owner, &settings)
+                    .await?;
+                Ok(Self {
+                    node: owner,
+                    client: Arc::new(Owned::new(client)),
+                    key_outline: of.key_outline().to_owned(),
+                    is_bounded: of.to_string().contains(", at most "),
+                })
+            }),
+        ))
+    }
+
+    /// The result is `false` if the queue has the key.
+    fn push(&self, priority: i128, key: Data, value: Data) -> Operation {
+        let (queue, is_bounded) = (Arc::clone(&self.client), self.is_bounded);
+        self.node.write(async move {
+            let is_added = queue
+                .insert_if_absent(priority, &key.0, &value.0)
+                .await?
+                .applied();
+            if !is_added && is_bounded && !queue.contains_key(&key.0).await? {
+                return Err(Kind::Full.of("the queue is full"));
+            }
+            Ok(is_added)
+        })
+    }
+
+    fn size(&self) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .read("a server", async move { Ok(queue.len().await?) })
+    }
+
+    fn remove(&self, key: Data) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(queue.remove(&key.0).await?.applied()) })
+    }
+
+    fn requeue(&self, key: Data) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(queue.requeue(&key.0).await?.applied()) })
+    }
+
+    fn worker(&self, terms: Terms, until_idle: bool) -> Result<Claims> {
+        Ok(Claims {
+            queue: Exclusive::new(&self.node, "worker", Arc::clone(&self.client))?,
+            terms,
+            until_idle,
+        })
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Claims {
+    queue: Exclusive<Arc<Owned<DynamicQueueClient>>>,
+    terms: Terms,
+    until_idle: bool,
+}
+
+#[pymethods]
+impl Claims {
+    fn next(&self) -> Operation {
+        let (node, lease, until_idle) =
+            (self.queue.node.clone(), self.terms.lease.0, self.until_idle);
+        let policy =
+            RetryPolicy::default().with_backoff(self.terms.backoff.0.0, self.terms.backoff.1.0);
+        let policy = self
+            .terms
+            .max_attempts
+            .into_iter()
+            .fold(policy, RetryPolicy::with_max_attempts);
+        let next = self.queue.turn(move |queue| {
+            Box::pin(async move {
+                let claim = if until_idle {
+                    queue.claim(lease, policy).await?
+                } else {
+                    Some(queue.claim_next(lease, policy).await?)
+                };
+                Ok(claim.map(|claim| {
+                    (
+                        Data(claim.key().clone()),
+                        Data(claim.value().clone()),
+                        Token(claim.token()),
+                        claim.attempt(),
+                        Job::new(
+                            &node,
+                            Claimed {
+                                claim,
+                                queue: DynamicQueueClient::clone(queue),
+                            },
+                            lease,
+                        ),
+                    )
+                }))
+            })
+        });
+        self.queue.node.read("a job", in_background(next))
+    }
+
+    fn close(&self) -> Result<()> {
+        self.queue.close()
+    }
+}

@@ -1,0 +1,164 @@
+//! [`Failure`]: an error on its way to becoming one of the exceptions in `_errors.py`.
+
+use {
+    crate::runtime,
+    core::fmt::Display,
+    mosaik::{collections, topics},
+    pyo3::{exceptions::PySystemExit, prelude::*},
+};
+
+pub(crate) type Result<T> = core::result::Result<T, Failure>;
+
+/// The class of an exception. Most are named after the variant, with the suffix `Error`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Closed,
+    Forked,
+    Full,
+    Gap,
+    HandlerFailure,
+    InvalidValue,
+    LeaseLost,
+    NotAllowed,
+    NotFound,
+    Other,
+    Timeout,
+    Unavailable,
+    Undelivered,
+    UnknownOutcome,
+    Unreadable,
+    WrongType,
+}
+
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) kind: Kind,
+    pub(crate) message: String,
+    /// Whether the operation has taken effect, or `None` if that is unknown.
+    has_run: Option<bool>,
+    missed: Option<u64>,
+    path: String,
+}
+
+impl Kind {
+    /// Returns the failure of an operation that had no effect.
+    pub(crate) fn of(self, message: impl Display) -> Failure {
+        Failure {
+            kind: self,
+            message: message.to_string(),
+            has_run: Some(false),
+            missed: None,
+            path: String::new(),
+        }
+    }
+}
+
+impl Failure {
+    pub(crate) fn invalid(message: impl Display) -> Self {
+        Kind::InvalidValue.of(message)
+    }
+
+    pub(crate) fn unknown(message: impl Display) -> Self {
+        Kind::UnknownOutcome.of(message).having_run(None)
+    }
+
+    pub(crate) fn closed(what: &str) -> Self {
+        Kind::Closed.of(format_args!("the {what} is closed"))
+    }
+
+    pub(crate) fn having_run(self, has_run: Option<bool>) -> Self {
+        Self { has_run, ..self }
+    }
+
+    pub(crate) fn missing(self, items: u64) -> Self {
+        Self {
+            missed: (items > 0).then_some(items),
+            ..self
+        }
+    }
+
+    /// Prepends a step, such as `.price` or `[2]`, to the path of the field at fault.
+    pub(crate) fn within(mut self, step: impl Display) -> Self {
+        self.path = format!("{step}{}", self.path);
+        self
+    }
+
+    fn exception(self, py: Python<'_>) -> PyResult<PyErr> {
+        let class = match self.kind {
+            Kind::Other => "Error".to_owned(),
+            Kind::HandlerFailure => "HandlerFailure".to_owned(),
+            kind => format!("{kind:?}Error"),
+        };
+        let path = self.path.trim_start_matches('.');
+        let message = if path.is_empty() {
+            self.message
+        } else {
+            format!("{path}: {}", self.message)
+        };
+        let error = py
+            .import("mosaik_net._errors")?
+            .call_method1(class, (message,))?;
+        error.setattr("has_run", self.has_run)?;
+        if !path.is_empty() {
+            error.setattr("path", path)?;
+        }
+        if let Some(missed) = self.missed {
+            error.setattr("missed", missed)?;
+        }
+        Ok(PyErr::from_value(error))
+    }
+}
+
+impl From<Failure> for PyErr {
+    fn from(failure: Failure) -> Self {
+        // A daemon thread that prints a traceback during finalization can abort the process.
+        if failure.kind == Kind::Closed && runtime::is_other_thread_exiting() {
+            return PySystemExit::new_err(());
+        }
+        Python::attach(|py| failure.exception(py).unwrap_or_else(|other| other))
+    }
+}
+
+impl<T> From<collections::Error<T>> for Failure {
+    fn from(error: collections::Error<T>) -> Self {
+        use collections::Error as E;
+        let kind = match &error {
+            E::Offline(_) => {
+                return Kind::Unavailable
+                    .of("no server has answered for 10 s; `mosaik inspect` shows why");
+            }
+            E::NetworkDown => Kind::Closed,
+            E::Unknown(_) => Kind::UnknownOutcome,
+            E::Encoding(..) | E::TooLarge { .. } | E::Invalid(..) => Kind::InvalidValue,
+            E::Overloaded(_) | E::Full(_) => Kind::Full,
+            E::OtherType(..) | E::UnknownFields { .. } => Kind::WrongType,
+            E::NotAllowed(_) => Kind::NotAllowed,
+            E::Unreadable(..) => Kind::Unreadable,
+            E::Fenced(_) => Kind::LeaseLost,
+            _ => Kind::Other,
+        };
+        kind.of(&error)
+            .having_run(error.is_surely_not_done().then_some(false))
+    }
+}
+
+impl From<topics::Error> for Failure {
+    fn from(error: topics::Error) -> Self {
+        use topics::Error as E;
+        let kind = match &error {
+            E::Unknown(_) => return Self::unknown(error),
+            E::Closed => return Self::closed("network").having_run(None),
+            E::Gap { missed, .. } => return Kind::Gap.of(&error).missing(*missed),
+            E::Unavailable(_) => Kind::Unavailable,
+            E::NotFound | E::NoGroup(_) => Kind::NotFound,
+            E::NotAllowed(_) => Kind::NotAllowed,
+            E::Invalid(_) | E::TooLarge { .. } | E::Ahead { .. } => Kind::InvalidValue,
+            E::Full { .. } | E::DiskFull(_) | E::Overloaded => Kind::Full,
+            E::WrongType(_) => Kind::WrongType,
+            E::Unreadable { .. } => Kind::Unreadable,
+            E::Stale => Kind::LeaseLost,
+            _ => Kind::Other,
+        };
+        kind.of(error)
+    }
+}

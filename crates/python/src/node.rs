@@ -1,0 +1,344 @@
+//! [`Node`]: a `Network` that any thread can close while others use it.
+
+use {
+    crate::{
+        failure::{Failure, Kind, Result},
+        operation::{Operation, Output},
+        runtime::{self, Owned},
+        tickets::{self, Validator, require},
+    },
+    core::{fmt::Display, str::FromStr, time::Duration},
+    mosaik::{
+        Network, PeerId, inspect,
+        keepers::Role,
+        network::{NetworkBuilder, RelayMode, environment},
+    },
+    mosaik_toolkit::network::parse_relay,
+    parking_lot::RwLock,
+    pyo3::prelude::*,
+    serde::Serialize,
+    std::{path::PathBuf, sync::Arc},
+    tokio::runtime::EnterGuard,
+    tokio_util::{sync::CancellationToken, task::TaskTracker},
+};
+
+/// How long closing waits for jobs and locks to be handed back.
+const HAND_BACK_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) fn parse<T: FromStr<Err: Display>>(what: &str, text: &str) -> Result<T> {
+    text.trim()
+        .parse()
+        .map_err(|why| Failure::invalid(format_args!("invalid {what} {text:?}: {why}")))
+}
+
+pub(crate) fn json(report: &impl Serialize) -> Result<String> {
+    serde_json::to_string(report).map_err(|why| Kind::Other.of(why))
+}
+
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+struct Settings {
+    node_name: String,
+    from_env: bool,
+    preset: Option<String>,
+    role: Option<String>,
+    peers: Vec<String>,
+    relays: Vec<String>,
+    port: Option<u16>,
+    location: Option<String>,
+    data_dir: Option<PathBuf>,
+    identity_file: Option<PathBuf>,
+    ticket_files: Vec<PathBuf>,
+    require_ticket: Vec<Validator>,
+    require_keeper_ticket: Vec<Validator>,
+    keeper_ids: Vec<String>,
+    allow_inspection: Vec<Validator>,
+}
+
+impl Settings {
+    fn role(&self) -> Result<Option<Role>> {
+        match &self.role {
+            Some(role) => parse("role", role).map(Some),
+            None if self.from_env => environment::role().map_err(Failure::invalid),
+            None => Ok(None),
+        }
+    }
+
+    fn builder(&self, name: &str) -> Result<NetworkBuilder> {
+        let mut node = if self.from_env {
+            NetworkBuilder::from_env(name).map_err(Failure::invalid)?
+        } else {
+            Network::builder(name)
+        };
+        node = self
+            .role()?
+            .into_iter()
+            .fold(node, NetworkBuilder::with_role);
+        node = self.port.into_iter().fold(node, NetworkBuilder::with_port);
+        node = self
+            .data_dir
+            .iter()
+            .fold(node, NetworkBuilder::with_data_dir);
+        if let Some(preset) = &self.preset {
+            node = node.with_preset(parse("preset", preset)?);
+        }
+        if let Some(location) = &self.location {
+            node = node.with_location(parse("location", location)?);
+        }
+        if let Some(file) = &self.identity_file {
+            node = node.with_secret_key(tickets::read_file(file, environment::parse_identity)?);
+        }
+        for peer in &self.peers {
+            node = node.with_seed(parse("peer", peer)?);
+        }
+        for file in &self.ticket_files {
+            node = node.with_ticket_file(file).map_err(Failure::invalid)?;
+        }
+        if !self.relays.is_empty() {
+            let relays = self
+                .relays
+                .iter()
+                .map(|url| parse_relay(url).map_err(Failure::invalid));
+            node = node.with_relay_mode(RelayMode::custom(relays.collect::<Result<Vec<_>>>()?));
+        }
+        if !self.keeper_ids.is_empty() {
+            let ids = self.keeper_ids.iter().map(|id| parse("keeper id", id));
+            node = node.with_keeper_ids(ids.collect::<Result<Vec<_>>>()?);
+        }
+        node = require(node, &self.require_ticket, NetworkBuilder::require_ticket);
+        node = require(
+            node,
+            &self.require_keeper_ticket,
+            NetworkBuilder::require_keeper_ticket,
+        );
+        Ok(require(
+            node,
+            &self.allow_inspection,
+            NetworkBuilder::allow_inspection,
+        )
+        .with_name(&self.node_name))
+    }
+}
+
+#[pyclass(frozen)]
+#[derive(Clone)]
+pub(crate) struct Node(Arc<Owned<Shared>>);
+
+struct Shared {
+    network: RwLock<Option<Network>>,
+    id: PeerId,
+    is_client: bool,
+    closing: CancellationToken,
+    closed: CancellationToken,
+    /// The tasks that hold jobs, locks and handles.
+    holders: TaskTracker,
+}
+
+impl Shared {
+    /// Closes in the background, because dropping a `Network` would block the interpreter.
+    fn close(&self) {
+        let Some(network) = self.network.write().take() else {
+            return;
+        };
+        let (holders, closed) = (self.holders.clone(), self.closed.clone().drop_guard());
+        self.closing.cancel();
+        holders.close();
+        tokio::spawn(async move {
+            if tokio::time::timeout(HAND_BACK_TIMEOUT, holders.wait())
+                .await
+                .is_err()
+            {
+                tracing::warn!(
+                    "some jobs or locks were not handed back, and stay taken until their leases end"
+                );
+            }
+            network.close().await;
+            drop(closed);
+        });
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl Node {
+    /// Like [`runtime::enter_quickly`], but fails if the node is closed.
+    pub(crate) fn enter(&self) -> Result<EnterGuard<'static>> {
+        let runtime = runtime::enter_quickly()?;
+        if self.0.closing.is_cancelled() {
+            return Err(Failure::closed("network"));
+        }
+        Ok(runtime)
+    }
+
+    pub(crate) fn with<T>(&self, open: impl FnOnce(&Network) -> Result<T>) -> Result<T> {
+        let _runtime = runtime::enter()?;
+        open(
+            self.0
+                .network
+                .read()
+                .as_ref()
+                .ok_or_else(|| Failure::closed("network"))?,
+        )
+    }
+
+    pub(crate) fn is_client(&self) -> bool {
+        self.0.is_client
+    }
+
+    /// Runs a task that hands something back when its token is cancelled. Closing waits for the task.
+    pub(crate) fn hold<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        holder: impl FnOnce(CancellationToken) -> F,
+    ) -> CancellationToken {
+        let ending = self.0.closing.child_token();
+        self.0.holders.spawn(holder(ending.clone()));
+        ending
+    }
+
+    /// Keeps a replica open until the node has closed, even if Python drops its handle.
+    pub(crate) fn keep(&self, replica: impl Send + 'static) -> Result<()> {
+        let closed = self.with(|network| Ok(network.closed()))?;
+        tokio::spawn(async move {
+            closed.await;
+            drop(replica);
+        });
+        Ok(())
+    }
+
+    /// Wraps work that has no effect unless it completes.
+    pub(crate) fn read<T: Output>(
+        &self,
+        awaited: &'static str,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Operation {
+        self.operation(awaited, Some(false), work)
+    }
+
+    /// Wraps work that may take effect even if it is abandoned.
+    pub(crate) fn write<T: Output>(
+        &self,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Operation {
+        self.operation("a confirmation", None, work)
+    }
+
+    fn operation<T: Output>(
+        &self,
+        awaited: &'static str,
+        has_run: Option<bool>,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Operation {
+        let (node, is_open, work) = (self.clone(), self.enter().map(drop), Box::pin(work));
+        Operation::new(awaited, has_run, async move {
+            is_open?;
+            let outcome = node.0.closing.run_until_cancelled(work).await;
+            // The node's handles close with it, and may notice first.
+            let is_echo = |it: &Failure| it.kind == Kind::Closed && node.0.closing.is_cancelled();
+            let outcome = outcome.filter(|it| !it.as_ref().is_err_and(is_echo));
+            outcome.ok_or_else(|| Failure::closed("network").having_run(has_run))?
+        })
+    }
+}
+
+#[pymethods]
+impl Node {
+    #[staticmethod]
+    fn start(name: String, settings: Settings) -> Operation {
+        Operation::new(
+            "the node to start",
+            Some(false),
+            runtime::in_background(async move {
+                let network = Box::pin(settings.builder(&name)?.build())
+                    .await
+                    .map_err(|why| Kind::Other.of(why))?;
+                Ok(Self(Arc::new(Owned::new(Shared {
+                    id: network.local().id(),
+                    is_client: settings.role()? == Some(Role::Client),
+                    network: RwLock::new(Some(network)),
+                    closing: CancellationToken::new(),
+                    closed: CancellationToken::new(),
+                    holders: TaskTracker::new(),
+                }))))
+            }),
+        )
+    }
+
+    fn id(&self) -> String {
+        self.0.id.to_string()
+    }
+
+    fn close(&self) -> Result<()> {
+        let _runtime = runtime::enter()?;
+        self.0.close();
+        Ok(())
+    }
+
+    fn closed(&self) -> Operation {
+        let node = self.clone();
+        Operation::new("the network to close", None, async move {
+            node.0.closed.cancelled().await;
+            Ok(())
+        })
+    }
+
+    fn peers(&self) -> Result<Vec<String>> {
+        self.with(|network| {
+            Ok(network
+                .discovery()
+                .catalog()
+                .peers()
+                .map(|it| it.id().to_string())
+                .collect())
+        })
+    }
+
+    fn add_ticket(&self, token: &str) -> Result<()> {
+        self.with(|network| {
+            network.discovery().add_ticket(tickets::ticket(token)?);
+            Ok(())
+        })
+    }
+
+    fn remove_ticket(&self, token: &str) -> Result<()> {
+        self.with(|network| {
+            network
+                .discovery()
+                .remove_ticket(tickets::ticket(token)?.id());
+            Ok(())
+        })
+    }
+
+    fn inspect(&self) -> Result<String> {
+        self.with(|network| json(&network.inspect()))
+    }
+
+    fn inspect_peer(&self, peer: &str) -> Result<Operation> {
+        let peer: PeerId = parse("peer id", peer)?;
+        let (remote, network) =
+            self.with(|network| Ok((inspect::Remote::new(network), *network.network_id())))?;
+        Ok(self.read(
+            "a peer on this machine, or one that allows inspection",
+            async move {
+                let is_peer = |node: &inspect::LocalNode| {
+                    node.is_in(&network) == Some(true)
+                        && !node.short_id().is_empty()
+                        && peer.to_string().starts_with(node.short_id())
+                };
+                let report = loop {
+                    if let Some(node) = inspect::local_nodes().into_iter().find(is_peer) {
+                        break node.report().await;
+                    }
+                    if remote.peers().contains(&peer) {
+                        break remote.report(peer).await;
+                    }
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                };
+                json(&report.map_err(|why| Kind::Unavailable.of(why))?)
+            },
+        ))
+    }
+}

@@ -1,0 +1,221 @@
+//! [`Consumer`]: receives the items of a stream, and reports lost ones as errors.
+
+use {
+    crate::{
+        codec::{Codec, Data, Payload, Raw},
+        exclusive::Exclusive,
+        failure::{Failure, Kind, Result},
+        node::{Node, parse},
+        operation::{Operation, should_yield},
+        tickets::{Validator, require},
+    },
+    core::time::Duration,
+    futures::{
+        FutureExt, StreamExt,
+        future::{BoxFuture, OptionFuture},
+    },
+    mosaik::{
+        Criteria, PeerId,
+        dynamic::Value,
+        streams::{
+            self,
+            consumer::{Builder, ConsumerEvent, Events, SourceState},
+        },
+    },
+    pyo3::prelude::*,
+    tokio::time::{Instant, sleep_until},
+};
+
+/// The close codes `DifferentType`, `TooSlow` and `ProtocolViolation`, which are part of the wire protocol.
+const DIFFERENT_TYPE: u64 = 10_406;
+const TOO_SLOW: u64 = 10_413;
+const UNDECODABLE: u64 = 400;
+/// How long a producer that has cut the consumer off gets to tell the size of the gap.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+struct Settings {
+    name: String,
+    criteria: Option<String>,
+    history: u64,
+    share: Option<String>,
+    until_end: bool,
+    require_ticket: Vec<Validator>,
+}
+
+impl Settings {
+    fn build<D: Payload>(&self, builder: Builder<'_, D>) -> Result<Box<dyn Receiving>> {
+        let mut criteria: Criteria = self
+            .criteria
+            .as_ref()
+            .map(|it| parse("criteria", it))
+            .transpose()?
+            .unwrap_or_default();
+        if self.history > 0 {
+            criteria = criteria.last(self.history);
+        }
+        let builder = self
+            .share
+            .as_deref()
+            .into_iter()
+            .fold(builder, Builder::share);
+        let consumer = require(builder, &self.require_ticket, Builder::require_ticket)
+            .with_stream_id(&*self.name)
+            .with_criteria(criteria)
+            .build();
+        Ok(Box::new(Receiver {
+            events: consumer.events(),
+            consumer,
+            until_end: self.until_end,
+            has_ended: false,
+            reported: 0,
+            cut_off: Vec::new(),
+        }))
+    }
+}
+
+trait Receiving: Send {
+    fn try_recv(&mut self) -> Option<Value>;
+    fn recv(&mut self) -> BoxFuture<'_, Result<Option<Data>>>;
+}
+
+struct Receiver<D: Payload> {
+    consumer: streams::Consumer<D>,
+    events: Events,
+    until_end: bool,
+    has_ended: bool,
+    /// The number of missed items that the program has been told of.
+    reported: usize,
+    /// The producers that have not told the size of a gap yet, each with its deadline.
+    cut_off: Vec<(PeerId, Instant)>,
+}
+
+impl<D: Payload> Receiver<D> {
+    fn check_gap(&mut self) -> Result<()> {
+        let total = self.consumer.stats().missed();
+        match total.saturating_sub(core::mem::replace(&mut self.reported, total)) {
+            0 => Ok(()),
+            missed => Err(Kind::Gap.of(format_args!("the consumer has missed {missed} items, because it was too slow or disconnected")).missing(missed as u64)) }
+    }
+
+    fn check_event(&mut self, event: ConsumerEvent) -> Result<()> {
+        // While another producer works, as during an upgrade, the library's warning is enough.
+        let is_alone = || {
+            self.consumer
+                .sources()
+                .iter()
+                .all(|it| it.state != SourceState::Connected)
+        };
+        match event {
+ConsumerEvent::Disconnected { producer, reason } if reason.error_code.into_inner() == TOO_SLOW => { self.cut_off.push((producer, Instant::now() + COUNT_TIMEOUT)); Ok(()) }
+ConsumerEvent::Connected { producer } => { self.cut_off.retain(|it| it.0 != producer); Ok(()) }
+            ConsumerEvent::Missed { count: 0, .. } => Err(Kind::Gap.of("the consumer may have missed items while it was disconnected")),
+            ConsumerEvent::Refused { reason, .. } if reason.error_code.into_inner() == DIFFERENT_TYPE && is_alone() => Err(Kind::WrongType.of(String::from_utf8_lossy(&reason.reason))),
+            ConsumerEvent::Disconnected { reason, .. } if reason.error_code.into_inner() == UNDECODABLE => Err(Kind::Unreadable.of("a producer sent an item that does not fit this consumer's type; the log names the field")),
+            _ => Ok(()),
+        }
+    }
+
+    async fn next(&mut self) -> Result<Option<Data>> {
+        loop {
+            self.check_gap()?;
+            let (consumer, until_end) = (&mut self.consumer, self.until_end);
+            let item = async {
+                if until_end {
+                    consumer.recv_until_end().await
+                } else {
+                    consumer.recv().await
+                }
+            };
+            let overdue = OptionFuture::from(self.cut_off.first().map(|it| sleep_until(it.1)));
+            tokio::select! {
+                biased;
+                Some(event) = self.events.next() => self.check_event(event)?,
+                Some(()) = overdue => {
+                    self.cut_off.remove(0);
+                    return Err(Kind::Gap.of("the consumer has missed items, because it was too slow"));
+                }
+                item = item => return item.map_or_else(|| self.end(), |it| Ok(Some(Data(it.into_value())))),
+            }
+        }
+    }
+
+    fn end(&mut self) -> Result<Option<Data>> {
+        if !self.until_end {
+            return Err(Failure::closed("network"));
+        }
+        let is_torn = self
+            .consumer
+            .sources()
+            .iter()
+            .any(|it| it.torn || matches!(it.state, SourceState::Lost | SourceState::Refused));
+        if !core::mem::replace(&mut self.has_ended, true) && is_torn {
+            return Err(Kind::Gap.of(
+                "the stream is incomplete, because a producer failed or refused this consumer",
+            ));
+        }
+        Ok(None)
+    }
+}
+
+impl<D: Payload> Receiving for Receiver<D> {
+    fn try_recv(&mut self) -> Option<Value> {
+        if self.consumer.stats().missed() != self.reported {
+            return None;
+        }
+        self.consumer.try_recv().ok().map(D::into_value)
+    }
+
+    fn recv(&mut self) -> BoxFuture<'_, Result<Option<Data>>> {
+        self.next().boxed()
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Consumer {
+    codec: Py<Codec>,
+    is_async: bool,
+    handle: Exclusive<Box<dyn Receiving>>,
+}
+
+#[pymethods]
+impl Consumer {
+    #[new]
+    fn new(node: &Node, codec: Py<Codec>, is_async: bool, settings: Settings) -> Result<Self> {
+        let handle = node.with(|network| match (network.streams(), codec.get()) {
+            (streams, codec) if codec.is_raw() => settings.build(streams.consumer::<Raw>()),
+            (streams, codec) => settings.build(
+                codec
+                    .shape()
+                    .into_iter()
+                    .fold(streams.consumer(), Builder::with_shape),
+            ),
+        })?;
+        Ok(Self {
+            codec,
+            is_async,
+            handle: Exclusive::new(node, "consumer", handle)?,
+        })
+    }
+
+    /// Returns the next item, or `...` if that takes `recv`.
+    fn try_recv(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        if !(self.is_async && should_yield())
+            && let Some(value) = self.handle.try_turn(|it| it.try_recv())
+        {
+            return Ok(self.codec.get().object(py, &value)?.unbind());
+        }
+        Ok(py.Ellipsis())
+    }
+
+    fn recv(&self) -> Operation {
+        self.handle
+            .node
+            .read("an item", self.handle.turn(|it| it.recv()))
+    }
+
+    fn close(&self) -> Result<()> {
+        self.handle.close()
+    }
+}

@@ -1,0 +1,123 @@
+"""Processes that share a network name stream to each other, call each other and share state.
+
+Start with `Network` under asyncio, or with `blocking.Network`.
+"""
+
+from . import _native, blocking
+from ._aio._calls import Caller, Handler
+from ._aio._jobs import Job
+from ._aio._locks import Guard, Lock, Locks
+from ._aio._maps import Map, Watch
+from ._aio._network import Network
+from ._aio._queues import Queue, QueueJob, QueueWorker
+from ._aio._streams import Consumer, Producer
+from ._aio._topics import Reader, Topic, TopicJob, TopicWorker
+from ._errors import (
+    ApplicationError,
+    ClosedError,
+    EndOfStream,
+    Error,
+    ForkedError,
+    FullError,
+    GapError,
+    HandlerFailure,
+    InvalidValueError,
+    LeaseLostError,
+    NotAllowedError,
+    NotFoundError,
+    TimeoutError,
+    UnavailableError,
+    UndeliveredError,
+    UnknownOutcomeError,
+    UnreadableError,
+    WrongTypeError,
+)
+from ._functions import current_caller
+from ._hints import (
+    ByteVec,
+    Length,
+    Name,
+    Raw,
+    char,
+    f32,
+    f64,
+    i8,
+    i16,
+    i32,
+    i64,
+    i128,
+    u8,
+    u16,
+    u32,
+    u64,
+    u128,
+)
+from ._results import Changes, DeadLetter, Item, Token
+from ._shapes import shape
+from ._tickets import Jwt, issue_ticket
+
+__all__ = [
+    "ApplicationError",
+    "ByteVec",
+    "Caller",
+    "Changes",
+    "ClosedError",
+    "Consumer",
+    "DeadLetter",
+    "EndOfStream",
+    "Error",
+    "ForkedError",
+    "FullError",
+    "GapError",
+    "Guard",
+    "Handler",
+    "HandlerFailure",
+    "InvalidValueError",
+    "Item",
+    "Job",
+    "Jwt",
+    "LeaseLostError",
+    "Length",
+    "Lock",
+    "Locks",
+    "Map",
+    "Name",
+    "Network",
+    "NotAllowedError",
+    "NotFoundError",
+    "Producer",
+    "Queue",
+    "QueueJob",
+    "QueueWorker",
+    "Raw",
+    "Reader",
+    "TimeoutError",
+    "Token",
+    "Topic",
+    "TopicJob",
+    "TopicWorker",
+    "UnavailableError",
+    "UndeliveredError",
+    "UnknownOutcomeError",
+    "UnreadableError",
+    "Watch",
+    "WrongTypeError",
+    "blocking",
+    "char",
+    "current_caller",
+    "f32",
+    "f64",
+    "i8",
+    "i16",
+    "i32",
+    "i64",
+    "i128",
+    "issue_ticket",
+    "shape",
+    "u8",
+    "u16",
+    "u32",
+    "u64",
+    "u128",
+]
+__version__ = _native.VERSION

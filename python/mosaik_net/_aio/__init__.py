@@ -1,0 +1,1 @@
+"""The handles for asyncio, from which `python/unasync.py` generates the blocking ones."""

@@ -1,0 +1,356 @@
+"""The node, which opens all other handles."""
+
+import json
+from collections.abc import Callable
+from typing import Any, Literal
+
+from .. import _native, _session
+from .._arguments import File, Several, at_least, named, several
+from .._functions import Dispatcher, Function, Signature
+from .._hints import ANY, K, R, T, TypeForm
+from .._shapes import codec
+from .._tickets import Rules, validators
+from ._calls import Caller, Handler
+from ._locks import Lock, Locks
+from ._maps import Map
+from ._queues import Queue
+from ._streams import Consumer, Producer
+from ._topics import Topic
+from ._waiting import IS_ASYNC, handler_loop, run
+
+
+def _collection(
+    name: str, keep: bool, secret: str | None, rules: Rules, writer_rules: Rules, timeout: float
+) -> dict[str, object]:
+    at_least(0, timeout=timeout)
+    return {
+        "name": named(name),
+        "keep": keep,
+        "secret": secret,
+        "require_ticket": validators(rules),
+        "require_writer_ticket": validators(writer_rules),
+        "timeout": timeout,
+    }
+
+
+class Network:
+    """A node in the network with this name. It runs until it is closed or the interpreter exits.
+
+    `preset` says how far the node looks for peers, and `peers` adds addresses. With the role
+    "client", `mosaik server` creates and keeps its collections. `data_dir` stores the identity, and
+    the collections that are opened with `keep`. Unless `from_env` is false, the `MOSAIK_*`
+    variables supply the defaults. All times are in seconds.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        preset: Literal["local", "lan", "internet", "isolated"] | None = None,
+        role: Literal["client"] | None = None,
+        peers: Several[str] = (),
+        relays: Several[str] = (),
+        port: int | None = None,
+        location: str | None = None,
+        node_name: str | None = None,
+        data_dir: File | None = None,
+        identity_file: File | None = None,
+        ticket_file: Several[File] = (),
+        require_ticket: Rules = (),
+        require_keeper_ticket: Rules = (),
+        keeper_ids: Several[str] = (),
+        allow_inspection: Rules = (),
+        from_env: bool = True,
+    ) -> None:
+        settings: dict[str, object] = {
+            "preset": preset,
+            "role": role,
+            "peers": several(peers),
+            "relays": several(relays),
+            "port": port,
+            "location": location,
+            "node_name": node_name or _session.program_name(),
+            "data_dir": data_dir,
+            "identity_file": identity_file,
+            "ticket_files": several(ticket_file),
+            "require_ticket": validators(require_ticket),
+            "require_keeper_ticket": validators(require_keeper_ticket),
+            "keeper_ids": several(keeper_ids),
+            "allow_inspection": validators(allow_inspection),
+            "from_env": from_env,
+        }
+        self._session = _session.Session(named(name), settings)
+        self._node = self._session.node
+        self.name = name
+        self.id = self._node.id()
+        """This node's public key, to which its tickets are issued."""
+
+    def producer(
+        self,
+        name: str,
+        item: TypeForm[T] = ANY,
+        *,
+        lossless: bool = False,
+        min_consumers: int = 1,
+        history: int = 0,
+        buffer: int | None = None,
+        require_ticket: Rules = (),
+    ) -> Producer[T]:
+        """Opens this node's producer of a stream, which buffers 1,024 items by default.
+
+        A slow consumer is disconnected, unless `lossless` lets it set the pace. The last `history`
+        items are kept for later consumers.
+        """
+        at_least(0, min_consumers=min_consumers, history=history)
+        at_least(1, buffer=buffer)
+        settings: dict[str, object] = {
+            "name": named(name),
+            "lossless": lossless,
+            "min_consumers": min_consumers,
+            "history": history,
+            "buffer": buffer,
+            "require_ticket": validators(require_ticket),
+        }
+        producer: Producer[T] = Producer(
+            _native.Producer(self._node, codec(item), IS_ASYNC, settings)
+        )
+        self._session.producers.add(producer)
+        return producer
+
+    def consumer(
+        self,
+        name: str,
+        item: TypeForm[T] = ANY,
+        *,
+        where: str | None = None,
+        history: int = 0,
+        share: str | None = None,
+        until_end: bool = False,
+        allow_gaps: bool = False,
+        require_ticket: Rules = (),
+    ) -> Consumer[T]:
+        """Subscribes to the producers of a stream on other nodes.
+
+        `where` selects items, as in "level > 2", and consumers with the same `share` divide them.
+        With `until_end`, the consumer ends when its producers have. Lost items raise `GapError`,
+        or are only logged with `allow_gaps`.
+        """
+        at_least(0, history=history)
+        items = codec(item)
+        settings: dict[str, object] = {
+            "name": named(name),
+            "criteria": where,
+            "history": history,
+            "share": share,
+            "until_end": until_end,
+            "require_ticket": validators(require_ticket),
+        }
+        return Consumer(
+            _native.Consumer(self._node, items, IS_ASYNC, settings), name, items, allow_gaps
+        )
+
+    def caller(
+        self,
+        name: str,
+        request: TypeForm[T] = ANY,
+        response: TypeForm[R] = ANY,
+        *,
+        error: object = Any,
+        timeout: float = 30,
+        idempotent: bool = False,
+        require_ticket: Rules = (),
+        require_caller_ticket: Rules = (),
+        require_handler_ticket: Rules = (),
+    ) -> Caller[T, R]:
+        """Opens a caller. An `idempotent` call goes to another handler even if it may have run."""
+        signature = Signature(
+            name,
+            request,
+            response,
+            error,
+            require_ticket,
+            require_caller_ticket,
+            require_handler_ticket,
+        )
+        return Caller(_native.Caller(self._node, signature, idempotent), signature, timeout)
+
+    def serve(
+        self,
+        name: str,
+        function: Callable[..., Any],
+        *,
+        error: object = Any,
+        concurrency: int = 64,
+        require_ticket: Rules = (),
+        require_caller_ticket: Rules = (),
+        require_handler_ticket: Rules = (),
+    ) -> Handler:
+        """Serves a function of one argument or none, whose hints give the types.
+
+        Coroutines run as tasks and other functions in threads, up to `concurrency` at a time. A
+        generator answers with a stream. `error` is the type of an `ApplicationError`'s value.
+        """
+        at_least(1, concurrency=concurrency)
+        code = Function(function)
+        signature = Signature(
+            name,
+            code.request,
+            code.response,
+            error,
+            require_ticket,
+            require_caller_ticket,
+            require_handler_ticket,
+        )
+        handle = _native.Handler(self._node, signature, code.is_streaming, concurrency)
+        Dispatcher(handle, signature, code, concurrency).start(handler_loop())
+        return Handler(handle, self._session)
+
+    def topic(
+        self,
+        name: str,
+        item: TypeForm[T] = ANY,
+        *,
+        max_bytes: int | None = None,
+        max_age: float | None = None,
+        drop_oldest: bool | None = None,
+        timeout: float = 30,
+        require_ticket: Rules = (),
+        require_publisher_ticket: Rules = (),
+        require_reader_ticket: Rules = (),
+    ) -> Topic[T]:
+        """Refers to a topic. Its operations wait up to `timeout` for a server.
+
+        The first program that states a limit sets it. With `drop_oldest`, the limits also remove
+        items that a consumer group has not finished.
+        """
+        at_least(0, max_bytes=max_bytes, max_age=max_age, timeout=timeout)
+        items, both = codec(item), validators(require_ticket)
+        settings: dict[str, object] = {
+            "name": named(name),
+            "max_bytes": max_bytes,
+            "max_age": max_age,
+            "drop_oldest": drop_oldest,
+            "timeout": timeout,
+            "publisher_tickets": both + validators(require_publisher_ticket),
+            "reader_tickets": both + validators(require_reader_ticket),
+        }
+        return Topic(_native.Topic(self._node, items, settings), items)
+
+    async def map(
+        self,
+        name: str,
+        key: TypeForm[K] = ANY,
+        value: TypeForm[T] = ANY,
+        *,
+        keep: bool = False,
+        secret: str | None = None,
+        require_ticket: Rules = (),
+        require_writer_ticket: Rules = (),
+        timeout: float = 30,
+    ) -> Map[K, T]:
+        """Opens a map, and waits up to `timeout` until a node serves it.
+
+        Types that are left out are those of the existing map. With `keep`, this node holds a
+        replica and serves it, so that no server is needed.
+        """
+        keys, values = codec(key), codec(value)
+        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
+        return Map(await run(_native.Map.open(self._node, keys, values, settings)), keys, values)
+
+    async def queue(
+        self,
+        name: str,
+        job: TypeForm[T] = ANY,
+        *,
+        key: TypeForm[K] = ANY,
+        keep: bool = False,
+        secret: str | None = None,
+        require_ticket: Rules = (),
+        require_writer_ticket: Rules = (),
+        timeout: float = 30,
+    ) -> Queue[T, K]:
+        """Opens a queue. The settings are those of `map`."""
+        keys, values = codec(key), codec(job)
+        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
+        return Queue(
+            await run(_native.Queue.open(self._node, keys, values, settings)), keys, values
+        )
+
+    async def lock(
+        self,
+        name: str,
+        *,
+        lease: float = 10,
+        keep: bool = False,
+        secret: str | None = None,
+        require_ticket: Rules = (),
+        require_writer_ticket: Rules = (),
+        timeout: float = 30,
+    ) -> Lock:
+        """Opens a lock without acquiring it. A dead holder loses it after `lease`. See `map`."""
+        at_least(1, lease=lease)
+        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
+        return Lock(await run(_native.Lock.open(self._node, False, lease, settings)), self._session)
+
+    async def locks(
+        self,
+        name: str,
+        *,
+        lease: float = 10,
+        keep: bool = False,
+        secret: str | None = None,
+        require_ticket: Rules = (),
+        require_writer_ticket: Rules = (),
+        timeout: float = 30,
+    ) -> Locks:
+        """Opens a collection of named locks. The settings are those of `lock`."""
+        at_least(1, lease=lease)
+        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
+        return Locks(await run(_native.Lock.open(self._node, True, lease, settings)), self._session)
+
+    def add_ticket(self, token: str) -> None:
+        """Presents a JSON Web Token to all peers. To renew one, add the new one first."""
+        self._node.add_ticket(token)
+
+    def remove_ticket(self, token: str) -> None:
+        """Stops presenting a token."""
+        self._node.remove_ticket(token)
+
+    def peers(self) -> list[str]:
+        """Returns the ids of the other nodes that this node knows of."""
+        return self._node.peers()
+
+    def inspect(self) -> dict[str, Any]:
+        """Returns this node's report, whose "problems" are those that `mosaik inspect` shows."""
+        return dict(json.loads(self._node.inspect()))
+
+    async def inspect_peer(self, peer: str, timeout: float = 5) -> dict[str, Any]:
+        """Returns the report of a node on this machine, or of one that allows inspection."""
+        return dict(json.loads(await run(self._node.inspect_peer(peer), timeout)))
+
+    async def wait_closed(self) -> None:
+        """Waits until the node is closed, as a program that only serves functions does."""
+        await run(self._node.closed())
+
+    async def close(self) -> None:
+        """Finishes running calls, hands back jobs and locks, delivers sent items, and leaves."""
+        try:
+            for stopped in self._session.stop_handlers():
+                await run(stopped)
+        finally:
+            self._node.close()
+        await self.wait_closed()
+        _session.running.discard(self._session)
+
+    async def __aenter__(self) -> "Network":
+        return self
+
+    async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        if _session.is_forked():
+            return
+        if _session.is_failure(error):
+            self._session.abort_streams()
+        await self.close()
+
+    def __repr__(self) -> str:
+        return f"<Network {self.name!r}, node {self.id[:10]}>"

@@ -1,0 +1,95 @@
+"""Job queues."""
+
+import secrets
+from typing import Generic
+
+from .. import _native
+from .._arguments import terms
+from .._errors import InvalidValueError, UnreadableError
+from .._hints import K, T
+from .._logs import log
+from .._results import Token
+from ._jobs import Job
+from ._source import Source, take
+from ._waiting import run
+
+
+class Queue(Generic[T, K]):
+    """A queue whose jobs run at least once, and have one worker at a time."""
+
+    def __init__(self, handle: _native.Queue, keys: _native.Codec, values: _native.Codec) -> None:
+        self._handle, self._keys, self._values = handle, keys, values
+
+    async def push(self, value: T, *, key: K | None = None, priority: int = 0) -> bool:
+        """Adds a job, or returns `False` if its key is in the queue. The lowest priority is first.
+
+        With a key, a push can be repeated after `UnknownOutcomeError`. The default is a random one.
+        """
+        place = self._keys.encode(self._random_key() if key is None else key)
+        return await run(self._handle.push(priority, place, self._values.encode(value)))
+
+    def _random_key(self) -> str | int:
+        outline = self._handle.key_outline
+        if outline == "text":
+            return secrets.token_hex(16)
+        if outline in ("u64", "i64", "u128", "i128"):
+            return secrets.randbits(63)
+        raise InvalidValueError(f"a job needs a key, because this queue's keys are {outline}")
+
+    def worker(
+        self,
+        *,
+        lease: float = 30,
+        max_attempts: int | None = None,
+        backoff: tuple[float, float] = (0.1, 600),
+        until_idle: bool = False,
+    ) -> "QueueWorker[T, K]":
+        """Claims jobs. With `until_idle`, it ends when none is ready.
+
+        A dead worker's job returns after `lease`. The delay after a failure doubles from the first
+        value of `backoff` to the second, and `max_attempts` failures make a dead letter.
+        """
+        return QueueWorker(
+            self._handle.worker(terms(lease, backoff, max_attempts), until_idle),
+            self._keys,
+            self._values,
+        )
+
+    async def size(self) -> int:
+        """Returns the number of jobs, including running and delayed ones and dead letters."""
+        return await run(self._handle.size())
+
+    async def remove(self, key: K) -> bool:
+        """Removes a job, and returns whether it existed."""
+        return await run(self._handle.remove(self._keys.encode(key)))
+
+    async def requeue(self, key: K) -> bool:
+        """Starts a dead letter afresh, and returns whether it was one."""
+        return await run(self._handle.requeue(self._keys.encode(key)))
+
+
+class QueueJob(Job[T], Generic[T, K]):
+    """A job of a queue, with its key and fencing token."""
+
+    def __init__(self, handle: _native.Job, value: T, attempt: int, key: K, token: Token) -> None:
+        super().__init__(handle, value, attempt)
+        self.key, self.token = key, token
+
+
+class QueueWorker(Source[QueueJob[T, K]]):
+    """Yields the jobs that it claims from a queue."""
+
+    def __init__(self, handle: _native.Claims, keys: _native.Codec, values: _native.Codec) -> None:
+        super().__init__(handle.close)
+        self._handle, self._keys, self._values = handle, keys, values
+
+    async def recv(self, timeout: float | None = None) -> QueueJob[T, K]:
+        while True:
+            key, value, token, attempt, job = await take(self._handle.next(), timeout)
+            try:
+                return QueueJob(
+                    job, self._values.decode(value), attempt, self._keys.decode(key), Token(token)
+                )
+            except UnreadableError as error:
+                log.warning("a job cannot be decoded, which counts as a failure: %s", error)
+                job.retry(None)

@@ -1,0 +1,37 @@
+"""Checks of the arguments that several handles take."""
+
+import os
+from collections.abc import Iterable
+from typing import Any, TypeAlias, TypeVar
+
+from ._errors import InvalidValueError
+
+_T = TypeVar("_T")
+File: TypeAlias = str | os.PathLike[str]
+Several: TypeAlias = _T | Iterable[_T]
+
+
+def several(given: object) -> list[Any]:
+    """Accepts one value in place of a list, so that a string is not taken for its letters."""
+    if isinstance(given, Iterable) and not isinstance(given, str):
+        return list(given)
+    return [given]
+
+
+def named(name: str) -> str:
+    if not isinstance(name, str) or not name.strip():
+        raise InvalidValueError(f"expected a name that is not blank, found {name!r}")
+    return name
+
+
+def at_least(minimum: float, **settings: float | None) -> None:
+    for name, value in settings.items():
+        if value is not None and not (isinstance(value, int | float) and value >= minimum):
+            raise InvalidValueError(f"{name} must be a number of at least {minimum}, not {value!r}")
+
+
+def terms(
+    lease: float, backoff: tuple[float, float], max_attempts: int | None
+) -> dict[str, object]:
+    at_least(1, lease=lease, max_attempts=max_attempts)
+    return {"lease": lease, "backoff": backoff, "max_attempts": max_attempts}

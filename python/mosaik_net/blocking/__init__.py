@@ -1,0 +1,31 @@
+"""The handles of `mosaik_net` for programs without an event loop. Threads can share them."""
+
+from ._calls import Caller, Handler
+from ._jobs import Job
+from ._locks import Guard, Lock, Locks
+from ._maps import Map, Watch
+from ._network import Network
+from ._queues import Queue, QueueJob, QueueWorker
+from ._streams import Consumer, Producer
+from ._topics import Reader, Topic, TopicJob, TopicWorker
+
+__all__ = [
+    "Caller",
+    "Consumer",
+    "Guard",
+    "Handler",
+    "Job",
+    "Lock",
+    "Locks",
+    "Map",
+    "Network",
+    "Producer",
+    "Queue",
+    "QueueJob",
+    "QueueWorker",
+    "Reader",
+    "Topic",
+    "TopicJob",
+    "TopicWorker",
+    "Watch",
+]

@@ -1,0 +1,137 @@
+# Generated from `_aio/_maps.py` by `python/unasync.py`. Do not edit.
+# fmt: off
+"""Shared maps."""
+
+import contextlib
+from collections import deque
+from collections.abc import Iterator, Callable, Iterable, Mapping
+from typing import Any, Generic, TypeVar, overload
+
+from .. import _native
+from .._errors import UnreadableError
+from .._hints import K, T
+from .._results import Changes, Token
+from .._shapes import codec
+from ._source import Source, take
+from ._waiting import run
+
+_D = TypeVar("_D")
+_NUMBERS = codec(Any)
+
+
+class Map(Generic[K, T]):
+    """A map on the servers. Reads are linearizable, and a write returns once it is committed.
+
+    An entry with a `ttl` is removed after that many seconds.
+    """
+
+    def __init__(self, handle: _native.Map, keys: _native.Codec, values: _native.Codec) -> None:
+        self._handle, self._keys, self._values = handle, keys, values
+
+    @overload
+    def get(self, key: K) -> T | None: ...
+    @overload
+    def get(self, key: K, default: _D) -> T | _D: ...
+    def get(self, key: K, default: object = None) -> object:
+        """Returns the value of `key`, or `default` if there is none."""
+        found = run(self._handle.get(self._keys.encode(key)))
+        return default if found is None else self._values.decode(found)
+
+    def contains(self, key: K) -> bool:
+        """Returns whether `key` has a value."""
+        return run(self._handle.contains(self._keys.encode(key)))
+
+    def size(self) -> int:
+        """Returns the number of entries."""
+        return run(self._handle.size())
+
+    def insert(self, key: K, value: T, *, ttl: float | None = None) -> None:
+        """Adds an entry, or replaces its whole value."""
+        self.extend([(key, value)], ttl=ttl)
+
+    def extend(
+        self, entries: Mapping[K, T] | Iterable[tuple[K, T]], *, ttl: float | None = None
+    ) -> None:
+        """Inserts several entries atomically."""
+        pairs = entries.items() if isinstance(entries, Mapping) else entries
+        data = [(self._keys.encode(key), self._values.encode(value)) for key, value in pairs]
+        run(self._handle.insert(data, ttl))
+
+    def insert_if_absent(self, key: K, value: T, *, ttl: float | None = None) -> bool:
+        """Adds an entry unless `key` has a value, and returns whether it did."""
+        exchange = self._handle.exchange(
+            self._keys.encode(key), None, self._values.encode(value), ttl
+        )
+        is_written, _ = run(exchange)
+        return is_written
+
+    def update(
+        self, key: K, change: Callable[[T | None], T], *, ttl: float | None = None
+    ) -> T:
+        """Atomically replaces a value, or `None` if there is none, and returns the new one.
+
+        `change` runs again if another write comes between, and can raise an exception to give up.
+        """
+        place = self._keys.encode(key)
+        stored = run(self._handle.get(place))
+        while True:
+            new = change(None if stored is None else self._values.decode(stored))
+            is_written, stored = run(
+                self._handle.exchange(place, stored, self._values.encode(new), ttl)
+            )
+            if is_written:
+                return new
+
+    def add(self, key: K, delta: float = 1, *, ttl: float | None = None) -> T:
+        """Atomically adds to a number and returns the sum. A new entry starts at 0, with `ttl`."""
+        total: T = self._values.decode(
+            run(self._handle.add(self._keys.encode(key), _NUMBERS.encode(delta), ttl))
+        )
+        return total
+
+    def remove(self, key: K) -> bool:
+        """Removes an entry, and returns whether it existed."""
+        return run(self._handle.remove(self._keys.encode(key)))
+
+    def items(self, prefix: str = "") -> Iterator[tuple[K, T]]:
+        """Yields the entries of one snapshot whose keys begin with `prefix`, in any order."""
+        for page in Watch[K, T](self._handle.entries(prefix), self._keys, self._values):
+            for entry in page.entries:
+                yield entry
+
+    def watch(self, prefix: str = "") -> "Watch[K, T]":
+        """Follows the entries whose keys begin with `prefix`."""
+        return Watch(self._handle.changes(prefix), self._keys, self._values)
+
+    def fenced(self, token: Token) -> "Map[K, T]":
+        """Returns a handle whose writes raise `LeaseLostError` once a later holder has written."""
+        return Map(self._handle.fenced(token._token), self._keys, self._values)
+
+
+class Watch(Source[Changes[K, T]]):
+    """Yields a snapshot of a map, and then the changes of each write."""
+
+    def __init__(self, handle: _native.Entries, keys: _native.Codec, values: _native.Codec) -> None:
+        super().__init__(handle.close)
+        self._postponed: deque[Changes[K, T]] = deque()
+        self._handle, self._keys, self._values = handle, keys, values
+
+    def recv(self, timeout: float | None = None) -> Changes[K, T]:
+        """Raises `UnreadableError` if the changes that follow leave out an entry."""
+        with contextlib.suppress(IndexError):
+            return self._postponed.popleft()
+        is_snapshot, changed = take(self._handle.next(), timeout)
+        changes: Changes[K, T] = Changes(is_snapshot, [], [])
+        errors = []
+        for key, value in changed:
+            try:
+                if value is None:
+                    changes.removed.append(self._keys.decode(key))
+                else:
+                    changes.entries.append((self._keys.decode(key), self._values.decode(value)))
+            except UnreadableError as error:
+                errors.append(error)
+        if errors:
+            self._postponed.append(changes)
+            raise errors[0]
+        return changes

@@ -1,0 +1,145 @@
+"""Calling and serving functions, and their tickets."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+import mosaik_net as mosaik
+from models import OSLO, Reading
+from support import TIMEOUT, World, eventually
+
+
+async def test_python_calls_rust(world: World) -> None:
+    world.rust()
+    net = world.node()
+    assert await net.caller("advise", Reading, str).call(OSLO) == "take a coat to oslo"
+    with pytest.raises(mosaik.ApplicationError) as cold:
+        await net.caller("advise").call({"site": "space", "celsius": -300})
+    assert (cold.value.value, cold.value.has_run) == ("that is below absolute zero", True)
+    with pytest.raises(mosaik.InvalidValueError, match="celsius: expected f64"):
+        await net.caller("advise").call({"site": "rome", "celsius": "warm"})
+    with pytest.raises(mosaik.WrongTypeError, match="returns text"):
+        await net.caller("advise", Reading, int).call(OSLO)
+
+
+async def test_a_handlers_outcome_reaches_callers_in_both_languages(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def handle(reading: Reading) -> str:
+        if reading.site in ("refused", "wrong error"):
+            raise mosaik.ApplicationError(7 if reading.site == "refused" else -7)
+        return {"oslo": "fine", "wrong response": 7, "who": mosaik.current_caller()}[reading.site]
+
+    world.rust()
+    world.node().serve("python", handle, error=mosaik.u32)
+    net = world.node()
+    direct, relay = net.caller("python", Reading), net.caller("relay", Reading)
+    for site in ("absent", "wrong error", "wrong response"):
+        assert "HandlerFailure" in await relay.call(Reading(site, 0))
+        with pytest.raises(mosaik.HandlerFailure) as failed:
+            await direct.call(Reading(site, 0))
+        assert failed.value.has_run is None
+    assert await relay.call(OSLO) == 'Ok("fine")'
+    assert await relay.call(Reading("refused", 0)) == "Err(Application(7))"
+    assert await direct.call(Reading("who", 0)) == net.id
+    assert "KeyError: 'absent'" in caplog.text
+    assert "panicked" not in caplog.text
+
+
+async def test_a_generator_streams_its_responses(world: World) -> None:
+    async def count(end: int):  # noqa: ANN202
+        for number in range(abs(end)):
+            yield number
+        if end < 0:
+            raise KeyError
+
+    world.node().serve("count", count)
+    caller = world.node().caller("count")
+    assert [it async for it in caller.stream(300)] == list(range(300))
+    with pytest.raises(mosaik.HandlerFailure):
+        [it async for it in caller.stream(-3)]
+
+
+async def test_errors_tell_whether_the_call_may_have_run(world: World) -> None:
+    caller = world.node().caller("f")
+    with pytest.raises(mosaik.UnavailableError) as absent:
+        await caller.call("pass", timeout=0.1)
+    world.script("""
+        net = mosaik.blocking.Network(NAME)
+        actions = {"pass": int, "hang": threading.Event().wait, "die": lambda: os._exit(1)}
+        net.serve("f", lambda name: actions[name]())
+        net.wait_closed()
+    """)
+    await caller.call("pass")
+    with pytest.raises(TimeoutError) as late:
+        await caller.call("hang", timeout=1)
+    with pytest.raises(mosaik.UnknownOutcomeError) as lost:
+        await caller.call("die", timeout=TIMEOUT)
+    assert [it.value.has_run for it in (absent, late, lost)] == [False, None, None]
+
+
+def test_threads_serve_up_to_the_limit_and_finish_before_closing(world: World) -> None:
+    net, barrier, threads = world.node(), threading.Barrier(5, timeout=TIMEOUT), set()
+
+    def meet() -> int:
+        threads.add(threading.get_ident())
+        return barrier.wait()
+
+    handler, caller = net.serve("meet", meet, concurrency=4), world.node().caller("meet")
+    with ThreadPoolExecutor(9) as pool:
+        calls = [pool.submit(caller.call) for _ in range(8)]
+        barrier.wait()
+        eventually(lambda: barrier.n_waiting == 4)
+        closing = pool.submit(handler.close)
+        barrier.wait()
+        assert all(it.result() in range(5) for it in calls)
+        closing.result()
+    assert len(threads) == 4
+    net.serve("meet", lambda: -1)
+    assert caller.call() == -1
+
+
+async def test_tickets_admit_peers_by_the_tools_rules(world: World) -> None:
+    keys = world.tool("ticket key --id 1 office.key").finish()
+    Path("office.jwks").write_text("\r\n".join(keys), "utf-16")
+    rule = mosaik.Jwt("office.jwks", issuer="office", claims={"level": 2}, max_lifetime=7200)
+    world.tool(
+        "serve {n} f --require-caller-ticket "
+        "keys=office.jwks,issuer=office,claim=level=2,max-lifetime=2h -- cat"
+    )
+
+    def issue(peer: str, level: int = 2) -> str:
+        return mosaik.issue_ticket(
+            "office.key", peer, expires_in=3600, issuer="office", claims={"level": level}
+        )
+
+    (identity,) = world.tool("id --create --identity-file ada.id").finish()
+    Path("ada.jwt").write_text(f"Bearer {issue(identity)}\r\n", "utf-8-sig")
+    ada, other = world.node(identity_file="ada.id", ticket_file=Path("ada.jwt")), world.node()
+    assert await ada.caller("f", str, require_caller_ticket=rule).call("hi") == "hi"
+
+    out, items = ada.producer("s", int, require_ticket=rule), other.consumer("s", int)
+    ada.serve("g", lambda: 1, require_ticket=rule)
+    await ada.map("m", keep=True, require_writer_ticket=rule)
+    table = await other.map("m", require_writer_ticket=rule)
+    other.add_ticket(issue(other.id, level=1))
+    with pytest.raises(mosaik.NotAllowedError):
+        await other.caller("g", require_ticket=rule).call(timeout=5)
+    with pytest.raises(mosaik.NotAllowedError):
+        await table.insert("a", 1)
+    assert out.consumers == 0
+    other.add_ticket(issue(other.id))
+    await out.send(1, TIMEOUT)
+    assert await items.recv(TIMEOUT) == await other.caller("g", require_ticket=rule).call()
+    await table.insert("a", 1)
+
+    for unsafe in (
+        mosaik.Jwt,
+        lambda: mosaik.Jwt("office.jwks", issuer=None),
+        lambda: mosaik.Jwt("office.jwks", subject=""),
+        lambda: ada.producer("t", require_ticket=None),
+    ):
+        with pytest.raises(mosaik.InvalidValueError):
+            unsafe()
