@@ -97,12 +97,24 @@ impl Job {
                 never = keep(&claim, lease, &shared) => never,
             };
             shared.lock().until = Instant::now();
-            let outcome = if let Some((verdict, answer)) = order { answer.send(claim.settle(verdict).await).or_else(|unheard| unheard) } else {
+            let outcome = if let Some((verdict, answer)) = order {
+                // A failure that no caller waits for is logged.
+                answer
+                    .send(claim.settle(verdict).await)
+                    .or_else(|unheard| unheard)
+            } else {
                 let verdict = shared.lock().fallback.clone();
-                if matches!(verdict, Verdict::Retry(_)) { tracing::warn!("a job was dropped unfinished, which counts as a failure; use `with job:` or call `done()`"); }
+                if matches!(verdict, Verdict::Retry(_)) {
+                    tracing::warn!(
+                        "a job was dropped unfinished, which counts as a failure; \
+                         use `with job:` or call `done()`"
+                    );
+                }
                 claim.settle(verdict).await
             };
-            if let Err(failure) = outcome { tracing::warn!(why = failure.message, "failed to end a job"); }
+            if let Err(failure) = outcome {
+                tracing::warn!(why = failure.message, "failed to end a job");
+            }
         });
         Self {
             node: node.clone(),

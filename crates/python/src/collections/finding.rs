@@ -180,7 +180,11 @@ impl Wanted {
             }
         };
         let connecting = async {
-            let mut chosen = tokio::select! { biased; found = other_than(None) => found?, () = search.settled() => current()? };
+            let mut chosen = tokio::select! {
+                biased;
+                found = other_than(None) => found?,
+                () = search.settled() => current()?,
+            };
             loop {
                 let usual = ConsensusConfig::default();
                 let choice = chosen
@@ -190,11 +194,14 @@ impl Wanted {
                     .0
                     .group_id(name, &settings.config().with_voters(choice.1, choice.2));
                 let online = tokio::select! {
-                                    biased;
-                why = stranded(node, group), if settings.keep => return Err(why?),
-                                    found = other_than(Some(choice.clone())) => { chosen = found?; continue; }
-                                    online = client.online() => online,
-                                };
+                    biased;
+                    why = stranded(node, group), if settings.keep => return Err(why?),
+                    found = other_than(Some(choice.clone())) => {
+                        chosen = found?;
+                        continue;
+                    }
+                    online = client.online() => online,
+                };
                 online.map_err(|why| existing().err().unwrap_or_else(|| why.into()))?;
                 if let Some(replica) = replica {
                     node.keep(replica)?;
@@ -202,13 +209,23 @@ impl Wanted {
                 return Ok((client, choice.0));
             }
         };
-        timeout(settings.timeout.0, connecting.boxed()).await.unwrap_or_else(|_| {
-            let advice = if existing()?.is_some() || settings.keep { "its nodes lack a majority or refuse this node; see `mosaik inspect`" }
-            else if !search.voters_with_other_secret().is_empty() { "its nodes have another secret" }
-            else if node.is_client() { "start `mosaik server` in this network" }
-            else { "start `mosaik server` and open the Network with role=\"client\", or pass keep=True to hold it in this process" };
-            Err(Kind::Unavailable.of(format_args!("no node has served {name:?} within {:?}; {advice}", settings.timeout.0)))
-        })
+        let limit = settings.timeout.0;
+        if let Ok(connected) = timeout(limit, connecting.boxed()).await {
+            return connected;
+        }
+        let advice = if existing()?.is_some() || settings.keep {
+            "its nodes lack a majority or refuse this node; see `mosaik inspect`"
+        } else if !search.voters_with_other_secret().is_empty() {
+            "its nodes have another secret"
+        } else if node.is_client() {
+            "start `mosaik server` in this network"
+        } else {
+            "start `mosaik server` and open the Network with role=\"client\", \
+             or pass keep=True to hold it in this process"
+        };
+        Err(Kind::Unavailable.of(format_args!(
+            "no node has served {name:?} within {limit:?}; {advice}"
+        )))
     }
 }
 

@@ -148,12 +148,20 @@ impl Guard {
         let (held, (answer, answered)) = (Arc::new(Mutex::new(Some(guard))), oneshot::channel());
         let shared = Arc::clone(&held);
         let ending = node.hold(|ending| async move {
-        ending.cancelled().await;
-        let Some(guard) = shared.lock().take() else { return };
-        let outcome = if guard.is_held() { guard.release().await.map_err(Failure::from) }
-        else { Err(Kind::LeaseLost.of("the lock was lost before its release, so another holder may have run meanwhile")) };
-        if let Err(Err(failure)) = answer.send(outcome) { tracing::warn!(why = failure.message, "failed to release a lock"); }
-    });
+            ending.cancelled().await;
+            let Some(guard) = shared.lock().take() else {
+                return;
+            };
+            let outcome = if guard.is_held() {
+                guard.release().await.map_err(Failure::from)
+            } else {
+                Err(Kind::LeaseLost
+                    .of("the lock was lost, so another holder may have run meanwhile"))
+            };
+            if let Err(Err(failure)) = answer.send(outcome) {
+                tracing::warn!(why = failure.message, "failed to release a lock");
+            }
+        });
         Self {
             node: node.clone(),
             held: Owned::new(held),

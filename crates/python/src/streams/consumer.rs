@@ -17,6 +17,7 @@ use {
     mosaik::{
         Criteria, PeerId,
         dynamic::Value,
+        iroh::endpoint::ApplicationClose,
         streams::{
             self,
             consumer::{Builder, ConsumerEvent, Events, SourceState},
@@ -96,7 +97,12 @@ impl<D: Payload> Receiver<D> {
         let total = self.consumer.stats().missed();
         match total.saturating_sub(core::mem::replace(&mut self.reported, total)) {
             0 => Ok(()),
-            missed => Err(Kind::Gap.of(format_args!("the consumer has missed {missed} items, because it was too slow or disconnected")).missing(missed as u64)) }
+            missed => {
+                let why = "because it was too slow or disconnected";
+                let gap = format_args!("the consumer has missed {missed} items, {why}");
+                Err(Kind::Gap.of(gap).missing(missed as u64))
+            }
+        }
     }
 
     fn check_event(&mut self, event: ConsumerEvent) -> Result<()> {
@@ -107,12 +113,29 @@ impl<D: Payload> Receiver<D> {
                 .iter()
                 .all(|it| it.state != SourceState::Connected)
         };
+        let code = |reason: &ApplicationClose| reason.error_code.into_inner();
         match event {
-ConsumerEvent::Disconnected { producer, reason } if reason.error_code.into_inner() == TOO_SLOW => { self.cut_off.push((producer, Instant::now() + COUNT_TIMEOUT)); Ok(()) }
-ConsumerEvent::Connected { producer } => { self.cut_off.retain(|it| it.0 != producer); Ok(()) }
-            ConsumerEvent::Missed { count: 0, .. } => Err(Kind::Gap.of("the consumer may have missed items while it was disconnected")),
-            ConsumerEvent::Refused { reason, .. } if reason.error_code.into_inner() == DIFFERENT_TYPE && is_alone() => Err(Kind::WrongType.of(String::from_utf8_lossy(&reason.reason))),
-            ConsumerEvent::Disconnected { reason, .. } if reason.error_code.into_inner() == UNDECODABLE => Err(Kind::Unreadable.of("a producer sent an item that does not fit this consumer's type; the log names the field")),
+            ConsumerEvent::Disconnected { producer, reason } if code(&reason) == TOO_SLOW => {
+                self.cut_off
+                    .push((producer, Instant::now() + COUNT_TIMEOUT));
+                Ok(())
+            }
+            ConsumerEvent::Connected { producer } => {
+                self.cut_off.retain(|it| it.0 != producer);
+                Ok(())
+            }
+            ConsumerEvent::Missed { count: 0, .. } => {
+                Err(Kind::Gap.of("the consumer may have missed items while it was disconnected"))
+            }
+            ConsumerEvent::Refused { reason, .. }
+                if code(&reason) == DIFFERENT_TYPE && is_alone() =>
+            {
+                Err(Kind::WrongType.of(String::from_utf8_lossy(&reason.reason)))
+            }
+            ConsumerEvent::Disconnected { reason, .. } if code(&reason) == UNDECODABLE => {
+                Err(Kind::Unreadable
+                    .of("an item does not fit this consumer's type; the log names the field"))
+            }
             _ => Ok(()),
         }
     }
@@ -145,6 +168,8 @@ ConsumerEvent::Connected { producer } => { self.cut_off.retain(|it| it.0 != prod
         if !self.until_end {
             return Err(Failure::closed("network"));
         }
+        // The last producer's count can arrive together with its end.
+        self.check_gap()?;
         let is_torn = self
             .consumer
             .sources()
