@@ -233,7 +233,7 @@ impl Fanout {
                 self.seal();
                 self.open.reserve(
                     CHUNK_BYTES
-                        .min(self.capacity.items * frame.len())
+                        .min(self.capacity.items.saturating_mul(frame.len()))
                         .max(frame.len()),
                 );
             }
