@@ -30,6 +30,13 @@ def at_least(minimum: float, **settings: float | None) -> None:
             raise InvalidValueError(f"{name} must be a number of at least {minimum}, not {value!r}")
 
 
+def not_empty(**settings: str | bytes | None) -> None:
+    """Refuses the usual value of an unset variable, which would make distinct things equal."""
+    for name, value in settings.items():
+        if isinstance(value, str | bytes) and not value:
+            raise InvalidValueError(f"{name} is empty; pass None if there is none")
+
+
 def terms(
     lease: float, backoff: tuple[float, float], max_attempts: int | None
 ) -> dict[str, object]:

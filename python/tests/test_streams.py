@@ -2,6 +2,8 @@
 
 import contextlib
 import logging
+import random
+from uuid import UUID
 
 import pytest
 
@@ -20,6 +22,20 @@ async def test_a_lossless_stream_arrives_whole_and_filtered(world: World) -> Non
     assert [it async for it in items] == [NewReading("oslo", it) for it in range(100, 5000)]
     with pytest.raises(mosaik.EndOfStream):
         await items.recv()
+
+
+async def test_byte_strings_of_any_size_pass_between_all_hints_for_them(world: World) -> None:
+    sizes = [int(2 ** random.Random(seed).uniform(0, 17)) - 1 for seed in range(100)]
+    blobs = [random.Random(size).randbytes(size) for size in sizes]
+    cases = [(bytes, bytes, blobs), (bytes, object, blobs), (object, bytes, blobs)]
+    cases += [(UUID, UUID, [UUID(int=7)] * 100)]
+    here, there = world.node(), world.node()
+    for name, (sent, received, values) in enumerate(cases):
+        items = here.consumer(str(name), received)
+        async with there.producer(str(name), sent, lossless=True) as out:
+            for value in values:
+                await out.send(value)
+        assert [await items.recv(TIMEOUT) for _ in values] == values
 
 
 async def test_a_send_that_timed_out_is_not_delivered(world: World) -> None:

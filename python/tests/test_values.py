@@ -1,8 +1,10 @@
 """Type hints, and the values that they describe."""
 
+import itertools
 import math
 import pickle
 import random
+import sys
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime, timezone
 from decimal import Decimal
@@ -179,8 +181,48 @@ def test_unusable_values_hints_and_settings_name_the_cause(world: World) -> None
         (lambda: net.topic("t", mosaik.Raw), "only streams"),
         (lambda: net.topic("t").reader(datetime(2026, 1, 1)), "time zone"),
         (lambda: net.serve("f", divmod), "one request"),
+        (lambda: net.topic("t").publish(1, id=""), "id is empty"),
+        (lambda: net.caller("f").call(key=""), "key is empty"),
+        (lambda: net.map("m", secret=""), "secret is empty"),
+        (lambda: net.consumer("c", where=True), "invalid where: 'bool'"),
+        (lambda: world.node(port="4000"), "invalid port: 'str'"),
         (lambda: world.node(preset="nearby"), "preset"),
         (lambda: world.node(identity_file="absent"), "absent"),
     ]:
         with pytest.raises((mosaik.InvalidValueError, TypeError), match=cause):
             action()
+
+
+def test_extreme_settings_work_or_are_refused_by_name(world: World) -> None:
+    net, names = world.client(), map(str, itertools.count())
+    queue, topic, table = net.queue("q"), net.topic("t"), net.map("m")
+    topic.publish(1)
+
+    def produce(**settings: Any) -> None:
+        net.producer(next(names), min_consumers=0, **settings).send(1)
+
+    def serve(**settings: Any) -> None:
+        net.serve(name := next(names), lambda: 1, **settings)
+        net.caller(name).call()
+
+    def work(**settings: Any) -> None:
+        queue.push(1)
+        for worker in (queue.worker(**settings), topic.worker(next(names), **settings)):
+            with worker:
+                worker.recv(TIMEOUT).retry()
+
+    for use, settings in [
+        (produce, ["buffer", "history"]),
+        (serve, ["concurrency"]),
+        (work, ["lease", "max_attempts"]),
+        (lambda backoff: work(backoff=(backoff, backoff)), ["backoff"]),
+        (lambda **it: net.consumer("s", **it).close(), ["history"]),
+        (lambda **it: net.lock("l", **it).acquire(TIMEOUT).release(), ["lease"]),
+        (lambda **it: table.insert("k", 1, **it), ["ttl"]),
+    ]:
+        for name, value in itertools.product(settings, (-1, sys.maxsize, 2**70, math.inf, "1")):
+            try:
+                use(**{name: value})
+            except (mosaik.InvalidValueError, TypeError, OverflowError) as error:
+                described = " ".join([str(error), *getattr(error, "__notes__", [name])])
+                assert name in described

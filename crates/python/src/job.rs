@@ -6,6 +6,7 @@ use {
         node::Node,
         operation::{Operation, Seconds},
         runtime::{self, Owned},
+        settings::settings,
     },
     core::time::Duration,
     parking_lot::Mutex,
@@ -174,11 +175,12 @@ impl Job {
     }
 }
 
-/// How a worker claims and retries its jobs.
-#[derive(Clone, Copy, FromPyObject)]
-#[pyo3(from_item_all)]
-pub(crate) struct Terms {
-    pub(crate) lease: Seconds,
-    pub(crate) backoff: (Seconds, Seconds),
-    pub(crate) max_attempts: Option<u32>,
+settings! {
+    /// How a worker claims and retries its jobs.
+    #[derive(Clone, Copy)]
+    pub(crate) struct Terms {
+        pub(crate) lease: Seconds,
+        pub(crate) backoff: (Seconds, Seconds),
+        pub(crate) max_attempts: Option<u32>,
+    }
 }

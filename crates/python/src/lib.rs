@@ -19,6 +19,7 @@ mod logging;
 mod node;
 mod operation;
 mod runtime;
+mod settings;
 mod streams;
 mod tickets;
 mod topics;

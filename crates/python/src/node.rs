@@ -5,6 +5,7 @@ use {
         failure::{Failure, Kind, Result},
         operation::{Operation, Output},
         runtime::{self, Owned},
+        settings::settings,
         tickets::{self, Validator, require},
     },
     core::{fmt::Display, str::FromStr, time::Duration},
@@ -35,24 +36,24 @@ pub(crate) fn json(report: &impl Serialize) -> Result<String> {
     serde_json::to_string(report).map_err(|why| Kind::Other.of(why))
 }
 
-#[derive(FromPyObject)]
-#[pyo3(from_item_all)]
-struct Settings {
-    node_name: String,
-    from_env: bool,
-    preset: Option<String>,
-    role: Option<String>,
-    peers: Vec<String>,
-    relays: Vec<String>,
-    port: Option<u16>,
-    location: Option<String>,
-    data_dir: Option<PathBuf>,
-    identity_file: Option<PathBuf>,
-    ticket_files: Vec<PathBuf>,
-    require_ticket: Vec<Validator>,
-    require_keeper_ticket: Vec<Validator>,
-    keeper_ids: Vec<String>,
-    allow_inspection: Vec<Validator>,
+settings! {
+    struct Settings {
+        node_name: String,
+        from_env: bool,
+        preset: Option<String>,
+        role: Option<String>,
+        peers: Vec<String>,
+        relays: Vec<String>,
+        port: Option<u16>,
+        location: Option<String>,
+        data_dir: Option<PathBuf>,
+        identity_file: Option<PathBuf>,
+        ticket_file: Vec<PathBuf>,
+        require_ticket: Vec<Validator>,
+        require_keeper_ticket: Vec<Validator>,
+        keeper_ids: Vec<String>,
+        allow_inspection: Vec<Validator>,
+    }
 }
 
 impl Settings {
@@ -91,7 +92,7 @@ impl Settings {
         for peer in &self.peers {
             node = node.with_seed(parse("peer", peer)?);
         }
-        for file in &self.ticket_files {
+        for file in &self.ticket_file {
             node = node.with_ticket_file(file).map_err(Failure::invalid)?;
         }
         if !self.relays.is_empty() {

@@ -9,6 +9,7 @@ use {
         node::{Node, json, parse},
         operation::{Operation, Seconds},
         runtime::{Owned, in_background},
+        settings::settings,
         tickets::{Validator, require},
     },
     core::time::Duration,
@@ -21,16 +22,16 @@ use {
     std::{sync::OnceLock, time::SystemTime},
 };
 
-#[derive(FromPyObject)]
-#[pyo3(from_item_all)]
-struct Settings {
-    name: String,
-    timeout: Seconds,
-    max_bytes: Option<u64>,
-    max_age: Option<Seconds>,
-    drop_oldest: Option<bool>,
-    publisher_tickets: Vec<Validator>,
-    reader_tickets: Vec<Validator>,
+settings! {
+    struct Settings {
+        name: String,
+        timeout: Seconds,
+        max_bytes: Option<u64>,
+        max_age: Option<Seconds>,
+        drop_oldest: Option<bool>,
+        publisher_tickets: Vec<Validator>,
+        reader_tickets: Vec<Validator>,
+    }
 }
 
 impl Settings {

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Generic
 
 from .. import _native, _session
+from .._arguments import not_empty
 from .._functions import Signature
 from .._hints import R, T
 from ._waiting import run
@@ -24,6 +25,7 @@ class Caller(Generic[T, R]):
 
         The timeout includes finding a handler. A handler runs calls with the same `key` once.
         """
+        not_empty(key=key)
         data = self._signature.request.encode(request)
         calling = self._handle.call(data, self._timeout if timeout is None else timeout, key)
         response: R = self._signature.result(*await run(calling))

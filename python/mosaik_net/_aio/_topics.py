@@ -6,7 +6,7 @@ from datetime import datetime, timezone
 from typing import Any, Generic, Literal, TypeAlias
 
 from .. import _native
-from .._arguments import at_least, named, terms
+from .._arguments import at_least, named, not_empty, terms
 from .._errors import Error, UnreadableError
 from .._hints import T
 from .._logs import log
@@ -46,6 +46,7 @@ class Topic(Generic[T]):
 
         An item with a recent `id` is not stored again. Workers get the items of a `key` in order.
         """
+        not_empty(id=id)
         return await run(
             self._handle.publish(
                 self._values.encode(item), None if id is None else _bytes(id), _bytes(key)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, Literal
 
 from .. import _native, _session
-from .._arguments import File, Several, at_least, named, several
+from .._arguments import File, Several, at_least, named, not_empty, several
 from .._functions import Dispatcher, Function, Signature
 from .._hints import ANY, K, R, T, TypeForm
 from .._shapes import codec
@@ -25,6 +25,7 @@ def _collection(
     name: str, keep: bool, secret: str | None, rules: Rules, writer_rules: Rules, timeout: float
 ) -> dict[str, object]:
     at_least(0, timeout=timeout)
+    not_empty(secret=secret)
     return {
         "name": named(name),
         "keep": keep,
@@ -74,7 +75,7 @@ class Network:
             "node_name": node_name or _session.program_name(),
             "data_dir": data_dir,
             "identity_file": identity_file,
-            "ticket_files": several(ticket_file),
+            "ticket_file": several(ticket_file),
             "require_ticket": validators(require_ticket),
             "require_keeper_ticket": validators(require_keeper_ticket),
             "keeper_ids": several(keeper_ids),
@@ -141,7 +142,7 @@ class Network:
         items = codec(item)
         settings: dict[str, object] = {
             "name": named(name),
-            "criteria": where,
+            "where": where,
             "history": history,
             "share": share,
             "until_end": until_end,

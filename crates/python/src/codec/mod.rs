@@ -4,7 +4,7 @@ mod decode;
 mod encode;
 mod payload;
 
-pub(crate) use payload::{Payload, Raw};
+pub(crate) use payload::{Blob, Payload, Raw};
 use {
     crate::failure::{Failure, Kind, Result},
     mosaik::dynamic::{Field, Id, Node, Record, Shape, Value, Variant},
@@ -91,8 +91,9 @@ impl Codec {
         self.parts[0].kind == "raw"
     }
 
+    /// Returns whether the hint is `bytes` itself, and not a class such as `UUID` that is sent as bytes.
     pub(crate) fn is_bytes(&self) -> bool {
-        self.parts[0].kind == "bytes"
+        self.parts[0].kind == "bytes" && self.parts[0].cls.is_none()
     }
 
     fn part(&self, id: Id) -> (&Node, &Part) {

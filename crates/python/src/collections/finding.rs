@@ -8,6 +8,7 @@ use {
         failure::{Failure, Kind, Result},
         node::Node,
         operation::Seconds,
+        settings::settings,
         tickets::{Validator, require},
     },
     core::{any::Any, time::Duration},
@@ -21,19 +22,18 @@ use {
         dynamic::Shape,
         groups::ConsensusConfig,
     },
-    pyo3::prelude::*,
     tokio::time::{Instant, sleep, timeout},
 };
 
-#[derive(FromPyObject)]
-#[pyo3(from_item_all)]
-pub(super) struct Settings {
-    name: String,
-    keep: bool,
-    secret: Option<String>,
-    require_ticket: Vec<Validator>,
-    require_writer_ticket: Vec<Validator>,
-    timeout: Seconds,
+settings! {
+    pub(super) struct Settings {
+        name: String,
+        keep: bool,
+        secret: Option<String>,
+        require_ticket: Vec<Validator>,
+        require_writer_ticket: Vec<Validator>,
+        timeout: Seconds,
+    }
 }
 
 pub(super) type Opened<T> = core::result::Result<T, Error<()>>;

@@ -2,21 +2,18 @@
 
 use {
     crate::{
-        codec::{Codec, Data, Payload, Raw},
+        codec::{Blob, Codec, Data, Payload, Raw},
         exclusive::Exclusive,
         failure::{Failure, Kind, Result},
         node::{Node, parse},
         operation::{Operation, should_yield},
+        settings::settings,
         tickets::{Validator, require},
     },
     core::time::Duration,
-    futures::{
-        FutureExt, StreamExt,
-        future::{BoxFuture, OptionFuture},
-    },
+    futures::{FutureExt, StreamExt, future::OptionFuture},
     mosaik::{
         Criteria, PeerId,
-        dynamic::Value,
         iroh::endpoint::ApplicationClose,
         streams::{
             self,
@@ -34,21 +31,25 @@ const UNDECODABLE: u64 = 400;
 /// How long a producer that has cut the consumer off gets to tell the size of the gap.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(FromPyObject)]
-#[pyo3(from_item_all)]
-struct Settings {
-    name: String,
-    criteria: Option<String>,
-    history: u64,
-    share: Option<String>,
-    until_end: bool,
-    require_ticket: Vec<Validator>,
+settings! {
+    struct Settings {
+        name: String,
+        r#where: Option<String>,
+        history: u64,
+        share: Option<String>,
+        until_end: bool,
+        require_ticket: Vec<Validator>,
+    }
 }
 
 impl Settings {
-    fn build<D: Payload>(&self, builder: Builder<'_, D>) -> Result<Box<dyn Receiving>> {
+    fn build<D: Payload>(
+        &self,
+        node: &Node,
+        builder: Builder<'_, D>,
+    ) -> Result<Box<dyn Receiving>> {
         let mut criteria: Criteria = self
-            .criteria
+            .r#where
             .as_ref()
             .map(|it| parse("criteria", it))
             .transpose()?
@@ -65,20 +66,23 @@ impl Settings {
             .with_stream_id(&*self.name)
             .with_criteria(criteria)
             .build();
-        Ok(Box::new(Receiver {
+        let receiver = Receiver {
             events: consumer.events(),
             consumer,
             until_end: self.until_end,
             has_ended: false,
             reported: 0,
             cut_off: Vec::new(),
-        }))
+        };
+        Ok(Box::new(Exclusive::new(node, "consumer", receiver)?))
     }
 }
 
-trait Receiving: Send {
-    fn try_recv(&mut self) -> Option<Value>;
-    fn recv(&mut self) -> BoxFuture<'_, Result<Option<Data>>>;
+/// A consumer of any payload.
+trait Receiving: Send + Sync {
+    fn try_recv<'py>(&self, py: Python<'py>, codec: &Codec) -> Option<PyResult<Bound<'py, PyAny>>>;
+    fn recv(&self) -> Operation;
+    fn close(&self) -> Result<()>;
 }
 
 struct Receiver<D: Payload> {
@@ -184,16 +188,21 @@ impl<D: Payload> Receiver<D> {
     }
 }
 
-impl<D: Payload> Receiving for Receiver<D> {
-    fn try_recv(&mut self) -> Option<Value> {
-        if self.consumer.stats().missed() != self.reported {
-            return None;
-        }
-        self.consumer.try_recv().ok().map(D::into_value)
+impl<D: Payload> Receiving for Exclusive<Receiver<D>> {
+    fn try_recv<'py>(&self, py: Python<'py>, codec: &Codec) -> Option<PyResult<Bound<'py, PyAny>>> {
+        let item = self.try_turn(|it| {
+            let has_gap = it.consumer.stats().missed() != it.reported;
+            (!has_gap).then(|| it.consumer.try_recv().ok())?
+        });
+        Some(item?.into_object(py, codec))
     }
 
-    fn recv(&mut self) -> BoxFuture<'_, Result<Option<Data>>> {
-        self.next().boxed()
+    fn recv(&self) -> Operation {
+        self.node.read("an item", self.turn(|it| it.next().boxed()))
+    }
+
+    fn close(&self) -> Result<()> {
+        Exclusive::close(self)
     }
 }
 
@@ -201,7 +210,7 @@ impl<D: Payload> Receiving for Receiver<D> {
 pub(crate) struct Consumer {
     codec: Py<Codec>,
     is_async: bool,
-    handle: Exclusive<Box<dyn Receiving>>,
+    handle: Box<dyn Receiving>,
 }
 
 #[pymethods]
@@ -209,8 +218,12 @@ impl Consumer {
     #[new]
     fn new(node: &Node, codec: Py<Codec>, is_async: bool, settings: Settings) -> Result<Self> {
         let handle = node.with(|network| match (network.streams(), codec.get()) {
-            (streams, codec) if codec.is_raw() => settings.build(streams.consumer::<Raw>()),
+            (streams, codec) if codec.is_raw() => settings.build(node, streams.consumer::<Raw>()),
+            (streams, codec) if codec.is_bytes() => {
+                settings.build(node, streams.consumer::<Blob>())
+            }
             (streams, codec) => settings.build(
+                node,
                 codec
                     .shape()
                     .into_iter()
@@ -220,24 +233,22 @@ impl Consumer {
         Ok(Self {
             codec,
             is_async,
-            handle: Exclusive::new(node, "consumer", handle)?,
+            handle,
         })
     }
 
     /// Returns the next item, or `...` if that takes `recv`.
     fn try_recv(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         if !(self.is_async && should_yield())
-            && let Some(value) = self.handle.try_turn(|it| it.try_recv())
+            && let Some(item) = self.handle.try_recv(py, self.codec.get())
         {
-            return Ok(self.codec.get().object(py, &value)?.unbind());
+            return Ok(item?.unbind());
         }
         Ok(py.Ellipsis())
     }
 
     fn recv(&self) -> Operation {
-        self.handle
-            .node
-            .read("an item", self.handle.turn(|it| it.recv()))
+        self.handle.recv()
     }
 
     fn close(&self) -> Result<()> {

@@ -2,17 +2,16 @@
 
 use {
     crate::{
-        codec::{Codec, Payload, Raw},
+        codec::{Blob, Codec, Payload, Raw},
         failure::{Failure, Kind, Result},
         node::Node,
         operation::{Operation, should_yield},
         runtime::{self, Owned},
+        settings::settings,
         tickets::{Validator, require},
     },
-    bytes::Bytes,
     futures::{FutureExt, SinkExt},
     mosaik::{
-        dynamic::Value,
         primitives::encoding::EncodeError,
         streams::{
             self,
@@ -23,15 +22,15 @@ use {
     pyo3::prelude::*,
 };
 
-#[derive(FromPyObject)]
-#[pyo3(from_item_all)]
-struct Settings {
-    name: String,
-    lossless: bool,
-    min_consumers: usize,
-    history: usize,
-    buffer: Option<usize>,
-    require_ticket: Vec<Validator>,
+settings! {
+    struct Settings {
+        name: String,
+        lossless: bool,
+        min_consumers: usize,
+        history: usize,
+        buffer: Option<usize>,
+        require_ticket: Vec<Validator>,
+    }
 }
 
 impl Settings {
@@ -47,12 +46,13 @@ impl Settings {
             .into_iter()
             .fold(builder, Builder::with_buffer_size);
         let built = require(builder, &self.require_ticket, Builder::require_ticket).build();
-        Ok(Box::new(built.map_err(|_| {
+        let producer = built.map_err(|_| {
             Failure::invalid(format_args!(
                 "this node already has a producer of {:?}; share that one",
                 self.name
             ))
-        })?))
+        })?;
+        Ok(Box::new(Mutex::new(Some(producer))))
     }
 }
 
@@ -68,46 +68,59 @@ fn failure<D>(error: Error<D>) -> Failure {
     }
 }
 
-trait Sending: Send {
-    fn send(&self, node: &Node, value: Value, must_wait: bool) -> Result<Option<Operation>>;
+/// A producer of any payload, which may have ended.
+trait Sending: Send + Sync {
+    fn send(&self, owner: &Producer, item: &Bound<'_, PyAny>) -> PyResult<Option<Operation>>;
     fn consumers(&self) -> usize;
-    fn finish(self: Box<Self>, node: &Node) -> Operation;
-    fn end_early(self: Box<Self>);
+    fn finish(&self, node: &Node) -> Option<Operation>;
+    fn end_early(&self);
 }
 
-impl<D: Payload> Sending for streams::Producer<D> {
-    fn send(&self, node: &Node, value: Value, must_wait: bool) -> Result<Option<Operation>> {
-        let mut item = D::from_value(value);
-        if !must_wait {
-            item = match self.try_send(item) {
-                Ok(()) => return Ok(None),
-                Err(Error::Full(item) | Error::Offline(item)) => item,
-                Err(error) => return Err(failure(error)),
-            };
-        }
-        let mut producer = self.clone();
-        Ok(Some(node.read("a consumer to take the item", async move {
-            producer.feed(item).await.map_err(failure)
-        })))
+impl<D: Payload> Sending for Mutex<Option<streams::Producer<D>>> {
+    fn send(&self, owner: &Producer, item: &Bound<'_, PyAny>) -> PyResult<Option<Operation>> {
+        let mut item = D::from_object(owner.codec.get(), item)?;
+        // Creating an exception runs Python code, which must wait until the lock is released.
+        let sent = owner.node.enter().and_then(|_runtime| {
+            let producer = self.lock();
+            let producer = producer
+                .as_ref()
+                .ok_or_else(|| Failure::closed("producer"))?;
+            if !(owner.is_async && should_yield()) {
+                item = match producer.try_send(item) {
+                    Ok(()) => return Ok(None),
+                    Err(Error::Full(item) | Error::Offline(item)) => item,
+                    Err(error) => return Err(failure(error)),
+                };
+            }
+            let mut producer = producer.clone();
+            let feeding = async move { producer.feed(item).await.map_err(failure) };
+            Ok(Some(
+                owner.node.read("a consumer to take the item", feeding),
+            ))
+        });
+        Ok(sent?)
     }
 
     fn consumers(&self) -> usize {
-        self.consumers().count()
+        self.lock().as_ref().map_or(0, |it| it.consumers().count())
     }
 
-    fn finish(self: Box<Self>, node: &Node) -> Operation {
-        node.write((*self).finish().map(|outcome| {
+    fn finish(&self, node: &Node) -> Option<Operation> {
+        let producer = self.lock().take()?;
+        Some(node.write(producer.finish().map(|outcome| {
             outcome.map(drop).map_err(|why| {
                 Kind::Undelivered
                     .of(why)
                     .missing(why.items)
                     .having_run(None)
             })
-        }))
+        })))
     }
 
-    fn end_early(self: Box<Self>) {
-        (*self).end_early();
+    fn end_early(&self) {
+        if let Some(producer) = self.lock().take() {
+            producer.end_early();
+        }
     }
 }
 
@@ -116,7 +129,7 @@ pub(crate) struct Producer {
     node: Node,
     codec: Py<Codec>,
     is_async: bool,
-    handle: Owned<Mutex<Option<Box<dyn Sending>>>>,
+    handle: Owned<Box<dyn Sending>>,
 }
 
 #[pymethods]
@@ -125,7 +138,7 @@ impl Producer {
     fn new(node: &Node, codec: Py<Codec>, is_async: bool, settings: Settings) -> Result<Self> {
         let handle = node.with(|network| match (network.streams(), codec.get()) {
             (streams, codec) if codec.is_raw() => settings.build(streams.producer::<Raw>()),
-            (streams, codec) if codec.is_bytes() => settings.build(streams.producer::<Bytes>()),
+            (streams, codec) if codec.is_bytes() => settings.build(streams.producer::<Blob>()),
             (streams, codec) => settings.build(
                 codec
                     .shape()
@@ -137,37 +150,28 @@ impl Producer {
             node: node.clone(),
             codec,
             is_async,
-            handle: Owned::new(Mutex::new(Some(handle))),
+            handle: Owned::new(handle),
         })
     }
 
     /// Sends the item, or returns an operation that does.
     fn send(&self, item: &Bound<'_, PyAny>) -> PyResult<Option<Operation>> {
-        let value = self.codec.get().value(item)?;
-        Ok(self.node.enter().and_then(|_runtime| {
-            self.handle
-                .lock()
-                .as_ref()
-                .ok_or_else(|| Failure::closed("producer"))?
-                .send(&self.node, value, self.is_async && should_yield())
-        })?)
+        self.handle.send(self, item)
     }
 
     fn consumers(&self) -> Result<usize> {
         let _runtime = self.node.enter()?;
-        Ok(self.handle.lock().as_ref().map_or(0, |it| it.consumers()))
+        Ok(self.handle.consumers())
     }
 
     fn finish(&self) -> Result<Option<Operation>> {
         let _runtime = runtime::enter()?;
-        Ok(self.handle.lock().take().map(|it| it.finish(&self.node)))
+        Ok(self.handle.finish(&self.node))
     }
 
     fn end_early(&self) -> Result<()> {
         let _runtime = runtime::enter()?;
-        if let Some(producer) = self.handle.lock().take() {
-            producer.end_early();
-        }
+        self.handle.end_early();
         Ok(())
     }
 }
