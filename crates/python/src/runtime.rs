@@ -27,7 +27,10 @@ pub(crate) fn enter() -> Result<EnterGuard<'static>> {
     let (owner, runtime) = if let Some(started) = RUNTIME.get() {
         started
     } else {
+        // The interpreter occupies one processor.
+        let workers = thread::available_parallelism().map_or(1, |all| (all.get() - 1).max(1));
         let runtime = Builder::new_multi_thread()
+            .worker_threads(workers)
             .enable_all()
             .thread_name("mosaik")
             .build();
