@@ -39,6 +39,8 @@ const CONCURRENT: usize = 32;
 pub(crate) struct Client {
     discovery: Discovery,
     caller: Caller<Request, Reply, ()>,
+    /// The groups that were in the node's data directory at its start.
+    stored: Vec<GroupId>,
     pub(crate) keepers: Policy,
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
@@ -60,18 +62,20 @@ pub(super) fn start(
     let client = Arc::new(Client {
         discovery: node.discovery.clone(),
         caller: caller.online_when(|when| when.minimum_of(0)).build(),
+        stored,
         // With `require_handler_ticket`, the function's id would depend on the rules.
         keepers: Policy::new(&node.network.id, "the rule for keepers", |_| true, rules),
         is_verified: watch::Sender::new(rules.is_empty()),
     });
     node.discovery
         .tasks()
-        .spawn(Arc::clone(&client).run(node.groups.clone(), stored));
+        .spawn(Arc::clone(&client).run(node.groups.clone()));
     client
 }
 
 impl Client {
-    async fn run(self: Arc<Self>, groups: Groups, mut stored: Vec<GroupId>) {
+    async fn run(self: Arc<Self>, groups: Groups) {
+        let mut stored = self.stored.clone();
         let (mut joins, mut candidates) = (groups.joins(), self.caller.candidates());
         loop {
             if !stored.is_empty() {
@@ -149,6 +153,8 @@ impl Client {
             _ => (Vec::new(), false),
         };
         let id = *config.group_id();
+        // A handle without a replica can ask before `run` has registered the stored groups.
+        let exists = exists || self.stored.contains(&id);
         let request = Request {
             existing: Vec::from_iter(exists.then_some(id)),
             group: Some(id),
