@@ -3,7 +3,7 @@
 use {
     crate::support::{bounded, network_id, node, node_knowing, succeeds, two_nodes, until, within},
     core::cell::Cell,
-    futures::SinkExt,
+    futures::{FutureExt, SinkExt},
     mosaik::{Network, StreamConsumer, StreamProducer, stream, streams::Consumer},
     serde::{Deserialize, Deserializer, Serialize},
     std::sync::atomic::{AtomicUsize, Ordering},
@@ -36,6 +36,22 @@ async fn a_consumer_is_sync_even_if_its_items_are_not() {
     succeeds("send", producer.send(Unshared(Cell::new(7)))).await;
     let item = within("recv", shared(consumer.recv())).await;
     assert_eq!(item, Some(Unshared(Cell::new(7))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_that_keeps_cancelling_sees_the_end() {
+    let (a, b) = two_nodes().await;
+    let mut producer = a.streams().produce::<u32>();
+    let mut consumer = b.streams().consume::<u32>();
+    succeeds("send", producer.send(7)).await;
+    succeeds("finish", producer.finish()).await;
+    let mut taken = Vec::new();
+    until("the stream has ended", || {
+        taken.extend(consumer.recv_until_end().now_or_never());
+        taken.contains(&None)
+    })
+    .await;
+    assert_eq!(taken, [Some(7), None]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

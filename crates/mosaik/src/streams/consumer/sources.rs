@@ -5,7 +5,7 @@ use {
     core::time::Duration,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc, time::Instant},
-    tokio::sync::watch,
+    tokio::{sync::watch, time},
 };
 
 /// Maximum number of producers tracked. The oldest finished one is evicted first.
@@ -73,14 +73,15 @@ impl Tracked {
 
 pub(super) struct Sources {
     known: Mutex<HashMap<PeerId, Tracked>>,
-    updates: watch::Sender<()>,
+    /// When a producer's state was last recorded.
+    updates: watch::Sender<time::Instant>,
 }
 
 impl Sources {
     pub(super) fn new() -> Self {
         Self {
             known: Mutex::default(),
-            updates: watch::Sender::new(()),
+            updates: watch::Sender::new(time::Instant::now()),
         }
     }
 
@@ -129,7 +130,7 @@ impl Sources {
             one.since = Instant::now();
         }
         drop(known);
-        self.updates.send_replace(());
+        self.updates.send_replace(time::Instant::now());
     }
 
     /// Records that a producer's worker has stopped. Forgets a producer that was never reached.
@@ -145,7 +146,7 @@ impl Sources {
             }
         }
         drop(known);
-        self.updates.send_replace(());
+        self.updates.send_replace(time::Instant::now());
     }
 
     pub(super) fn all_refuse(&self) -> bool {
@@ -166,7 +167,7 @@ impl Sources {
         Some((one.source.state, one.since))
     }
 
-    pub(super) fn updates(&self) -> watch::Receiver<()> {
+    pub(super) fn updates(&self) -> watch::Receiver<time::Instant> {
         self.updates.subscribe()
     }
 
@@ -195,12 +196,13 @@ impl Sources {
     pub(super) async fn over(&self) {
         let mut updates = self.updates.subscribe();
         loop {
-            updates.mark_unchanged();
+            // Not from now, or a caller with a shorter timeout would never see the end.
+            let end = *updates.borrow_and_update() + END_GRACE;
             let finished = async {
                 if !self.are_over() {
                     core::future::pending::<()>().await;
                 }
-                tokio::time::sleep(END_GRACE).await;
+                time::sleep_until(end).await;
             };
             tokio::select! {
                 () = finished => return,
