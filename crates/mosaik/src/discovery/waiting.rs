@@ -356,6 +356,8 @@ fn found(others: usize) -> String {
 
 fn name(catalog: &Catalog, stream: &StreamId) -> String {
     let named = catalog.iter().find_map(|entry| entry.stream_name(stream));
+    let own = stream.name();
+    let named = named.or(own.as_deref());
     named.map_or_else(|| stream.short().to_string(), |name| format!("`{name}`"))
 }
 

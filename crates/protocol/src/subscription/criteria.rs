@@ -7,6 +7,7 @@
 
 use {
     super::{
+        fields::may_have,
         literal::Literal,
         predicate::{Predicate, Test},
         walk::{Outcomes, Walk},
@@ -16,6 +17,7 @@ use {
     mosaik_primitives::{
         Datum, Limits,
         codec::{BoundedDecodeError, Versioned},
+        shape::Shape,
     },
     serde::{Deserialize, Deserializer, Serialize, Serializer, de},
 };
@@ -307,6 +309,14 @@ impl Criteria {
             });
         }
         self.check_form()
+    }
+
+    /// Returns the path of a tested field that no item of this shape has.
+    #[doc(hidden)]
+    pub fn unknown_field(&self, shape: &Shape) -> Option<String> {
+        let mut paths = self.tests.iter().map(|test| &test.path);
+        let unknown = paths.find(|path| !may_have(shape, path))?;
+        Some(unknown.join("."))
     }
 
     /// Returns the number of operators, tests and set members in the selection.

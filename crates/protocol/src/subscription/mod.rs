@@ -11,6 +11,7 @@
 
 mod criteria;
 mod display;
+mod fields;
 mod key;
 mod literal;
 mod parse;

@@ -27,7 +27,7 @@ use {
         },
     },
     bytes::Bytes,
-    core::sync::atomic::AtomicBool,
+    core::{sync::atomic::AtomicBool, time::Duration},
     mosaik_primitives::codec::Versioned,
     tokio::time::Instant,
 };
@@ -53,10 +53,19 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn handler_shapes(&self) -> Result<Option<Shapes>, CallError<E>> {
+        self.handler_shapes_within(self.config().call_timeout).await
+    }
+
+    /// Like [`Caller::handler_shapes`], with the timeout of one call.
+    #[doc(hidden)]
+    pub async fn handler_shapes_within(
+        &self,
+        timeout: Duration,
+    ) -> Result<Option<Shapes>, CallError<E>> {
         let config = self.config();
         let asked = EncodedCall {
             request: Bytes::copy_from_slice(self.function_id().as_bytes()),
-            deadline: Instant::now() + config.call_timeout.min(MAX_TIMEOUT),
+            deadline: Instant::now() + timeout.min(MAX_TIMEOUT),
             key: None,
             trace: None,
             preference: config.preference.clone(),

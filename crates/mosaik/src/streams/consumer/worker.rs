@@ -28,12 +28,19 @@ use {
             },
             links::{LinkError, Protocol},
         },
-        util::{PeerId, inspection::Cause},
+        util::{
+            PeerId,
+            inspection::{Cause, report::Subject},
+        },
     },
     bytes::Bytes,
     core::future::poll_fn,
     iroh::endpoint::{ApplicationClose, ConnectionError, ReadError, VarInt, WriteError},
-    mosaik_primitives::{Digest, ShortFmtExt, codec::Versioned, shape::Mismatch},
+    mosaik_primitives::{
+        Digest, ShortFmtExt,
+        codec::Versioned,
+        shape::{Mismatch, Shape},
+    },
     std::{
         sync::Arc,
         time::{Duration, Instant},
@@ -242,6 +249,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             Ok(reading) => reading,
             Err(mismatch) => return self.handle_mismatch(&mismatch),
         };
+        self.warn_of_unknown_field(&reply.shape);
         let mut subscribed = reply.subscribed;
         if let Some(age) = reply.age {
             let since = self.since(age);
@@ -569,6 +577,20 @@ impl<'s, D: Datum> Attempt<'s, D> {
         ConsumerEvent::Disconnected {
             producer: self.producer,
             reason: reason.into(),
+        }
+    }
+
+    /// A misspelled field is null in every item, so the stream would merely look quiet.
+    fn warn_of_unknown_field(&self, offered: &[u8]) {
+        let config = &self.shared.config;
+        if !config.criteria.wants_everything()
+            && let Ok(shape) = Shape::from_wire(offered)
+            && let Some(field) = config.criteria.unknown_field(&shape)
+        {
+            tracing::warn!(
+                producer = %self.producer.fmt_short(), stream = %Subject::of(config.stream_id).label(),
+                "the criteria test the field {field:?}, which the producer's items lack: {shape}"
+            );
         }
     }
 
