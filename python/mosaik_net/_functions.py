@@ -62,8 +62,11 @@ class Function:
             code = code.func
         if not inspect.isroutine(code):
             code = type(code).__call__
-        self.is_async = inspect.iscoroutinefunction(code) or inspect.isasyncgenfunction(code)
-        self.is_streaming = inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code)
+        # A decorator's plain wrapper may pass a generator on.
+        layers = (code, inspect.unwrap(code))
+        is_async_stream = any(map(inspect.isasyncgenfunction, layers))
+        self.is_async = is_async_stream or inspect.iscoroutinefunction(code)
+        self.is_streaming = is_async_stream or any(map(inspect.isgeneratorfunction, layers))
         hints = _classes.hints_of(code)
         self.response = hints.get("return", Any)
         if self.is_streaming:
@@ -99,6 +102,7 @@ class Dispatcher:
         self._idle_threads, self._unstarted_threads = 1, concurrency - 1
 
     def start(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        self._loop = loop
         if not self._function.is_async:
             self._start_thread(self._work)
         elif loop is None:
@@ -136,7 +140,7 @@ class Dispatcher:
         encode = self._signature.response.encode
         try:
             if not self._function.is_streaming:
-                return request.finish(True, encode(self._begin(request)))
+                return request.finish(True, encode(self._complete(self._begin(request))))
             with contextlib.closing(self._begin(request)) as responses:
                 for response in responses:
                     if not request.send(encode(response)).wait():
@@ -145,12 +149,26 @@ class Dispatcher:
         except BaseException as error:
             self._fail(request, error)
 
+    def _complete(self, result: object) -> object:
+        """Runs the coroutine that a lambda or a decorator's plain wrapper has returned."""
+        if not inspect.iscoroutine(result):
+            return result
+        if self._loop is None:
+            return asyncio.run(result)
+        return asyncio.run_coroutine_threadsafe(result, self._loop).result()
+
     async def _dispatch(self) -> None:
         tasks: dict[int, asyncio.Task[None]] = {}
+        # The ids of the requests whose callers have left.
+        abandoned: set[int] = set()
 
-        def forget(request: _native.Request, _: object) -> None:
+        def forget(request: _native.Request, task: asyncio.Task[None]) -> None:
             del tasks[request.id]
-            # Fails the call if the task was cancelled, and otherwise does nothing.
+            if request.id in abandoned:
+                abandoned.remove(request.id)
+            elif task.cancelled():
+                log.error("the handler of %r was cancelled during a call", self._signature.name)
+            # Fails the call unless it has been answered.
             request.finish(False, None)
 
         try:
@@ -159,6 +177,7 @@ class Dispatcher:
                     task = tasks[request.id] = asyncio.create_task(self._await(request))
                     task.add_done_callback(functools.partial(forget, request))
                 elif request in tasks:
+                    abandoned.add(request)
                     tasks[request].cancel()
         finally:
             for task in tasks.values():
@@ -183,6 +202,7 @@ class Dispatcher:
                 return request.finish(False, self._signature.error.encode(error.value))
             except Error as misfit:
                 error = misfit
-        if not isinstance(error, SystemExit):
+        # At exit, mosaik itself ends daemon threads with a bare `SystemExit`.
+        if not isinstance(error, SystemExit) or threading.main_thread().is_alive():
             log.error("the handler of %r has failed", self._signature.name, exc_info=error)
         request.finish(False, None)

@@ -283,6 +283,9 @@ def _simplify(value: Any) -> object:
             _unwrap(hint)[1].get(Name, Name(it)).name: getattr(value, it)
             for it, hint, _ in record.fields
         }
+    # The arrays and scalars of NumPy.
+    if hasattr(value, "tolist"):
+        return value.tolist()
     raise TypeError(f"cannot send an object of the class {type(value).__name__}")
 
 

@@ -109,3 +109,30 @@ async def test_a_lock_has_one_holder_and_fences_earlier_ones(world: World) -> No
     assert await lock.try_acquire() is None
     await other.close()
     assert await lock.try_acquire()
+
+
+async def test_a_handle_that_guessed_its_types_fails_when_a_later_program_states_them(
+    world: World,
+) -> None:
+    early, late = world.client(), world.node(role="client")
+    table, queue = await early.map("m"), await early.queue("q", Reading)
+    watch, worker = table.watch(), queue.worker()
+    await watch.recv(TIMEOUT)
+    await (await late.map("m", str, int)).insert("a", 1)
+    await (await late.queue("q", Reading, key=int)).push(OSLO)
+    for source in (watch, worker):
+        with pytest.raises(mosaik.WrongTypeError, match="open it again"):
+            await source.recv(TIMEOUT)
+    with pytest.raises(mosaik.WrongTypeError) as refused:
+        await table.insert("b", 2)
+    assert refused.value.has_run is False
+
+
+def test_servers_never_replace_a_kept_map_by_an_empty_one(world: World) -> None:
+    with world.node(data_dir="kept") as net:
+        net.map("m", str, int, keep=True).insert("stock", 100)
+    with world.node(role="client", data_dir="kept") as net:
+        world.server()
+        with pytest.raises(mosaik.UnavailableError):
+            net.map("m", str, int, timeout=8)
+        assert net.map("m", str, int, keep=True, timeout=TIMEOUT).get("stock") == 100

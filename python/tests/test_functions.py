@@ -1,5 +1,7 @@
 """Calling and serving functions, and their tickets."""
 
+import asyncio
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -7,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import mosaik_net as mosaik
-from models import OSLO, Reading
+from models import OSLO, NewReading, Reading
 from support import TIMEOUT, World, eventually
 
 
@@ -60,6 +62,78 @@ async def test_a_generator_streams_its_responses(world: World) -> None:
     assert [it async for it in caller.stream(300)] == list(range(300))
     with pytest.raises(mosaik.HandlerFailure):
         [it async for it in caller.stream(-3)]
+    with pytest.raises(mosaik.WrongTypeError, match="use `stream`"):
+        await caller.call(1)
+
+
+async def test_a_request_without_a_hint_is_checked_against_the_current_handler(
+    world: World,
+) -> None:
+    def old(reading: Reading) -> float:
+        return reading.celsius
+
+    def new(reading: NewReading) -> float:
+        return reading.wind
+
+    net, windy = world.node(), {**vars(OSLO), "wind": 9}
+    caller = net.caller("f")
+    async with net.serve("f", old):
+        assert await caller.call(vars(OSLO)) == OSLO.celsius
+        with pytest.raises(mosaik.InvalidValueError, match="wind: unknown field"):
+            await caller.call(windy)
+    net.serve("f", new)
+    assert await caller.call(windy) == 9
+
+
+def test_wrapped_coroutines_and_generators_are_served(world: World) -> None:
+    world.script("""
+        import functools
+        def traced(function):
+            return functools.wraps(function)(lambda request: function(request))
+        async def double(number: int) -> int:
+            await asyncio.sleep(0)
+            return 2 * number
+        async def count(end: int):
+            for number in range(end):
+                yield number
+        async def main():
+            net = mosaik.Network(NAME)
+            net.serve("wrapped", traced(double))
+            net.serve("lambda", lambda it: double(it))
+            net.serve("count", traced(count))
+            await net.wait_closed()
+        asyncio.run(main())
+    """)
+    net = world.node()
+    assert [net.caller(it).call(2) for it in ("wrapped", "lambda")] == [4, 4]
+    assert list(net.caller("count").stream(2)) == [0, 1]
+
+
+async def test_a_handler_that_exits_or_is_cancelled_is_logged(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    net = world.node()
+
+    async def cancelled() -> None:
+        raise asyncio.CancelledError
+
+    for name, handler in (("exits", lambda: sys.exit("no")), ("cancelled", cancelled)):
+        net.serve(name, handler)
+        with pytest.raises(mosaik.HandlerFailure):
+            await net.caller(name).call()
+        assert f"the handler of {name!r}" in caplog.text
+
+
+def test_concurrent_calls_go_to_different_processes(world: World) -> None:
+    barrier, nodes = threading.Barrier(2, timeout=TIMEOUT), [world.node(), world.node()]
+    for net in nodes:
+        net.serve("f", lambda waits, it=net.id: (waits and barrier.wait(), it)[1])
+    caller, seen = world.node().caller("f"), set()
+    eventually(lambda: seen.add(caller.call(False)) or len(seen) == 2)
+    with ThreadPoolExecutor(2) as pool:
+        first = pool.submit(caller.call, True)
+        eventually(lambda: barrier.n_waiting)
+        assert {caller.call(True), first.result()} == seen
 
 
 async def test_errors_tell_whether_the_call_may_have_run(world: World) -> None:

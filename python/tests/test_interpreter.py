@@ -123,6 +123,26 @@ def test_ctrl_c_ends_an_event_loop_that_waits_or_never_needs_to(world: World, st
     script.finish(-signal.SIGINT)
 
 
+def test_the_guides_handler_for_sigterm_lets_running_calls_finish(world: World) -> None:
+    script = world.script("""
+        import signal
+        async def slow():
+            os.kill(os.getpid(), signal.SIGTERM)
+            await stopping.wait()
+            await asyncio.sleep(0.1)
+            return 1
+        async def main():
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
+            async with mosaik.Network(NAME) as net:
+                net.serve("slow", slow)
+                await stopping.wait()
+        stopping = asyncio.Event()
+        asyncio.run(main())
+    """)
+    assert world.node().caller("slow").call(timeout=TIMEOUT) == 1
+    script.finish()
+
+
 def test_timeouts_and_cancellations_swallow_nothing(world: World) -> None:
     world.rust()
     world.server()

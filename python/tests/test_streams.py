@@ -38,6 +38,16 @@ async def test_byte_strings_of_any_size_pass_between_all_hints_for_them(world: W
         assert [await items.recv(TIMEOUT) for _ in values] == values
 
 
+async def test_a_misspelled_field_in_a_filter_is_named(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    net = world.node()
+    async with world.node().producer("s", Reading), net.consumer("s", where="celcius > 1"):
+        eventually(lambda: 'the field "celcius"' in caplog.text)
+    with pytest.raises(mosaik.InvalidValueError, match="celcius"):
+        net.topic("t", Reading).reader(where="celcius > 1")
+
+
 async def test_a_send_that_timed_out_is_not_delivered(world: World) -> None:
     out = world.node().producer("s", bytes)
     with pytest.raises(TimeoutError) as late:

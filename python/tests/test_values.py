@@ -5,6 +5,7 @@ import math
 import pickle
 import random
 import sys
+from array import array
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime, timezone
 from decimal import Decimal
@@ -118,6 +119,9 @@ def test_python_types_survive_a_call(world: World) -> None:
 
         net.serve(str(number), echo)
         assert repr(net.caller(str(number), hint, hint).call(value)) == repr(value)
+    net.serve("sum", lambda it: sum(it))
+    for hint in (list[float], Any):
+        assert net.caller("sum", hint).call(array("d", [1, 2])) == 3
 
 
 async def test_a_misfit_is_refused_with_its_path_by_every_handle(world: World) -> None:

@@ -30,7 +30,7 @@ pub(crate) enum Kind {
     WrongType,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) kind: Kind,
     pub(crate) message: String,

@@ -118,7 +118,7 @@ impl Job {
             }
         });
         Self {
-            node: node.clone(),
+            node: node.unrestricted(),
             state,
             order: Owned::new(Mutex::new(Some(order))),
         }

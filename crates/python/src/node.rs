@@ -19,7 +19,7 @@ use {
     pyo3::prelude::*,
     serde::Serialize,
     std::{path::PathBuf, sync::Arc},
-    tokio::runtime::EnterGuard,
+    tokio::{runtime::EnterGuard, sync::watch},
     tokio_util::{sync::CancellationToken, task::TaskTracker},
 };
 
@@ -123,7 +123,10 @@ impl Settings {
 
 #[pyclass(frozen)]
 #[derive(Clone)]
-pub(crate) struct Node(Arc<Owned<Shared>>);
+pub(crate) struct Node(Arc<Owned<Shared>>, Option<Veto>);
+
+/// Why the operations of one handle must fail, once there is a reason.
+type Veto = watch::Receiver<Option<Failure>>;
 
 struct Shared {
     network: RwLock<Option<Network>>,
@@ -210,6 +213,23 @@ impl Node {
         Ok(())
     }
 
+    /// Returns this node for one handle, whose operations fail once `reason` has resolved.
+    pub(crate) fn until(&self, reason: impl Future<Output = Failure> + Send + 'static) -> Self {
+        let ((sender, veto), closing) = (watch::channel(None), self.0.closing.clone());
+        tokio::spawn(closing.run_until_cancelled_owned(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                reason = reason => drop(sender.send_replace(Some(reason))),
+            }
+        }));
+        Self(Arc::clone(&self.0), Some(veto))
+    }
+
+    /// Undoes [`Node::until`], for jobs and locks, which can always be handed back.
+    pub(crate) fn unrestricted(&self) -> Self {
+        Self(Arc::clone(&self.0), None)
+    }
+
     /// Wraps work that has no effect unless it completes.
     pub(crate) fn read<T: Output>(
         &self,
@@ -236,12 +256,32 @@ impl Node {
         let (node, is_open, work) = (self.clone(), self.enter().map(drop), Box::pin(work));
         Operation::new(awaited, has_run, async move {
             is_open?;
+            let work = unless(node.1.clone(), has_run, work);
             let outcome = node.0.closing.run_until_cancelled(work).await;
             // The node's handles close with it, and may notice first.
             let is_echo = |it: &Failure| it.kind == Kind::Closed && node.0.closing.is_cancelled();
             let outcome = outcome.filter(|it| !it.as_ref().is_err_and(is_echo));
             outcome.ok_or_else(|| Failure::closed("network").having_run(has_run))?
         })
+    }
+}
+
+async fn unless<T>(
+    veto: Option<Veto>,
+    has_run: Option<bool>,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let Some(mut veto) = veto else {
+        return work.await;
+    };
+    if let Some(reason) = veto.borrow().clone() {
+        return Err(reason);
+    }
+    let vetoed = async { veto.wait_for(Option::is_some).await.ok()?.clone() };
+    tokio::select! {
+        biased;
+        outcome = work => outcome,
+        Some(reason) = vetoed => Err(reason.having_run(has_run)),
     }
 }
 
@@ -256,14 +296,17 @@ impl Node {
                 let network = Box::pin(settings.builder(&name)?.build())
                     .await
                     .map_err(|why| Kind::Other.of(why))?;
-                Ok(Self(Arc::new(Owned::new(Shared {
-                    id: network.local().id(),
-                    is_client: settings.role()? == Some(Role::Client),
-                    network: RwLock::new(Some(network)),
-                    closing: CancellationToken::new(),
-                    closed: CancellationToken::new(),
-                    holders: TaskTracker::new(),
-                }))))
+                Ok(Self(
+                    Arc::new(Owned::new(Shared {
+                        id: network.local().id(),
+                        is_client: settings.role()? == Some(Role::Client),
+                        network: RwLock::new(Some(network)),
+                        closing: CancellationToken::new(),
+                        closed: CancellationToken::new(),
+                        holders: TaskTracker::new(),
+                    })),
+                    None,
+                ))
             }),
         )
     }

@@ -2,7 +2,7 @@
 
 use {crate::failure::Failure, pyo3::prelude::*};
 
-/// Declares a struct with one field for each argument. Unlike PyO3's derived conversion, its errors name the
+/// Declares a struct with one field for each argument. Unlike a derived `FromPyObject`, its errors name the
 /// argument and the reason.
 macro_rules! settings {
     ($(#[$meta:meta])* $vis:vis struct $name:ident { $($shown:vis $field:ident: $type:ty,)* }) => {

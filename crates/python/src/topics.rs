@@ -15,6 +15,7 @@ use {
     core::time::Duration,
     futures::{FutureExt, TryFutureExt},
     mosaik::{
+        Criteria,
         dynamic::Value,
         topics::{self, Config, Publisher, Start, WhenFull},
     },
@@ -172,10 +173,22 @@ impl Topic {
         ))
     }
 
-    fn reader(&self, start: Position, criteria: Option<&str>, until_end: bool) -> Result<Reader> {
+    fn reader(
+        &self,
+        codec: &Codec,
+        start: Position,
+        r#where: Option<&str>,
+        until_end: bool,
+    ) -> Result<Reader> {
         let (_runtime, mut reader) = (self.node.enter()?, self.handle.reader(start.0));
-        if let Some(criteria) = criteria {
-            reader = reader.with_criteria(parse("criteria", criteria)?);
+        if let Some(text) = r#where {
+            let criteria: Criteria = parse("criteria", text)?;
+            if let Some(field) = codec.shape().and_then(|it| criteria.unknown_field(&it)) {
+                return Err(Failure::invalid(format_args!(
+                    "the items have no field {field:?}"
+                )));
+            }
+            reader = reader.with_criteria(criteria);
         }
         Ok(Reader(Exclusive::new(
             &self.node,

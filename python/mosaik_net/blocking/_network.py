@@ -161,11 +161,15 @@ class Network:
         error: object = Any,
         timeout: float = 30,
         idempotent: bool = False,
+        prefer: Literal["least_loaded", "nearest"] = "least_loaded",
         require_ticket: Rules = (),
         require_caller_ticket: Rules = (),
         require_handler_ticket: Rules = (),
     ) -> Caller[T, R]:
-        """Opens a caller. An `idempotent` call goes to another handler even if it may have run."""
+        """Opens a caller. An `idempotent` call goes to another handler even if it may have run.
+
+        `prefer` chooses among handlers: the one with the fewest running calls, or the nearest.
+        """
         signature = Signature(
             name,
             request,
@@ -175,7 +179,7 @@ class Network:
             require_caller_ticket,
             require_handler_ticket,
         )
-        return Caller(_native.Caller(self._node, signature, idempotent), signature, timeout)
+        return Caller(_native.Caller(self._node, signature, idempotent, prefer), signature, timeout)
 
     def serve(
         self,

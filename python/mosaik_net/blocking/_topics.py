@@ -73,7 +73,7 @@ class Topic(Generic[T]):
         self, start: Start = "first", *, where: str | None = None, until_end: bool = False
     ) -> "Reader[T]":
         """Replays the topic from an offset or a time, and then follows it unless `until_end`."""
-        return Reader(self._handle.reader(start, where, until_end), self._values)
+        return Reader(self._handle.reader(self._values, start, where, until_end), self._values)
 
     def worker(
         self,

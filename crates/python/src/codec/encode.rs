@@ -141,6 +141,10 @@ impl Codec {
             Node::Seq(of) | Node::Array(_, of) if *self.part(*of).0 == Node::Number(Number::U8) => {
                 Value::Bytes(bytes(object).ok_or_else(misfit)?)
             }
+            // An array of NumPy or of the standard library.
+            Node::Seq(_) | Node::Array(..) if object.hasattr("tolist")? => {
+                self.lower(id, &object.call_method0("tolist")?, depth)?
+            }
             Node::Tuple(of) if is_sequence(object) => elements(object, |at, it| {
                 self.lower(*of.get(at).ok_or_else(misfit)?, it, depth)
             })?,

@@ -25,6 +25,9 @@ use {
     tokio::time::{Instant, sleep, timeout},
 };
 
+/// How often an open handle looks for another collection of its name.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
+
 settings! {
     pub(super) struct Settings {
         name: String,
@@ -38,7 +41,7 @@ settings! {
 
 pub(super) type Opened<T> = core::result::Result<T, Error<()>>;
 
-pub(super) trait Client: Sized + Send + Sync {
+pub(super) trait Client: Clone + Send + Sync + 'static {
     type Replica: Any + Send + Sync;
 
     fn open(
@@ -54,6 +57,7 @@ pub(super) trait Client: Sized + Send + Sync {
         config: CollectionConfig,
     ) -> Opened<Self::Replica>;
     fn online(&self) -> impl Future<Output = Opened<()>> + Send;
+    fn is_empty(&self) -> impl Future<Output = Opened<bool>> + Send;
 }
 
 /// The collections that a program's hints allow.
@@ -89,19 +93,21 @@ impl Wanted {
             && (self.value.is_none() || of.value_outline() == self.new.value_outline())
     }
 
+    /// Returns the collections of the wanted kind that are in use.
+    fn candidates(&self, found: Vec<Found>) -> impl Iterator<Item = Choice> {
+        let kind = |of: &CollectionType| of.to_string().split(' ').next().map(str::to_owned);
+        let wanted = kind(&self.new);
+        found
+            .into_iter()
+            .filter(|it| it.group.is_some() && !it.voters.is_empty() && !it.is_closed)
+            .filter_map(|it| Some((it.collection_type?, it.min_voters, it.max_voters)))
+            .filter(move |it| kind(&it.0) == wanted)
+    }
+
     /// Returns the existing collection to open. Fails if the name is in use, but not by exactly one that is allowed.
     fn among(&self, name: &str, found: Vec<Found>) -> Result<Option<Choice>> {
-        let open = found
-            .into_iter()
-            .filter(|it| it.group.is_some() && !it.voters.is_empty() && !it.is_closed);
-        let choices =
-            open.filter_map(|it| Some((it.collection_type?, it.min_voters, it.max_voters)));
-        let same_kind = |of: &CollectionType| {
-            of.to_string().split(' ').next() == self.new.to_string().split(' ').next()
-        };
-        let (mut allowed, others): (Vec<_>, Vec<_>) = choices
-            .filter(|it| same_kind(&it.0))
-            .partition(|it| self.allows(&it.0));
+        let (mut allowed, others): (Vec<_>, Vec<_>) =
+            self.candidates(found).partition(|it| self.allows(&it.0));
         let listed = |all: &[Choice]| {
             all.iter()
                 .map(|it| it.0.to_string())
@@ -144,16 +150,58 @@ impl Wanted {
         })
     }
 
-    /// Opens the collection, and waits until it answers.
+    /// Opens the collection, and waits until it answers. Returns the node for the handle's operations.
     pub(super) async fn connect<C: Client>(
+        self,
+        node: &Node,
+        settings: &Settings,
+    ) -> Result<(Node, C, CollectionType)> {
+        let name = settings.name.clone();
+        let search = node.with(|network| {
+            Ok(Search::new(network, &*name, settings.config()).with_hint(self.new.clone()))
+        })?;
+        let (client, choice) = self.find::<C>(node, settings, &search).await?;
+        let of = choice.0.clone();
+        Ok((
+            node.until(self.outdated(name, search, client.clone(), choice)),
+            client,
+            of,
+        ))
+    }
+
+    /// Resolves if the collection is empty, and another program has since opened one that the hints allow too. The
+    /// handle then had to guess, and would wait in vain or write beside that program.
+    async fn outdated(
+        self,
+        name: String,
+        search: Search,
+        client: impl Client,
+        choice: Choice,
+    ) -> Failure {
+        loop {
+            sleep(REVIEW_INTERVAL).await;
+            let other = self
+                .candidates(search.results())
+                .find(|it| self.allows(&it.0) && *it != choice);
+            if let Some((other, ..)) = other
+                && client.is_empty().await.unwrap_or(false)
+            {
+                return Kind::WrongType.of(format_args!(
+                    "{name:?} was opened as a {}, but another program now uses it as a {other}, with other \
+                     types or voter limits; open it again, and state the same types in both",
+                    choice.0
+                ));
+            }
+        }
+    }
+
+    async fn find<C: Client>(
         &self,
         node: &Node,
         settings: &Settings,
-    ) -> Result<(C, CollectionType)> {
+        search: &Search,
+    ) -> Result<(C, Choice)> {
         let (name, started) = (&*settings.name, Instant::now());
-        let search = node.with(|network| {
-            Ok(Search::new(network, name, settings.config()).with_hint(self.new.clone()))
-        })?;
         let existing = || self.among(name, search.results());
         // Servers know whether the other collection has content, and refuse the new one if so.
         let current = || {
@@ -206,25 +254,40 @@ impl Wanted {
                 if let Some(replica) = replica {
                     node.keep(replica)?;
                 }
-                return Ok((client, choice.0));
+                return Ok((client, choice));
             }
         };
-        let limit = settings.timeout.0;
-        if let Ok(connected) = timeout(limit, connecting.boxed()).await {
+        // The attempt must outlive the timeout, because its problems end with it.
+        let (limit, mut connecting) = (settings.timeout.0, connecting.boxed());
+        if let Ok(connected) = timeout(limit, &mut connecting).await {
             return connected;
         }
-        let advice = if existing()?.is_some() || settings.keep {
-            "its nodes lack a majority or refuse this node; see `mosaik inspect`"
-        } else if !search.voters_with_other_secret().is_empty() {
-            "its nodes have another secret"
-        } else if node.is_client() {
-            "start `mosaik server` in this network"
-        } else {
-            "start `mosaik server` and open the Network with role=\"client\", \
-             or pass keep=True to hold it in this process"
+        let problems = node.with(|network| Ok(network.inspect().problems))?;
+        let causes = problems
+            .iter()
+            .filter(|it| it.is_error && it.subject.name == name);
+        let causes: String = causes
+            .flat_map(|it| [it.detail.trim_end_matches('.'), ". "])
+            .collect();
+        let advice = match (existing()?.is_some(), node.is_client()) {
+            (true, true) => {
+                "With role=\"client\", only servers count. Leave the role out if another program keeps the \
+                 data, and pass keep=True if it is in this node's data_dir; see `mosaik inspect`"
+            }
+            (false, true) if search.voters_with_other_secret().is_empty() => {
+                "With role=\"client\", `mosaik server` must run and be ready; see `mosaik inspect`"
+            }
+            (exists, false) if exists || settings.keep => {
+                "Its nodes lack a majority or refuse this node; see `mosaik inspect`"
+            }
+            _ if !search.voters_with_other_secret().is_empty() => "Its nodes have another secret",
+            _ => {
+                "Start `mosaik server` and open the Network with role=\"client\", \
+                 or pass keep=True to hold it in this process"
+            }
         };
         Err(Kind::Unavailable.of(format_args!(
-            "no node has served {name:?} within {limit:?}; {advice}"
+            "no node has served {name:?} within {limit:?}. {causes}{advice}"
         )))
     }
 }

@@ -62,6 +62,11 @@ macro_rules! client {
             async fn online(&self) -> Opened<()> {
                 self.online().await
             }
+
+            /// Whether it is held or not, a lock excludes no user of another.
+            async fn is_empty(&self) -> Opened<bool> {
+                Ok(true)
+            }
         }
     };
 }
@@ -91,25 +96,17 @@ impl Lock {
         node.read(
             "a server",
             in_background(async move {
-                let handle = if is_many {
-                    Handle::Many(
-                        wanted(CollectionType::from_description(LOCKS))
-                            .connect::<LocksClient>(&owner, &settings)
-                            .await?
-                            .0
-                            .with_lease(lease.0),
-                    )
+                let (node, handle) = if is_many {
+                    let wanted = wanted(CollectionType::from_description(LOCKS));
+                    let (node, locks, _) = wanted.connect::<LocksClient>(&owner, &settings).await?;
+                    (node, Handle::Many(locks.with_lease(lease.0)))
                 } else {
-                    Handle::One(
-                        wanted(CollectionType::lock())
-                            .connect::<LockClient>(&owner, &settings)
-                            .await?
-                            .0
-                            .with_lease(lease.0),
-                    )
+                    let wanted = wanted(CollectionType::lock());
+                    let (node, lock, _) = wanted.connect::<LockClient>(&owner, &settings).await?;
+                    (node, Handle::One(lock.with_lease(lease.0)))
                 };
                 Ok(Self {
-                    node: owner,
+                    node,
                     handle: Arc::new(Owned::new(handle)),
                 })
             }),
@@ -163,7 +160,7 @@ impl Guard {
             }
         });
         Self {
-            node: node.clone(),
+            node: node.unrestricted(),
             held: Owned::new(held),
             release: Owned::new(Mutex::new(Some((ending.drop_guard(), answered)))),
         }

@@ -48,6 +48,10 @@ impl Client for DynamicMapClient {
     async fn online(&self) -> Opened<()> {
         self.online().await
     }
+
+    async fn is_empty(&self) -> Opened<bool> {
+        Ok(self.len().await? == 0)
+    }
 }
 
 #[pyclass(frozen)]
@@ -77,13 +81,9 @@ impl Map {
         Ok(node.read(
             "a server",
             in_background(async move {
-                Ok(Self::of(
-                    &owner,
-                    Wanted { new, key, value }
-                        .connect(&owner, &settings)
-                        .await?
-                        .0,
-                ))
+                let wanted = Wanted { new, key, value };
+                let (node, client, _) = wanted.connect(&owner, &settings).await?;
+                Ok(Self::of(&node, client))
             }),
         ))
     }

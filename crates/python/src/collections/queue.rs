@@ -51,6 +51,10 @@ impl Client for DynamicQueueClient {
     async fn online(&self) -> Opened<()> {
         self.online().await
     }
+
+    async fn is_empty(&self) -> Opened<bool> {
+        Ok(self.len().await? == 0)
+    }
 }
 
 fn lost() -> Failure {
@@ -128,11 +132,11 @@ impl Queue {
         Ok(node.read(
             "a server",
             in_background(async move {
-                let (client, of) = Wanted { new, key, value }
+                let (node, client, of) = Wanted { new, key, value }
                     .connect(&owner, &settings)
                     .await?;
                 Ok(Self {
-                    node: owner,
+                    node,
                     client: Arc::new(Owned::new(client)),
                     key_outline: of.key_outline().to_owned(),
                     is_bounded: of.to_string().contains(", at most "),

@@ -11,13 +11,15 @@ use {
         runtime::Owned,
         tickets::require,
     },
-    futures::{FutureExt, StreamExt, stream::BoxStream},
+    core::time::Duration,
+    futures::{FutureExt, StreamExt, TryFutureExt, stream::BoxStream},
     mosaik::{
-        dynamic::Value,
-        functions::{self, CallError, Shapes, caller::Builder},
+        dynamic::{Shape, Value},
+        functions::{self, CallError, Preference, Shapes, caller::Builder},
     },
+    parking_lot::Mutex,
     pyo3::prelude::*,
-    std::sync::Arc,
+    std::{sync::Arc, time::Instant},
 };
 
 /// The close codes `NotAllowed`, `KeyReused`, `RequestTooLarge` and `NoCapacity`, which are part of the wire protocol.
@@ -33,6 +35,8 @@ struct Function<D: Payload> {
     name: String,
     caller: functions::Caller<D, D, D>,
     shapes: Shapes,
+    /// The handler's type of request as last seen, if requests have no hint.
+    takes: Option<Mutex<Option<Arc<Shape>>>>,
 }
 
 impl<D: Payload> Function<D> {
@@ -70,31 +74,58 @@ impl<D: Payload> Function<D> {
             .having_run(error.has_run())
     }
 
+    /// Checks a request without a hint, whose misspelled fields the handler would ignore. Returns the time that is left.
+    async fn check(&self, request: &Value, timeout: Duration) -> Result<Duration> {
+        let Some(takes) = &self.takes else {
+            return Ok(timeout);
+        };
+        let known = takes.lock().clone();
+        if known.is_some_and(|shape| shape.fit(request).is_ok()) {
+            return Ok(timeout);
+        }
+        // After a misfit too, because the handler may have been upgraded.
+        let started = Instant::now();
+        let shapes = Box::pin(self.caller.handler_shapes_within(timeout)).await;
+        let shapes = shapes.map_err(|why| self.failure(&why).having_run(Some(false)))?;
+        let shape = shapes.and_then(|it| it.request).or_else(Shape::of::<Value>);
+        takes.lock().clone_from(&shape);
+        shape.map_or(Ok(()), |shape| fit(&shape, request))?;
+        Ok(timeout.saturating_sub(started.elapsed()))
+    }
+
     /// Asks the handler for its types if it has refused ours, because its refusal names no field.
-    async fn explain(&self, mut failure: Failure, request: &Value) -> Failure {
-        if failure.kind == Kind::WrongType
-            && let Ok(Some(Shapes {
-                request: Some(takes),
-                response: Some(returns),
-                ..
-            })) = Box::pin(self.caller.handler_shapes()).await
-        {
+    async fn explain(&self, mut failure: Failure, request: &Value, is_streaming: bool) -> Failure {
+        if failure.kind != Kind::WrongType {
+            return failure;
+        }
+        let Ok(Some(theirs)) = Box::pin(self.caller.handler_shapes()).await else {
+            return failure;
+        };
+        let name = &self.name;
+        if theirs.is_streaming && !is_streaming {
+            failure.message =
+                format!("{name:?} answers with a stream; use `stream` instead of `call`");
+        } else if let Some((takes, returns)) = theirs.request.zip(theirs.response) {
             if self.shapes.request.is_none()
-                && let Err(misfit) = takes.fit(request)
+                && let Err(misfit) = fit(&takes, request)
             {
-                return Failure::invalid(misfit.reason()).within(misfit.path());
+                return misfit;
             }
             let [sends, reads] = [&self.shapes.request, &self.shapes.response].map(|it| {
                 it.as_ref()
                     .map_or_else(|| "anything".to_owned(), ToString::to_string)
             });
             failure.message = format!(
-                "{:?} takes {takes} and returns {returns}, but this caller sends {sends} and reads {reads}",
-                self.name
+                "{name:?} takes {takes} and returns {returns}, but this caller sends {sends} and reads {reads}"
             );
         }
         failure
     }
+}
+
+fn fit(shape: &Shape, request: &Value) -> Result<()> {
+    let fitted = shape.fit(request).map(drop);
+    fitted.map_err(|misfit| Failure::invalid(misfit.reason()).within(misfit.path()))
 }
 
 trait Calling: Send + Sync {
@@ -121,15 +152,16 @@ impl<D: Payload> Calling for Function<D> {
         key: Option<String>,
     ) -> Operation {
         node.write(async move {
+            let timeout = self.check(&request, timeout.0).await?;
             let mut call = self
                 .caller
                 .request(D::from_value(request.clone()))
-                .timeout(timeout.0);
+                .timeout(timeout);
             if let Some(key) = key {
                 call = call.key(&*key);
             }
             match self.response(call.await) {
-                Err(failure) => Err(self.explain(failure, &request).await),
+                Err(failure) => Err(self.explain(failure, &request, false).await),
                 response => response,
             }
         })
@@ -141,19 +173,14 @@ impl<D: Payload> Calling for Function<D> {
         timeout: Seconds,
     ) -> BoxStream<'static, Result<Response>> {
         let responses = async move {
-            let call = self
-                .caller
-                .request(D::from_value(request.clone()))
-                .timeout(timeout.0);
-            match Box::pin(call.stream()).await {
-                Ok(answers) => answers.map(move |it| self.response(it)).boxed(),
-                Err(error) => {
-                    futures::stream::iter([Err(self.explain(self.failure(&error), &request).await)])
-                        .boxed()
-                }
+            let timeout = self.check(&request, timeout.0).await?;
+            let call = self.caller.request(D::from_value(request.clone()));
+            match Box::pin(call.timeout(timeout).stream()).await {
+                Ok(answers) => Ok(answers.map(move |it| self.response(it))),
+                Err(error) => Err(self.explain(self.failure(&error), &request, true).await),
             }
         };
-        responses.flatten_stream().fuse().boxed()
+        responses.try_flatten_stream().fuse().boxed()
     }
 }
 
@@ -166,34 +193,42 @@ pub(crate) struct Caller {
 #[pymethods]
 impl Caller {
     #[new]
-    fn new(node: &Node, signature: Signature, idempotent: bool) -> Result<Self> {
+    fn new(node: &Node, signature: Signature, idempotent: bool, prefer: &str) -> Result<Self> {
         fn build<D: Payload>(
             builder: Builder<'_, D, D, D>,
             signature: &Signature,
-            shapes: Shapes,
+            shapes: Option<Shapes>,
+            (idempotent, preference): (bool, Preference),
         ) -> Arc<dyn Calling> {
+            let builder = builder.idempotent(idempotent).prefer(preference);
+            let is_untyped = shapes.as_ref().is_some_and(|it| it.request.is_none());
             Arc::new(Function {
                 name: signature.name.clone(),
                 caller: identify!(builder, signature).include_local(true).build(),
-                shapes,
+                shapes: shapes.unwrap_or_default(),
+                takes: is_untyped.then(Mutex::default),
             })
         }
+        let preference = match prefer {
+            "least_loaded" => Preference::LeastLoaded,
+            "nearest" => Preference::Nearest,
+            other => {
+                let expected = r#"expected "least_loaded" or "nearest""#;
+                return Err(Failure::invalid(format_args!(
+                    "invalid prefer {other:?}: {expected}"
+                )));
+            }
+        };
         let function = node.with(|network| {
+            let (functions, settings) = (network.functions(), (idempotent, preference));
             Ok(match signature.shapes()? {
                 Some(shapes) => build(
-                    network
-                        .functions()
-                        .caller()
-                        .with_shapes(shapes.clone())
-                        .idempotent(idempotent),
+                    functions.caller().with_shapes(shapes.clone()),
                     &signature,
-                    shapes,
+                    Some(shapes),
+                    settings,
                 ),
-                None => build::<Raw>(
-                    network.functions().caller().idempotent(idempotent),
-                    &signature,
-                    Shapes::default(),
-                ),
+                None => build::<Raw>(functions.caller(), &signature, None, settings),
             })
         })?;
         Ok(Self {
