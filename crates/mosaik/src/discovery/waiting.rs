@@ -211,9 +211,14 @@ fn explain_if<T: Send + Sync + 'static>(
 
 /// Describes the missing peers and the known ones.
 fn explanation(catalog: &Catalog, need: Need) -> String {
+    // The program may have named its own stream at run time, which the catalog does not show.
+    let own = |stream: StreamId| match stream.name() {
+        Some(text) => format!("`{text}`"),
+        None => name(catalog, &stream),
+    };
     let missing = match need {
-        Need::Consumers(stream) => format!("waiting for consumers of {}: ", name(catalog, &stream)),
-        Need::Producers(stream) => format!("waiting for producers of {}: ", name(catalog, &stream)),
+        Need::Consumers(stream) => format!("waiting for consumers of {}: ", own(stream)),
+        Need::Producers(stream) => format!("waiting for producers of {}: ", own(stream)),
         Need::Handlers(function) => {
             format!(
                 "waiting for handlers of function {}: ",
@@ -356,8 +361,6 @@ fn found(others: usize) -> String {
 
 fn name(catalog: &Catalog, stream: &StreamId) -> String {
     let named = catalog.iter().find_map(|entry| entry.stream_name(stream));
-    let own = stream.name();
-    let named = named.or(own.as_deref());
     named.map_or_else(|| stream.short().to_string(), |name| format!("`{name}`"))
 }
 
