@@ -60,6 +60,9 @@ async fn calls_leave_a_location_only_while_its_handlers_are_full_or_gone() {
 
     nearest.drain(testkit::seconds(10)).await;
     assert_eq!(succeeds("a call", caller.call(false)).await, 1);
+    // If the handler's withdrawal arrived after the first call to its successor, calls would leave again.
+    let is_withdrawn = caller.when().available().minimum_of(3).unmet();
+    within("the caller sees the withdrawal", is_withdrawn).await;
     let _nearest = serve(0);
     within("calls return", async {
         while caller.call(false).await.unwrap() != 0 {}
