@@ -4,7 +4,7 @@
 //! the other nodes, [`streams`] carry typed data between them, [`functions`] are calls that other nodes
 //! answer, [`collections`] are maps, vectors and the like that all nodes share, and [`groups`] replicate
 //! state machines of your own by agreeing on one order of commands. [`tickets`] control who may take part.
-//! [`topics`] are streams that servers keep on disk.
+//! [`topics`] are streams that servers keep on disk, and [`channels`] carry protocols of your own.
 //! [`deployments`] combine these parts into a service that other programs use by its name, and
 //! [`inspect`] reports what a running node is doing.
 //!
@@ -40,6 +40,7 @@
 //! # }
 //! ```
 
+pub mod channels;
 pub mod collections;
 pub mod declare;
 pub mod deployments;

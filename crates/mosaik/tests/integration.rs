@@ -8,6 +8,7 @@ mod attestation;
 mod cca;
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
 mod challenges;
+mod channels;
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
 mod collateral;
 mod collections;

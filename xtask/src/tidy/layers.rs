@@ -16,7 +16,7 @@ const LAYERS: &[&[&str]] = &[
     &["peer"],
     &["tickets"],
     &["discovery"],
-    &["streams", "functions", "groups"],
+    &["streams", "functions", "groups", "channels"],
     &["network"],
     &["collections"],
     &["topics"],

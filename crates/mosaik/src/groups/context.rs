@@ -7,7 +7,7 @@ use {
         index::Term,
         machine::{QueryResult, StateMachine},
     },
-    crate::util::{GroupId, NetworkId},
+    crate::util::{GroupId, NetworkId, PeerId},
     core::{cell::Cell, time::Duration},
     mosaik_primitives::time::UnixMillis,
     std::time::SystemTime,
@@ -43,6 +43,17 @@ pub trait ApplyContext {
     /// implementation returns the Unix epoch.
     fn committed_time(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH
+    }
+
+    /// Returns the node that signed the command being applied. Only the Byzantine groups of
+    /// `mosaik-bft` have signed commands; elsewhere this is `None`.
+    fn sender(&self) -> Option<PeerId> {
+        None
+    }
+
+    /// Returns the validators of a Byzantine group, sorted by id. Empty in other groups.
+    fn validators(&self) -> &[PeerId] {
+        &[]
     }
 
     /// Returns the place for the current command's result, if a call on this member waits for it.

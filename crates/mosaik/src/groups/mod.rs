@@ -61,6 +61,8 @@ pub(crate) use {
 #[cfg_attr(not(feature = "zones"), allow(unused_imports))]
 pub(crate) use driver::warden::{Permit, Warden};
 
+#[doc(hidden)]
+pub use driver::proposing::results::ResultSlot;
 pub use {
     crate::util::GroupId,
     bond::{Bond, Bonds},

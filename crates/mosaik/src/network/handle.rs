@@ -13,6 +13,7 @@ use {
         store,
     },
     crate::{
+        channels::Channels,
         discovery::Discovery,
         functions::Functions,
         groups::Groups,
@@ -28,7 +29,7 @@ use {
             tasks::Tasks,
             waking,
         },
-        util::NetworkId,
+        util::{NetworkId, inspection::Probe},
     },
     core::{any::Any, time::Duration},
     iroh::RelayMode,
@@ -74,6 +75,8 @@ pub struct Network {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    channels: Channels,
+    data_dir: Option<PathBuf>,
     /// What the collections share. Its type belongs to their layer.
     pub(crate) collections: OnceLock<Arc<dyn Any + Send + Sync>>,
     pub(crate) keepers: Option<Arc<keepers::Client>>,
@@ -205,6 +208,7 @@ impl Network {
         }
         let streams = Streams::start(&links, &discovery, streams_config);
         let functions = Functions::start(&links, &discovery, functions_config);
+        let channels = Channels::start(&links, &discovery);
         let plain = opened
             .as_ref()
             .map(|opened| Sealed::new(opened.store.clone(), None));
@@ -254,6 +258,8 @@ impl Network {
             streams,
             functions,
             groups,
+            channels,
+            data_dir: config.data_dir.clone().filter(|_| config.guard.is_none()),
             collections: OnceLock::new(),
             keepers: client,
             set_aside,
@@ -314,6 +320,26 @@ impl Network {
         running.map_or_else(Report::default, |running| running.inspector.report())
     }
 
+    /// Adds what `source` returns to the problems of every report, until the returned value is
+    /// dropped. For `mosaik-bft`, whose groups the library does not know.
+    #[doc(hidden)]
+    pub fn report_problems(
+        &self,
+        source: impl Fn() -> Vec<inspect::Problem> + Send + Sync + 'static,
+    ) -> Arc<dyn Any + Send + Sync> {
+        struct Source<F>(F);
+
+        impl<F: Fn() -> Vec<inspect::Problem> + Send + Sync> Probe for Source<F> {
+            fn report(&self, report: &mut Report) {
+                report.problems.extend(self.0());
+            }
+        }
+
+        let source = Arc::new(Source(source));
+        self.discovery.links().probes().add(&source);
+        source
+    }
+
     /// Replaces the [relay token](NetworkBuilder::with_relay_token). Connections are not
     /// interrupted if you call this before the old token expires.
     ///
@@ -349,6 +375,17 @@ impl Network {
     /// Returns the groups subsystem, which replicates state.
     pub const fn groups(&self) -> &Groups {
         &self.groups
+    }
+
+    /// Returns the node's channels, for protocols that choose their own peers.
+    pub const fn channels(&self) -> &Channels {
+        &self.channels
+    }
+
+    /// Returns the node's [data directory](NetworkBuilder::with_data_dir). A zone's network has
+    /// none, because files written there would not be encrypted.
+    pub fn data_dir(&self) -> Option<&Path> {
+        self.data_dir.as_deref()
     }
 
     /// Returns the directory to which a damaged store was moved at startup, if that happened. See

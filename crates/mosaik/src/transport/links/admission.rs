@@ -40,7 +40,7 @@ impl Links {
     pub(super) async fn admit(&self, link: &LinkUse, protocol: Protocol) -> Result<(), Reason> {
         let refusal = match protocol {
             Protocol::Discovery => return Ok(()),
-            Protocol::Stream | Protocol::Attestation => NotAllowed::REASON,
+            Protocol::Stream | Protocol::Attestation | Protocol::Channel => NotAllowed::REASON,
             Protocol::Groups => groups::NotAllowed::REASON,
             Protocol::Function => functions::NotAllowed::REASON,
         };

@@ -34,15 +34,18 @@ pub(crate) enum Protocol {
     Function = 4,
     /// Attestation evidence bound to the connection.
     Attestation = 5,
+    /// One of a program's channels.
+    Channel = 6,
 }
 
 impl Protocol {
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Discovery,
         Self::Stream,
         Self::Groups,
         Self::Function,
         Self::Attestation,
+        Self::Channel,
     ];
 
     /// Returns the index in [`Self::ALL`].

@@ -32,6 +32,14 @@ impl ResultSlot {
         *self.0.lock() = filled;
     }
 
+    /// Takes the result, for `mosaik-bft`, which applies commands itself.
+    pub fn take_result<R: 'static>(&self) -> Option<R> {
+        match self.take() {
+            Filled::Applied(result) => result,
+            Filled::Missed => None,
+        }
+    }
+
     pub(crate) fn take<R: 'static>(&self) -> Filled<R> {
         let Filled::Applied(result) = core::mem::take(&mut *self.0.lock()) else {
             return Filled::Missed;
