@@ -32,7 +32,7 @@ jobs:
       fail-fast: false
       matrix:
         steps:
-          - fmt tidy manual
+          - fmt tidy manual receipts
           - clippy rustdoc
           - python outside test demo examples sdk
           - simulator

@@ -6,6 +6,7 @@
 //! mdBook calls `book-links`. The other commands are long test runs (see
 //! `docs/testing.md`).
 
+mod bft;
 mod cargo;
 mod compare;
 mod confidential;
@@ -34,7 +35,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | upgrade OLD_TOOL \
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | upgrade OLD_TOOL \
      | python <lint  | bench> | container [TOOL] | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
@@ -43,6 +44,7 @@ const FAULTS_MINUTES: f64 = 30.0;
 const LIFECYCLE_RUNS: u32 = 20;
 const LIFECYCLE_HISTORIES: u32 = 200;
 const TOPIC_SEEDS: u32 = 20;
+const BFT_SEEDS: usize = 2_000;
 const FUZZ_SECONDS: u32 = 60;
 /// How many times `cargo xtask image` boots the guest by default.
 const STARTS: u32 = 1;
@@ -89,6 +91,7 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
             long_runs::lifecycles(root, runs, number(second, LIFECYCLE_HISTORIES)?)
         }
         ["topics"] | ["topics", _] => long_runs::topics(root, number(first, TOPIC_SEEDS)?),
+        ["bft"] | ["bft", _] => bft::simulate(root, number(first, BFT_SEEDS)?),
         ["upgrade", old] => long_runs::upgrade(root, old),
         ["image"] | ["image", _] => image::run(root, number(first, STARTS)?),
         ["fuzz", ..] if words.len() <= 3 => {

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        cargo,
+        bft, cargo,
         python::{self, Environment},
     },
     serde_json::Value,
@@ -62,6 +62,9 @@ pub(crate) fn workspace(root: &Path, verb: &str) -> Command {
         .args([verb, "--workspace", "--locked"])
         .args(["--features", "mosaik-cli/attest"])
         .current_dir(root);
+    if bft::support(root).is_err() {
+        command.args(["--exclude", bft::PACKAGE]);
+    }
     command
 }
 

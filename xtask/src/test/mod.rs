@@ -9,6 +9,7 @@ mod list;
 pub(crate) use list::{artifacts, cargo_test, messages, workspace};
 
 use {
+    crate::bft,
     list::Test,
     std::{
         fs::{self, File},
@@ -71,6 +72,13 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     let mut skipped = 0;
     if only_python || options.is_empty() {
         skipped = list::add_python(root, is_wanted, &mut tests)?;
+    }
+    let is_bft_wanted = !only_python && is_wanted("bft/");
+    if is_bft_wanted
+        && testkit::or_skip("a machine that builds mosaik-bft", bft::support(root)).is_none()
+    {
+        // Its tests cannot be counted without building them.
+        skipped += 1;
     }
     if tests.is_empty() && skipped == 0 {
         return Err(Error::other("no test matches"));

@@ -130,7 +130,7 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                     internal && !["mosaik", "mosaik-cli", "mosaik-toolkit"].contains(&to)
                 }
                 None if to == "mosaik-toolkit" => {
-                    !["mosaik-cli", "near-intents", "zipnet"].contains(&name)
+                    !["mosaik-bft", "mosaik-cli", "near-intents", "zipnet"].contains(&name)
                 }
                 None if name == "mosaik-cli" => {
                     internal && !["mosaik", "mosaik-relay"].contains(&to)

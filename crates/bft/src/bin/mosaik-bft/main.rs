@@ -1,0 +1,64 @@
+//! The demo and the benchmark of Byzantine groups.
+
+mod bench;
+mod cluster;
+mod demo;
+mod ledger;
+
+use {
+    clap::{Parser, Subcommand},
+    core::time::Duration,
+    std::process::ExitCode,
+};
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Runs a Byzantine group of four validators on this machine.
+#[derive(Debug, Parser)]
+#[command(version)]
+struct Arguments {
+    /// Marks a child process.
+    #[arg(long, hide = true)]
+    attended: bool,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Applies commands while one validator lies and another restarts, and checks the result
+    Demo,
+    /// Measures throughput and latency
+    Bench {
+        /// How long each case is measured
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+        seconds: u64,
+    },
+    #[command(hide = true)]
+    Validator(cluster::Validator),
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let Arguments { command, .. } = Arguments::parse();
+    mosaik_toolkit::logging::start("error", std::io::stderr);
+    let running = async {
+        match command {
+            Command::Demo => demo::run().await,
+            Command::Bench { seconds } => bench::run(Duration::from_secs(seconds)).await,
+            Command::Validator(validator) => validator.run().await,
+        }
+    };
+    // Dropping the future on a signal stops the children and removes their data.
+    let outcome = tokio::select! {
+        outcome = running => outcome,
+        _ = mosaik::shutdown_signal() => Err("interrupted".into()),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            mosaik_toolkit::eprintln!("mosaik-bft: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! [`Session`]: a client's side of the protocol, without timers or tasks.
+
+use {
+    super::error::ExecuteError,
+    crate::{
+        certificate::Certificate,
+        charter::Charter,
+        envelope::{Body, Envelope, Head, Sealing},
+        keys::{self, GroupKey, Rng, Tally},
+        limits::{ENVELOPE_BYTES, ENVELOPE_COMMANDS, Millis},
+        message::{self, Message, Refusal},
+        net::Out,
+        planted::{Plant, planted},
+        receipt::{self, InvalidReceipt, Receipt},
+    },
+    bytes::Bytes,
+    commonware_cryptography::ed25519::PrivateKey,
+    mosaik::{Datum, Digest, PeerId, SecretKey},
+    rand_chacha::rand_core::Rng as _,
+    std::collections::{BTreeMap, VecDeque},
+};
+
+/// How many verified certificates are remembered. The receipts of one block share theirs.
+const MAX_VERIFIED: usize = 16;
+
+/// Makes a node's envelopes.
+#[derive(Clone)]
+pub(crate) struct Author {
+    group: Digest,
+    sender: PeerId,
+    signer: PrivateKey,
+}
+
+/// The envelopes under way, each with a value of the caller's.
+pub(crate) struct Session<T> {
+    charter: Charter,
+    out: Out,
+    keys: Tally<Bytes>,
+    key: Option<GroupKey>,
+    verified: VecDeque<Certificate>,
+    pending: BTreeMap<Digest, Pending<T>>,
+}
+
+struct Pending<T> {
+    envelope: Envelope,
+    refusals: Tally<Refusal>,
+    /// The validators that have sent a forged receipt, which get no second try.
+    forgers: Vec<usize>,
+    value: T,
+}
+
+impl Author {
+    pub(crate) fn new(charter: &Charter, key: &SecretKey) -> Self {
+        Self {
+            group: charter.id(),
+            sender: key.public(),
+            signer: keys::signer(key),
+        }
+    }
+
+    pub(crate) fn head(&self, (sealing, expiry): (Sealing, Millis), rng: &mut Rng) -> Head {
+        let mut nonce = [0; 16];
+        rng.fill_bytes(&mut nonce);
+        Head {
+            group: self.group,
+            sender: self.sender,
+            nonce,
+            expiry,
+            sealing,
+        }
+    }
+
+    pub(crate) fn envelope(
+        &self,
+        body: &Body,
+        terms: (Sealing, Millis),
+        key: &GroupKey,
+        rng: &mut Rng,
+    ) -> Result<Envelope, ExecuteError> {
+        if !(1..=ENVELOPE_COMMANDS).contains(&body.items.len()) {
+            return Err(ExecuteError::Count(body.items.len()));
+        }
+        let (head, body) = (self.head(terms, rng), body.encode());
+        if body.len() > ENVELOPE_BYTES {
+            return Err(ExecuteError::TooLarge(body.len()));
+        }
+        let signed = head.sign(&head.seal(body, key, rng), &self.signer);
+        signed.map_err(ExecuteError::TooLarge)
+    }
+}
+
+impl<T> Session<T> {
+    pub(crate) fn new(charter: &Charter, out: Out) -> Self {
+        Self {
+            charter: charter.clone(),
+            out,
+            keys: Tally::new(charter),
+            key: None,
+            verified: VecDeque::new(),
+            pending: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the group's key, or asks for it.
+    pub(crate) fn key(&self) -> Option<GroupKey> {
+        if self.key.is_none() {
+            self.out.broadcast(&Message::WantKey);
+        }
+        self.key
+    }
+
+    pub(crate) fn submit(&mut self, envelope: Envelope, value: T) {
+        let id = envelope.id;
+        let pending = Pending {
+            envelope,
+            refusals: Tally::new(&self.charter),
+            forgers: Vec::new(),
+            value,
+        };
+        self.pending.insert(id, pending);
+        self.resend(&id);
+    }
+
+    /// Sends the same bytes again, because a validator forgets its pool when it restarts.
+    pub(crate) fn resend(&self, id: &Digest) {
+        if let Some(pending) = self.pending.get(id) {
+            let bytes = pending.envelope.bytes.clone();
+            self.out.broadcast(&Message::Submit(bytes));
+        }
+    }
+
+    pub(crate) fn abandon(&mut self, id: &Digest) {
+        self.pending.remove(id);
+    }
+
+    /// Takes a validator's message, and returns an envelope's value if that settles the envelope.
+    pub(crate) fn hear<R: Datum>(
+        &mut self,
+        from: usize,
+        bytes: &[u8],
+    ) -> Option<(T, Result<Receipt<R>, ExecuteError>)> {
+        let (id, result) = match message::decode(bytes)? {
+            Message::Key(bytes) if self.key.is_none() && bytes.len() <= 96 => {
+                self.key = GroupKey::from_bytes(self.keys.report(from, bytes)?).ok();
+                return None;
+            }
+            Message::Receipt(id, proof) => (id, self.verify(from, &id, &proof)?),
+            Message::Refused(id, refusal) => {
+                match self.pending.get_mut(&id)?.refusals.report(from, refusal)? {
+                    Refusal::Invalid => (id, Err(ExecuteError::Invalid)),
+                    Refusal::Expired => (id, Err(ExecuteError::Expired)),
+                    // These can change, or another validator may have the receipt.
+                    Refusal::Busy | Refusal::Early | Refusal::Forgotten => return None,
+                }
+            }
+            _ => return None,
+        };
+        Some((self.pending.remove(&id)?.value, result))
+    }
+
+    fn verify<R: Datum>(
+        &mut self,
+        from: usize,
+        id: &Digest,
+        proof: &[u8],
+    ) -> Option<Result<Receipt<R>, ExecuteError>> {
+        let (key, verified) = (self.key.as_ref()?, &mut self.verified);
+        let pending = self
+            .pending
+            .get_mut(id)
+            .filter(|it| !it.forgers.contains(&from))?;
+        let is_signed = |certificate: &Certificate| {
+            if !verified.contains(certificate) {
+                if !certificate.is_signed_by(key) {
+                    return planted(Plant::TrustsReceipts);
+                }
+                verified.truncate(MAX_VERIFIED - 1);
+                verified.push_front(certificate.clone());
+            }
+            true
+        };
+        match Receipt::verify_with(
+            receipt::assemble(&pending.envelope.signed(), proof),
+            is_signed,
+        ) {
+            Ok(receipt) if receipt.outcomes().is_empty() => Some(Err(ExecuteError::Invalid)),
+            Ok(receipt) => Some(Ok(receipt)),
+            Err(InvalidReceipt::ResultType(error)) => Some(Err(ExecuteError::ResultType(error))),
+            Err(_) => {
+                let validator = self.charter.validators()[from].fmt_short();
+                tracing::warn!(%validator, "a validator has sent a forged receipt");
+                pending.forgers.push(from);
+                None
+            }
+        }
+    }
+
+    /// Says of each validator why it has not sent the key, or else this envelope's receipt.
+    pub(crate) fn diagnosis(&self, id: Option<&Digest>) -> String {
+        let pending = id.and_then(|id| self.pending.get(id));
+        let finding = |index: usize| {
+            if let Some(absence) = self.out.wire.absence(index) {
+                return absence.0;
+            }
+            let text = match pending.map(|pending| pending.refusals.of(index)) {
+                None if self.keys.of(index).is_some() => "it has sent a key",
+                None => "the group has no key yet, because too few validators are connected",
+                Some(None) => "connected, but the group has not certified the envelope",
+                Some(Some(Refusal::Invalid)) => "it finds the envelope invalid",
+                Some(Some(Refusal::Expired)) => "the envelope has expired",
+                Some(Some(Refusal::Forgotten)) => {
+                    "it has no receipt any more, or this machine's clock is behind"
+                }
+                Some(Some(Refusal::Early)) => {
+                    "its clock is far behind: the group has stalled, or this machine's clock is ahead"
+                }
+                Some(Some(Refusal::Busy)) => "its pool is full",
+            };
+            text.to_owned()
+        };
+        let validators = self.charter.validators().iter().enumerate();
+        let lines =
+            validators.map(|(index, peer)| format!("{}: {}", peer.fmt_short(), finding(index)));
+        lines.collect::<Vec<_>>().join("; ")
+    }
+}

@@ -1,0 +1,317 @@
+//! [`Group`]: this node's replica, as a validator or an observer.
+
+use {
+    crate::{
+        charter::Charter,
+        corrupt, directory, health, keys,
+        machine::{self, Machine},
+        net::{Inbox, Lane, Out, Wire, links::Links, reserve::Reserve},
+        node::{self, Parts, Seat},
+        status::{Audit, Halt, Problem, Status},
+        validator::disk,
+    },
+    commonware_cryptography::ed25519::PrivateKey,
+    commonware_runtime::{Runner as _, tokio as runtime},
+    core::{any::Any, fmt},
+    mosaik::{GroupId, Network, tickets::TicketValidator},
+    parking_lot::RwLock,
+    std::{path::PathBuf, sync::Arc, thread},
+    tokio::{
+        sync::{oneshot, watch},
+        task::{JoinHandle, JoinSet},
+    },
+    tokio_util::sync::{CancellationToken, DropGuard},
+};
+
+/// This node's replica of a Byzantine group. Dropping the handle stops the replica.
+///
+/// To send commands, use a [`Client`](crate::Client), on this node or any other.
+pub struct Group<M: Machine> {
+    charter: Charter,
+    live: Arc<RwLock<M>>,
+    status: watch::Receiver<Status>,
+    reserve: Reserve,
+    _inspected: Arc<dyn Any + Send + Sync>,
+    stop: DropGuard,
+    supervisor: JoinHandle<()>,
+}
+
+/// Why a node could not join a group.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum JoinError {
+    /// The charter is for another state machine.
+    #[error("the state machine's signature differs from the one in the charter")]
+    Signature,
+    /// The node is a validator, and its network has no data directory.
+    #[error("a validator needs a data directory (`with_data_dir`, or MOSAIK_DATA_DIR)")]
+    NoDataDir,
+    /// The data directory holds a group of this name with another charter. Joining would start
+    /// with empty state, so nothing was changed.
+    #[error("{} holds group {stored}, but the charter is that of {given}: its validators or its state machine's signature differ. Use the old charter, or another name for a new group", directory.display())]
+    #[non_exhaustive]
+    OtherCharter {
+        /// Where the stored group is.
+        directory: PathBuf,
+        /// The stored group's id.
+        stored: GroupId,
+        /// The id of the given charter.
+        given: GroupId,
+    },
+    /// The node's identity was a validator of this group when its data was written.
+    #[error("{} holds a validator's data, but the charter does not list this node", .0.display())]
+    NotListed(PathBuf),
+    /// This validator already runs on this node.
+    #[error("this node has already joined the group")]
+    AlreadyJoined,
+    /// The replica could not start.
+    #[error(transparent)]
+    Halted(#[from] Halt),
+}
+
+/// Starts this node's replica of a group, and returns once its stored state has been read.
+///
+/// A node that the charter lists is a **validator**, and keeps its data in the network's data
+/// directory. Any other node is an **observer**, which keeps the state in memory and applies only
+/// what the group has certified. `machine` must be in its initial state.
+pub async fn join<M: Machine>(
+    network: &Network,
+    charter: &Charter,
+    machine: M,
+) -> Result<Group<M>, JoinError> {
+    start(network, charter, machine, false).await
+}
+
+/// Like [`join`], for the demo's validator that equivocates and censors.
+#[doc(hidden)]
+pub async fn join_corrupt<M: Machine>(
+    network: &Network,
+    charter: &Charter,
+    machine: M,
+) -> Result<Group<M>, JoinError> {
+    start(network, charter, machine, true).await
+}
+
+async fn start<M: Machine>(
+    network: &Network,
+    charter: &Charter,
+    mut machine: M,
+    is_corrupt: bool,
+) -> Result<Group<M>, JoinError> {
+    if machine.signature() != charter.signature() {
+        return Err(JoinError::Signature);
+    }
+    // A missing `restore` would otherwise show only at the first restart.
+    let mut initial = Vec::new();
+    machine::save(&machine, &mut initial)?;
+    machine::restore(&mut machine, &initial)?;
+
+    let live = Arc::new(RwLock::new(machine));
+    let (own, audit) = (charter.index_of(&network.local().id()), Audit::new(charter));
+    let ((inbox, mail), mut tasks) = (Inbox::new::<M>(charter, &audit), JoinSet::new());
+    let signer = keys::signer(network.local().secret_key());
+    let reserve = Reserve::new(network);
+    let root = directory::prepare(network.data_dir(), charter, own.is_some())?;
+    let wire: Arc<dyn Wire> = if let Some(own) = own {
+        let links = Links::of_validator(network, (charter, own), &mut tasks, (&inbox, &reserve));
+        let links = links.or(Err(JoinError::AlreadyJoined))?;
+        if is_corrupt {
+            corrupt::wrap(
+                links,
+                charter,
+                &signer,
+                corrupt::equivocate_and_censor(charter, own),
+            )
+        } else {
+            links
+        }
+    } else {
+        Links::of_guest(network, charter, &mut tasks, move |from, bytes| {
+            let inbox = inbox.clone();
+            async move { inbox.of_validator(from, Lane::Data, bytes).await }
+        })
+    };
+    let (publish, status) = watch::channel(Status::new(charter, own.is_some()));
+    let parts = Parts {
+        charter: charter.clone(),
+        network: *network.network_id(),
+        live: Arc::clone(&live),
+        audit,
+        out: Out::new(wire, charter, own),
+        mail,
+        status: publish.clone(),
+        seat: None,
+        skew: 0,
+    };
+    let ((opened, open), (ended, end)) = (oneshot::channel(), oneshot::channel());
+    let (stop, closed) = (CancellationToken::new(), network.closed());
+    let (stopped, guard) = (stop.clone(), stop.clone().drop_guard());
+    // commonware starts a runtime of its own, and the node blocks on its disk and its machine.
+    let spawned = thread::Builder::new()
+        .name("mosaik-bft".into())
+        .spawn(move || {
+            let seat = own.zip(root).map(|(index, root)| (index, signer, root));
+            let halt = machine::contained(|| run(parts, seat, opened, &stopped));
+            // The supervisor is gone only if its runtime has shut down.
+            let _ = ended.send(halt.unwrap_or_else(Halt::Engine));
+        });
+    spawned.map_err(|error| Halt::Engine(format!("cannot start a thread: {error}")))?;
+    tasks.spawn(async move {
+        closed.await;
+        stop.cancel();
+    });
+    // Ends with the status, after it has exported the halt.
+    tokio::spawn(health::export_metrics(charter.clone(), status.clone()));
+    let name = charter.name().to_owned();
+    let supervisor = tokio::spawn(async move {
+        let halt = end.await.unwrap_or(Halt::Closed);
+        if halt != Halt::Closed {
+            tracing::error!(group = ?name, "the replica has halted: {halt}");
+        }
+        // Closing the channels shows the others that this validator is gone.
+        tasks.shutdown().await;
+        publish.send_modify(|status| status.problems = vec![Problem::Halted(halt)]);
+    });
+    let group = Group {
+        charter: charter.clone(),
+        live,
+        _inspected: health::add_to_reports(network, charter, status.clone()),
+        status,
+        reserve,
+        stop: guard,
+        supervisor,
+    };
+    match open.await {
+        Ok(()) => Ok(group),
+        Err(_) => Err(group.halted().await.into()),
+    }
+}
+
+/// Runs the node on this thread.
+fn run<M: Machine>(
+    mut parts: Parts<M>,
+    seat: Option<(usize, PrivateKey, PathBuf)>,
+    opened: oneshot::Sender<()>,
+    stop: &CancellationToken,
+) -> Halt {
+    let mut config = runtime::Config::new()
+        .with_worker_threads(1)
+        .with_catch_panics(false);
+    // The runtime wants a directory even if nothing is stored.
+    let mut _unused = None;
+    if let Some((index, signer, root)) = seat {
+        let disk = match disk::File::open(&root.join("store.redb")) {
+            Ok(disk) => Box::new(disk),
+            Err(error) => return Halt::Storage(error),
+        };
+        if let Err(error) = directory::sync(&root) {
+            return Halt::Storage(format!("{}: {error}", root.display()));
+        }
+        let partition = "votes".to_owned();
+        parts.seat = Some(Seat {
+            index,
+            signer,
+            disk,
+            partition,
+        });
+        config = config.with_storage_directory(root.join("engine"));
+    } else {
+        match tempfile::tempdir() {
+            Ok(directory) => {
+                config = config.with_storage_directory(_unused.insert(directory).path())
+            }
+            Err(error) => {
+                return Halt::Storage(format!("cannot create a temporary directory: {error}"));
+            }
+        }
+    }
+    runtime::Runner::new(config).start(|context| async {
+        let running = node::run(context, parts, || {
+            // `join` no longer waits if it was cancelled, which also stops the node.
+            let _ = opened.send(());
+        });
+        match stop.run_until_cancelled(running).await {
+            Some(Err(halt)) => halt,
+            None => Halt::Closed,
+        }
+    })
+}
+
+impl<M: Machine> Group<M> {
+    /// Returns the group's charter.
+    pub const fn charter(&self) -> &Charter {
+        &self.charter
+    }
+
+    /// Returns the replica's state and problems.
+    pub fn status(&self) -> Status {
+        health::current(&self.status)
+    }
+
+    /// Reserves half of this validator's pool and connections for the clients and observers whose
+    /// nodes hold a ticket that `validator` accepts. All others share the rest. Keys cost nothing,
+    /// so without this, anybody can fill the pool. Call it on every validator.
+    pub fn reserve_for(&self, validator: impl TicketValidator) {
+        self.reserve.set(Arc::new(validator));
+    }
+
+    /// Returns the problem that keeps the replica from being current, if there is one.
+    fn lag(&self) -> Option<Problem> {
+        use Problem::{Halted, Stale, Starting};
+        let mut problems = self.status().problems.into_iter();
+        problems.find(|it| matches!(it, Halted(_) | Stale(_) | Starting { .. }))
+    }
+
+    /// Waits until the replica is current, and has applied the block at `height`. With a
+    /// [receipt's height](crate::Receipt::height), later queries see that envelope's effect. With 0,
+    /// this only waits until [`Group::query`] answers.
+    pub async fn reached(&self, height: u64) -> Result<(), Halt> {
+        let mut status = self.status.clone();
+        loop {
+            let reached = status.borrow_and_update().height;
+            match self.lag() {
+                None if reached >= height => return Ok(()),
+                Some(Problem::Halted(halt)) => return Err(halt),
+                _ => status.changed().await.or(Err(Halt::Closed))?,
+            }
+        }
+    }
+
+    /// Answers a query from this node's replica, without asking anybody. The answer may lag behind
+    /// the group by up to 10 s; beyond that, this returns the problem instead.
+    /// [`Client::query`](crate::Client::query) never lags.
+    pub fn query(&self, query: M::Query) -> Result<M::QueryResult, Problem> {
+        match self.lag() {
+            Some(problem) => Err(problem),
+            None => Ok(self.live.read().query(query)),
+        }
+    }
+
+    /// Waits until the replica has stopped, and returns why.
+    pub async fn halted(&self) -> Halt {
+        let halt = |status: &Status| match status.problems.first() {
+            Some(Problem::Halted(halt)) => Some(halt.clone()),
+            _ => None,
+        };
+        let mut status = self.status.clone();
+        let halted = status.wait_for(|status| halt(status).is_some()).await;
+        halted.ok().and_then(|it| halt(&it)).unwrap_or(Halt::Closed)
+    }
+
+    /// Stops the replica, and returns once its files and channels are closed.
+    pub async fn close(self) {
+        drop(self.stop);
+        // The supervisor fails only if its runtime shuts down.
+        let _ = self.supervisor.await;
+    }
+}
+
+impl<M: Machine> fmt::Debug for Group<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut group = f.debug_struct("Group");
+        group.field("name", &self.charter.name());
+        group
+            .field("status", &self.status())
+            .finish_non_exhaustive()
+    }
+}

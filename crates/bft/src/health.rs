@@ -1,0 +1,117 @@
+//! Shows a replica's [`Status`] to the program, in `mosaik inspect` and as metrics.
+
+use {
+    crate::{
+        charter::Charter,
+        limits::{MAX_STALENESS, millis},
+        status::{Halt, Problem, Status},
+    },
+    core::{any::Any, time::Duration},
+    mosaik::{Digest, Network, inspect},
+    std::{sync::Arc, time::SystemTime},
+    tokio::sync::watch,
+};
+
+const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Adds the staleness to the replica's last status, so that it shows if the replica's thread hangs.
+pub(crate) fn current(status: &watch::Receiver<Status>) -> Status {
+    let mut status = status.borrow().clone();
+    let gap = millis(SystemTime::now()).abs_diff(millis(status.time));
+    if status.height > 0 && gap > MAX_STALENESS {
+        status
+            .problems
+            .push(Problem::Stale(Duration::from_millis(gap)));
+    }
+    status
+}
+
+/// Returns whether the problem is this node's own, and not only a peer's.
+const fn is_error(problem: &Problem) -> bool {
+    !matches!(problem, Problem::Unreachable(..) | Problem::Misbehaved(_))
+}
+
+/// Includes the replica's problems in the node's reports, until the returned value is dropped.
+pub(crate) fn add_to_reports(
+    network: &Network,
+    charter: &Charter,
+    status: watch::Receiver<Status>,
+) -> Arc<dyn Any + Send + Sync> {
+    let charter = charter.clone();
+    network.report_problems(move || {
+        let problems = current(&status).problems;
+        problems.iter().map(|it| describe(it, &charter)).collect()
+    })
+}
+
+fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
+    let start_others = "Start the missing validators, all with the same charter.";
+    let (kind, peer, remedy) = match problem {
+        Problem::Starting { .. } => ("empty replica", None, start_others),
+        Problem::Stale(_) => (
+            "stale replica",
+            None,
+            "Start the missing validators, and check this machine's clock.",
+        ),
+        Problem::Unreachable(peer, _) => ("missing validator", Some(peer), start_others),
+        Problem::Misbehaved(peer) => (
+            "faulty validator",
+            Some(peer),
+            "Ask its operator whether it runs twice or has lost data.",
+        ),
+        Problem::NoShare => (
+            "lost share",
+            None,
+            "Move to a new group before another validator fails.",
+        ),
+        Problem::Halted(Halt::Diverged(_) | Halt::Machine(_)) => (
+            "halted group",
+            None,
+            "Fix the state machine, and restart the node.",
+        ),
+        Problem::Halted(_) => (
+            "halted group",
+            None,
+            "Check the disk and the log, and restart the node.",
+        ),
+    };
+    let mut described = inspect::Problem::default();
+    (described.subject.id, described.subject.name) = (charter.id(), charter.name().to_owned());
+    (described.kind, described.remedy) = (kind.to_owned(), remedy.to_owned());
+    (described.is_error, described.detail) = (is_error(problem), problem.to_string());
+    described
+        .peers
+        .extend(peer.map(|peer| Digest::from_bytes(*peer.as_bytes())));
+    described
+}
+
+/// Exports the status until it no longer changes.
+pub(crate) async fn export_metrics(charter: Charter, status: watch::Receiver<Status>) {
+    let label = ("charter", charter.name().to_owned());
+    loop {
+        let is_last = status.has_changed().is_err();
+        let Status {
+            height,
+            problems,
+            rejected,
+            ..
+        } = current(&status);
+        let errors = problems.iter().filter(|it| is_error(it)).count();
+        let gauges = [
+            ("mosaik_bft_height", height),
+            ("mosaik_bft_errors", errors as u64),
+            ("mosaik_bft_warnings", (problems.len() - errors) as u64),
+        ];
+        for (name, value) in gauges {
+            metrics::gauge!(name, core::slice::from_ref(&label)).set(value as f64);
+        }
+        for (reason, count) in rejected {
+            let labels = [label.clone(), ("reason", reason.to_owned())];
+            metrics::counter!("mosaik_bft_rejected_total", &labels).absolute(count);
+        }
+        if is_last {
+            return;
+        }
+        tokio::time::sleep(EXPORT_INTERVAL).await;
+    }
+}

@@ -1,0 +1,136 @@
+//! A node's Ed25519 key, and the group's BLS key.
+
+use {
+    crate::charter::Charter,
+    bytes::Bytes,
+    commonware_codec::{DecodeExt, Encode},
+    commonware_cryptography::{
+        bls12381::primitives::{
+            group::{G1, G2},
+            ops,
+            variant::MinSig,
+        },
+        ed25519,
+    },
+    commonware_utils::ordered::Set,
+    core::{fmt, str::FromStr},
+    mosaik::{PeerId, SecretKey},
+};
+
+pub(crate) type Rng = rand_chacha::ChaCha20Rng;
+
+pub(crate) fn signer(key: &SecretKey) -> ed25519::PrivateKey {
+    let seed = key.to_bytes().to_vec();
+    ed25519::PrivateKey::decode(seed).expect("any 32 bytes are a key")
+}
+
+pub(crate) fn public_key(peer: &PeerId) -> ed25519::PublicKey {
+    let bytes = peer.as_bytes().to_vec();
+    ed25519::PublicKey::decode(bytes).expect("a peer id is a point of the curve")
+}
+
+/// Returns the validators in the charter's order.
+pub(crate) fn participants(charter: &Charter) -> Set<ed25519::PublicKey> {
+    let keys = || charter.validators().iter().map(public_key);
+    let set = Set::from_iter_dedup(keys());
+    assert!(set.iter().cloned().eq(keys()), "both sort by bytes");
+    set
+}
+
+/// What the group signs. With a common namespace, a certificate could be a key that opens a seal.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+pub(crate) enum Purpose {
+    Label,
+    Header,
+}
+
+impl Purpose {
+    pub(crate) const fn namespace(self) -> &'static [u8] {
+        match self {
+            Self::Label => b"mosaik-bft/label",
+            Self::Header => b"mosaik-bft/header",
+        }
+    }
+}
+
+/// The length of a signature of the group, and of a share of one.
+pub(crate) const SIGNATURE_BYTES: usize = 48;
+
+/// The public key that verifies a group's receipts. No validator knows its secret key.
+///
+/// As text, the key is 192 hexadecimal digits: a compressed point of BLS12-381's group G2.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct GroupKey(pub(crate) G2);
+
+/// The text or bytes are not a [`GroupKey`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "malformed group key: expected a BLS12-381 public key of 96 bytes, or 192 hexadecimal digits"
+)]
+#[non_exhaustive]
+pub struct MalformedKey;
+
+impl GroupKey {
+    /// Parses the 96 bytes of [`GroupKey::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, MalformedKey> {
+        G2::decode(bytes.to_vec()).map(Self).or(Err(MalformedKey))
+    }
+
+    /// Returns the key's 96 bytes.
+    pub fn to_bytes(&self) -> Bytes {
+        self.0.encode()
+    }
+
+    pub(crate) fn has_signed(&self, purpose: Purpose, message: &[u8], signature: &Bytes) -> bool {
+        G1::decode(signature.clone()).is_ok_and(|signature| {
+            ops::verify_message::<MinSig>(&self.0, purpose.namespace(), message, &signature).is_ok()
+        })
+    }
+}
+
+impl FromStr for GroupKey {
+    type Err = MalformedKey;
+
+    /// Ignores case, a byte-order mark, and white space around the key.
+    fn from_str(text: &str) -> Result<Self, MalformedKey> {
+        let digits = text.trim_start_matches('\u{feff}').trim();
+        Self::from_bytes(&hex::decode(digits).or(Err(MalformedKey))?)
+    }
+}
+
+impl fmt::Display for GroupKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.to_bytes()))
+    }
+}
+
+impl fmt::Debug for GroupKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "GroupKey({self})")
+    }
+}
+
+/// Finds the value that f + 1 validators report, of whom one must be honest.
+#[derive(Debug)]
+pub(crate) struct Tally<T>(Vec<Option<T>>, usize);
+
+impl<T: PartialEq> Tally<T> {
+    pub(crate) fn new(charter: &Charter) -> Self {
+        let reports = charter.validators().iter().map(|_| None);
+        Self(reports.collect(), charter.max_faulty())
+    }
+
+    /// Replaces a validator's report, and returns the value if it is confirmed now.
+    pub(crate) fn report(&mut self, validator: usize, value: T) -> Option<&T> {
+        self.0[validator] = Some(value);
+        let value = &self.0[validator];
+        let count = self.0.iter().filter(|other| *other == value).count();
+        value.as_ref().filter(|_| count > self.1)
+    }
+
+    pub(crate) fn of(&self, validator: usize) -> Option<&T> {
+        self.0[validator].as_ref()
+    }
+}

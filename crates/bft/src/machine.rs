@@ -1,0 +1,210 @@
+//! [`Machine`], and running one without letting a command stop the group.
+
+use {
+    crate::{
+        charter::Charter,
+        envelope::Body,
+        limits::{Millis, RESULT_BYTES, STATE_BYTES, system_time},
+        receipt::Outcome,
+        status::Halt,
+    },
+    bytes::Bytes,
+    mosaik::{
+        Datum, GroupId, NetworkId, PeerId,
+        groups::{ApplyContext, Cursor, ResultSlot, StateMachine, Term},
+    },
+    std::{
+        any::Any,
+        io,
+        panic::{AssertUnwindSafe, catch_unwind},
+        time::SystemTime,
+    },
+};
+
+/// A state machine for a Byzantine group.
+///
+/// Anybody can send commands, so `apply` must authorise [`ApplyContext::sender`]. It should
+/// validate a command before changing anything: a command that panics is skipped, but the changes
+/// that it made until then stay.
+///
+/// [`save`](StateMachine::save) and [`restore`](StateMachine::restore) are required. The saved
+/// state and all results must encode to the same bytes on every node, so use `BTreeMap` instead of
+/// `HashMap`. A node that computes other bytes halts with [`Halt::Diverged`].
+///
+/// The group does not use `state_sync`, `start_over`, `digest`, `freeze` or `leadership_preference`.
+pub trait Machine: StateMachine {
+    /// Returns whether a command is well-formed, without looking at any state. Validators refuse
+    /// an envelope with a command that is not. The default accepts every command.
+    fn check(command: &Self::Command) -> bool {
+        let _ = command;
+        true
+    }
+
+    /// Called whenever the group's clock has advanced, about ten times a second or more.
+    fn tick(&mut self, ctx: &dyn ApplyContext) {
+        let _ = ctx;
+    }
+}
+
+/// What an envelope asks of the machine.
+pub(crate) enum Work<M: Machine> {
+    Commands(Vec<M::Command>),
+    Queries(Vec<M::Query>),
+}
+
+impl<M: Machine> Work<M> {
+    /// Returns `None` unless every item decodes and passes the machine's check.
+    pub(crate) fn decode(body: &Bytes) -> Option<Self> {
+        let Body { is_query, items } = Body::decode(body)?;
+        let command = |item: &Bytes| M::Command::decode(item).ok().filter(M::check);
+        let query = |item: &Bytes| M::Query::decode(item).ok();
+        let items = items.iter();
+        let decoded = contained(|| {
+            if is_query {
+                items.map(query).collect::<Option<_>>().map(Self::Queries)
+            } else {
+                let commands = items.map(command).collect::<Option<_>>();
+                commands.map(Self::Commands)
+            }
+        });
+        decoded.ok().flatten()
+    }
+
+    /// Returns the outcome of each item.
+    pub(crate) fn run(self, machine: &mut M, ctx: &mut Context<'_>) -> Vec<Outcome<Bytes>> {
+        let mut room = RESULT_BYTES;
+        let mut outcome = |run: &mut dyn FnMut() -> Option<M::QueryResult>| match contained(|| {
+            run().map(|result| result.encode())
+        }) {
+            Ok(None) => Outcome::Applied(None),
+            Ok(Some(Ok(bytes))) if bytes.len() <= room => {
+                room -= bytes.len();
+                Outcome::Applied(Some(bytes))
+            }
+            Ok(Some(_)) => Outcome::ResultDropped,
+            Err(_) => Outcome::Panicked,
+        };
+        match self {
+            Self::Queries(queries) => {
+                let each = queries.into_iter().map(Some);
+                each.map(|mut query| outcome(&mut || Some(machine.query(query.take()?))))
+                    .collect()
+            }
+            Self::Commands(commands) => {
+                let apply = |mut command: Option<_>| {
+                    ctx.commands += 1;
+                    ctx.result = ResultSlot::default();
+                    outcome(&mut || {
+                        machine.apply_batch(command.take(), ctx);
+                        ctx.result.take_result()
+                    })
+                };
+                commands.into_iter().map(Some).map(apply).collect()
+            }
+        }
+    }
+}
+
+/// Runs the program's code, and returns the message if it panics.
+pub(crate) fn contained<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(run)).map_err(|panic: Box<dyn Any + Send>| {
+        let literal = panic.downcast_ref::<&str>().map(ToString::to_string);
+        let message = literal.or_else(|| panic.downcast_ref::<String>().cloned());
+        message.unwrap_or_else(|| "a panic without a message".to_owned())
+    })
+}
+
+/// Appends the machine's state to `state`.
+pub(crate) fn save(machine: &impl Machine, state: &mut Vec<u8>) -> Result<(), Halt> {
+    supported("save", || machine.save(state))?;
+    if state.len() > STATE_BYTES {
+        return Err(Halt::Machine(format!(
+            "its state has {} bytes, and the limit is {STATE_BYTES}",
+            state.len()
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) fn restore(machine: &mut impl Machine, mut state: &[u8]) -> Result<(), Halt> {
+    supported("restore", || machine.restore(&mut state))
+}
+
+fn supported(method: &str, call: impl FnOnce() -> io::Result<bool>) -> Result<(), Halt> {
+    Err(Halt::Machine(match contained(call) {
+        Ok(Ok(true)) => return Ok(()),
+        Ok(Ok(false)) => format!("it does not implement `{method}`"),
+        Ok(Err(error)) => format!("`{method}` failed: {error}"),
+        Err(panic) => format!("`{method}` panicked: {panic}"),
+    }))
+}
+
+/// What the machine sees while it applies a command.
+pub(crate) struct Context<'c> {
+    charter: &'c Charter,
+    group: GroupId,
+    network: NetworkId,
+    pub(crate) time: Millis,
+    /// How many commands have been applied, including the current one.
+    pub(crate) commands: u64,
+    pub(crate) sender: Option<PeerId>,
+    result: ResultSlot,
+}
+
+impl<'c> Context<'c> {
+    pub(crate) fn new(
+        charter: &'c Charter,
+        network: NetworkId,
+        time: Millis,
+        commands: u64,
+    ) -> Self {
+        Self {
+            charter,
+            group: charter.id(),
+            network,
+            time,
+            commands,
+            sender: None,
+            result: ResultSlot::default(),
+        }
+    }
+}
+
+impl ApplyContext for Context<'_> {
+    fn committed(&self) -> Cursor {
+        Cursor::new(self.current_term(), self.commands.into())
+    }
+
+    fn log_position(&self) -> Cursor {
+        self.committed()
+    }
+
+    /// Leaders rotate with every block, so the group has no terms.
+    fn current_term(&self) -> Term {
+        Term::from(1)
+    }
+
+    fn group_id(&self) -> &GroupId {
+        &self.group
+    }
+
+    fn network_id(&self) -> &NetworkId {
+        &self.network
+    }
+
+    fn committed_time(&self) -> SystemTime {
+        system_time(self.time)
+    }
+
+    fn sender(&self) -> Option<PeerId> {
+        self.sender
+    }
+
+    fn validators(&self) -> &[PeerId] {
+        self.charter.validators()
+    }
+
+    fn result_slot(&self) -> Option<&ResultSlot> {
+        Some(&self.result)
+    }
+}

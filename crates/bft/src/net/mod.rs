@@ -1,0 +1,225 @@
+//! How a node's messages leave and arrive, over mosaik's channels (`links`) or in the simulation.
+//!
+//! Sending never waits, and may lose the message. Each protocol repeats what it still needs.
+
+pub(crate) mod links;
+mod queue;
+pub(crate) mod reserve;
+
+use {
+    crate::{
+        block::Block,
+        charter::Charter,
+        envelope::{Envelope, Sealing},
+        machine::{Machine, Work},
+        message::{self, Message, Refusal},
+        status::{Audit, Rejected},
+    },
+    bytes::Bytes,
+    mosaik::Digest,
+    std::sync::Arc,
+    tokio::sync::mpsc,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Peer {
+    /// An index into the charter's validators.
+    Validator(usize),
+    /// One connection of a client or an observer.
+    Guest(u64),
+}
+
+/// Each lane has its own queues, so that no kind of message can crowd out another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    Votes,
+    Certificates,
+    Resolver,
+    /// Carries [`Message`]s.
+    Data,
+}
+
+impl Lane {
+    pub(crate) const ENGINE: [Self; 3] = [Self::Votes, Self::Certificates, Self::Resolver];
+}
+
+/// How much of a validator's capacity a guest may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// The guest holds the ticket for which the validator reserves capacity, or there is none.
+    Preferred,
+    Anonymous,
+}
+
+impl Class {
+    /// Returns how full something may be for this class to get more of it.
+    pub(crate) const fn part_of(self, capacity: usize) -> usize {
+        match self {
+            Self::Preferred => capacity,
+            Self::Anonymous => capacity / 2,
+        }
+    }
+
+    pub(crate) const fn busy(self) -> Rejected {
+        match self {
+            Self::Preferred => Rejected::Busy,
+            Self::Anonymous => Rejected::AnonymousBusy,
+        }
+    }
+}
+
+/// Why there is no connection to a validator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Absence(pub(crate) String);
+
+pub(crate) trait Wire: Send + Sync {
+    fn send(&self, to: Peer, lane: Lane, bytes: Bytes);
+
+    /// Returns whether the peer is connected, and has taken most of the data that was sent to it.
+    fn has_room(&self, to: Peer) -> bool;
+
+    fn absence(&self, validator: usize) -> Option<Absence>;
+}
+
+/// Sends a node's messages.
+#[derive(Clone)]
+pub(crate) struct Out {
+    pub(crate) wire: Arc<dyn Wire>,
+    size: usize,
+    own: Option<usize>,
+}
+
+impl Out {
+    pub(crate) fn new(wire: Arc<dyn Wire>, charter: &Charter, own: Option<usize>) -> Self {
+        let size = charter.size();
+        Self { wire, size, own }
+    }
+
+    /// Returns the validators, without this node.
+    pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {
+        let own = self.own;
+        (0..self.size).filter(move |index| Some(*index) != own)
+    }
+
+    pub(crate) fn send(&self, to: Peer, message: &Message) {
+        self.wire.send(to, Lane::Data, message::encode(message));
+    }
+
+    pub(crate) fn broadcast(&self, message: &Message) {
+        let bytes = message::encode(message);
+        for to in self.others() {
+            self.wire
+                .send(Peer::Validator(to), Lane::Data, bytes.clone());
+        }
+    }
+}
+
+/// A message that has passed the checks that need no state.
+#[derive(Debug)]
+pub(crate) enum Input {
+    Message(Message),
+    Block(Arc<Block>),
+    /// The envelope is authentic, and its commands pass the machine's check unless they are sealed.
+    Envelope(Envelope, Class),
+    /// The sender must be told that its envelope is invalid.
+    Answer(Message),
+}
+
+/// Takes a node's messages. Delivering waits for room, in the order of arrival, so a peer that
+/// sends without pause gets no more turns than any other. Parsing and verifying run on the
+/// connection's task, so they do not hold up the node.
+#[derive(Clone)]
+pub(crate) struct Inbox {
+    charter: Charter,
+    audit: Audit,
+    is_valid: fn(&Bytes) -> bool,
+    engine: [mpsc::Sender<(usize, Bytes)>; 3],
+    validators: mpsc::Sender<(Peer, Input)>,
+    /// One queue for each [`Class`].
+    guests: [mpsc::Sender<(Peer, Input)>; 2],
+}
+
+/// The other end of an [`Inbox`].
+pub(crate) struct Mail {
+    pub(crate) engine: [mpsc::Receiver<(usize, Bytes)>; 3],
+    pub(crate) validators: mpsc::Receiver<(Peer, Input)>,
+    pub(crate) guests: [mpsc::Receiver<(Peer, Input)>; 2],
+}
+
+impl Inbox {
+    pub(crate) fn new<M: Machine>(charter: &Charter, audit: &Audit) -> (Self, Mail) {
+        let [votes, certificates, resolver] = Lane::ENGINE.map(|_| mpsc::channel(256));
+        let [validators, preferred, anonymous] = [16, 512, 512].map(mpsc::channel);
+        let inbox = Self {
+            charter: charter.clone(),
+            audit: audit.clone(),
+            is_valid: |body| Work::<M>::decode(body).is_some(),
+            engine: [votes.0, certificates.0, resolver.0],
+            validators: validators.0,
+            guests: [preferred.0, anonymous.0],
+        };
+        let mail = Mail {
+            engine: [votes.1, certificates.1, resolver.1],
+            validators: validators.1,
+            guests: [preferred.1, anonymous.1],
+        };
+        (inbox, mail)
+    }
+
+    pub(crate) async fn of_validator(&self, from: usize, lane: Lane, bytes: Bytes) {
+        // Sending fails only if the node has stopped, which also ends its connections.
+        if lane != Lane::Data {
+            let _ = self.engine[lane as usize].send((from, bytes)).await;
+            return;
+        }
+        let input = match self.decode(&bytes) {
+            Some(Message::Block(bytes)) => match Block::parse(bytes, &self.charter) {
+                Some(block) => Input::Block(block),
+                None => return self.audit.blame(from, Rejected::InvalidBlock),
+            },
+            Some(other) => Input::Message(other),
+            None => return,
+        };
+        let _ = self.validators.send((Peer::Validator(from), input)).await;
+    }
+
+    pub(crate) async fn of_guest(&self, from: u64, class: Class, bytes: Bytes) {
+        let input = match self.decode(&bytes) {
+            Some(Message::Submit(envelope)) => self.check(envelope, class),
+            Some(other) => Input::Message(other),
+            None => return,
+        };
+        // As above.
+        let _ = self.guests[class as usize]
+            .send((Peer::Guest(from), input))
+            .await;
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Option<Message> {
+        let message = message::decode(bytes);
+        if message.is_none() {
+            self.count(Rejected::MalformedMessage);
+        }
+        message
+    }
+
+    pub(crate) fn count(&self, reason: Rejected) {
+        self.audit.count(reason);
+    }
+
+    fn check(&self, bytes: Bytes, class: Class) -> Input {
+        let (id, reason) = match Envelope::parse(bytes, self.charter.id()) {
+            Err(reason) => (Digest::zero(), reason),
+            Ok(envelope) if !envelope.is_authentic() => (envelope.id, Rejected::ForgedEnvelope),
+            Ok(envelope)
+                if envelope.head.sealing == Sealing::Plain
+                    && !(self.is_valid)(&envelope.body()) =>
+            {
+                (envelope.id, Rejected::InvalidCommand)
+            }
+            Ok(envelope) => return Input::Envelope(envelope, class),
+        };
+        self.count(reason);
+        Input::Answer(Message::Refused(id, Refusal::Invalid))
+    }
+}

@@ -1,0 +1,194 @@
+//! [`Receipt`]: the group's proof of what an envelope did. The manual specifies the bytes.
+
+use {
+    crate::{
+        certificate::{self, Certificate, Tree},
+        envelope::Head,
+        fields::{Fields, put_sized},
+        keys::GroupKey,
+        limits::system_time,
+    },
+    bytes::{BufMut, Bytes, BytesMut},
+    mosaik::{Datum, Digest, GroupId, PeerId},
+    std::time::SystemTime,
+};
+
+const VERSION: u8 = 1;
+
+/// What became of one command or query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcome<R> {
+    /// The machine applied the command, and returned this result if any.
+    Applied(Option<R>),
+    /// The machine panicked, and the group went on with the next command.
+    Panicked,
+    /// The machine applied the command, but the result could not be encoded, or the envelope's
+    /// results exceeded 64 KiB.
+    ResultDropped,
+}
+
+/// Proof that a group executed an envelope, with results of type `R`.
+///
+/// Every value of this type has been verified. Pass [`Receipt::to_bytes`] to anybody who has the
+/// [`GroupKey`]: they need no connection to the group to [verify](Receipt::verify) it.
+#[derive(Clone, Debug)]
+pub struct Receipt<R> {
+    bytes: Bytes,
+    head: Head,
+    certificate: Certificate,
+    outcomes: Vec<Outcome<R>>,
+}
+
+/// Why bytes are not a valid [`Receipt`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidReceipt {
+    /// The bytes are truncated, or of another format.
+    #[error("malformed receipt")]
+    Malformed,
+    /// The receipt was changed, or is from another group.
+    #[error("the receipt is not signed by this group key")]
+    Forged,
+    /// The receipt is genuine, but its results are not of the expected type.
+    #[error("the receipt's results have another type: {0}")]
+    ResultType(String),
+}
+
+/// Encodes an envelope's outcomes. An envelope that was invalid has none.
+pub(crate) fn encode_outcomes(outcomes: &[Outcome<Bytes>]) -> Bytes {
+    let mut out = BytesMut::new();
+    for outcome in outcomes {
+        match outcome {
+            Outcome::Applied(None) => out.put_u8(0),
+            Outcome::Applied(Some(result)) => {
+                out.put_u8(1);
+                put_sized(&mut out, result);
+            }
+            Outcome::Panicked => out.put_u8(2),
+            Outcome::ResultDropped => out.put_u8(3),
+        }
+    }
+    out.freeze()
+}
+
+fn decode_outcomes<R: Datum>(mut fields: Fields) -> Result<Vec<Outcome<R>>, InvalidReceipt> {
+    let mut outcomes = Vec::new();
+    while let Some(kind) = fields.u8() {
+        outcomes.push(match kind {
+            0 => Outcome::Applied(None),
+            1 => match R::decode(&fields.sized().ok_or(InvalidReceipt::Malformed)?) {
+                Ok(result) => Outcome::Applied(Some(result)),
+                Err(error) => return Err(InvalidReceipt::ResultType(error.to_string())),
+            },
+            2 => Outcome::Panicked,
+            3 => Outcome::ResultDropped,
+            _ => return Err(InvalidReceipt::Malformed),
+        });
+    }
+    Ok(outcomes)
+}
+
+/// Returns the part of a receipt that a validator sends: everything after the envelope.
+pub(crate) fn proof(
+    certificate: &Certificate,
+    tree: &Tree,
+    index: usize,
+    outcomes: &[u8],
+) -> Bytes {
+    let (mut out, path) = (BytesMut::new(), tree.path(index));
+    certificate.write(&mut out);
+    out.put_u32(index as u32);
+    out.put_u8(path.len() as u8);
+    path.for_each(|sibling| out.put_slice(sibling.as_bytes()));
+    out.put_slice(outcomes);
+    out.freeze()
+}
+
+/// Joins an envelope, without its signature, and a [`proof`].
+pub(crate) fn assemble(signed: &[u8], proof: &[u8]) -> Bytes {
+    let mut out = BytesMut::from([VERSION].as_slice());
+    put_sized(&mut out, signed);
+    out.put_slice(proof);
+    out.freeze()
+}
+
+impl<R: Datum> Receipt<R> {
+    /// Parses a receipt, and checks that the group with this key signed it.
+    pub fn verify(bytes: &[u8], key: &GroupKey) -> Result<Self, InvalidReceipt> {
+        let bytes = Bytes::copy_from_slice(bytes);
+        Self::verify_with(bytes, |certificate| certificate.is_signed_by(key))
+    }
+
+    pub(crate) fn verify_with(
+        bytes: Bytes,
+        is_signed: impl FnOnce(&Certificate) -> bool,
+    ) -> Result<Self, InvalidReceipt> {
+        let mut fields = Fields(bytes.clone());
+        let mut parse = || {
+            fields.u8().filter(|version| *version == VERSION)?;
+            let signed = fields.sized()?;
+            let head = Head::decode(&mut Fields(signed.clone()))?;
+            let certificate = Certificate::read(&mut fields)?;
+            let (index, depth) = (fields.u32()?, fields.u8()?);
+            let path: Option<Vec<_>> = (0..depth).map(|_| fields.digest()).collect();
+            let leaf = certificate::leaf(&Digest::hash(&signed), &fields.0);
+            Some((
+                head,
+                certificate,
+                certificate::root_of(leaf, index, &path?)?,
+            ))
+        };
+        let (head, certificate, root) = parse().ok_or(InvalidReceipt::Malformed)?;
+        if root != certificate.header.results || !is_signed(&certificate) {
+            return Err(InvalidReceipt::Forged);
+        }
+        Ok(Self {
+            outcomes: decode_outcomes(fields)?,
+            bytes,
+            head,
+            certificate,
+        })
+    }
+}
+
+impl<R> Receipt<R> {
+    /// Returns the receipt's bytes, which include the envelope.
+    pub fn to_bytes(&self) -> Bytes {
+        self.bytes.clone()
+    }
+
+    /// Returns the id of the group.
+    pub const fn group(&self) -> GroupId {
+        self.certificate.header.group
+    }
+
+    /// Returns the node that signed the envelope.
+    pub const fn sender(&self) -> PeerId {
+        self.head.sender
+    }
+
+    /// Returns the number of the block in which the envelope was executed.
+    pub const fn height(&self) -> u64 {
+        self.certificate.header.height
+    }
+
+    /// Returns the group's clock after that block.
+    pub fn time(&self) -> SystemTime {
+        system_time(self.certificate.header.time)
+    }
+
+    /// Returns the outcome of each command. The list is empty if the envelope was invalid: it did
+    /// not decrypt, or a command did not decode or failed [`Machine::check`](crate::Machine::check).
+    pub fn outcomes(&self) -> &[Outcome<R>] {
+        &self.outcomes
+    }
+
+    /// Returns the result of the first command, if it has one.
+    pub fn result(&self) -> Option<&R> {
+        match self.outcomes.first()? {
+            Outcome::Applied(result) => result.as_ref(),
+            Outcome::Panicked | Outcome::ResultDropped => None,
+        }
+    }
+}

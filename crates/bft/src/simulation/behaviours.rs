@@ -1,0 +1,284 @@
+//! What the faulty validators of a run do.
+
+use {
+    super::{
+        judge::{Command, Kind},
+        network::draw,
+    },
+    crate::{
+        Charter, Outcome,
+        block::Draft,
+        certificate::{self, Certificate, Tree},
+        client::session::Author,
+        corrupt::{self, Tamper, proposals},
+        envelope::{Body, Envelope, Head, Sealing},
+        fields::Fields,
+        keys::{self, Rng},
+        limits::{BLOCK_WEIGHT, MIN_SEALED_WEIGHT, Millis, SLOT, WAITING_WEIGHT},
+        message::{Message, Refusal},
+        net::Peer,
+        receipt,
+    },
+    bytes::Bytes,
+    commonware_codec::Encode,
+    commonware_cryptography::bls12381::primitives::{ops, variant::MinSig},
+    mosaik::{Datum, Digest, SecretKey},
+    parking_lot::Mutex,
+    rand_chacha::rand_core::SeedableRng,
+    std::sync::Arc,
+};
+
+macro_rules! behaviours {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum Behaviour { $($(#[$doc])* $name,)* }
+
+        impl Behaviour {
+            pub(super) const ALL: &[Self] = &[$(Self::$name,)*];
+        }
+    };
+}
+
+behaviours! {
+    Honest,
+    /// Votes, but sends no block.
+    Silent,
+    /// Everything arrives just within the leader's timeout.
+    Slowest,
+    Censor,
+    Equivocate,
+    /// Runs twice, with separate disks, and so casts conflicting votes of every kind.
+    Twins,
+    FutureStamps,
+    FrozenStamps,
+    /// Sends its blocks to a bare quorum.
+    WithholdBlocks,
+    ForgeEnvelopes,
+    /// Proposes old envelopes again, and a sealed one that has expired.
+    Replay,
+    /// Spends its budget for timed envelopes, and then proposes the clients'.
+    BurnBudget,
+    /// Signs another sender's ciphertext and nonce as its own, and garbage.
+    CopyCiphertexts,
+    WrongShares,
+    WithholdShares,
+    BadDealer,
+    SilentDealer,
+    /// Sends false keys, receipts and refusals.
+    LieToClients,
+    ForgeRecords,
+    ForgeCheckpoints,
+    Nondeterministic,
+    /// Also sends random bytes, and other validators' old messages as its own.
+    Garbage,
+    /// The validators are honest, but a client is not.
+    Flood,
+}
+
+/// What the faulty validators have overheard.
+#[derive(Default)]
+pub(super) struct Overheard {
+    /// The clients' envelopes, oldest first.
+    pub(super) envelopes: Vec<Envelope>,
+    /// A sealed envelope that must stay secret, because it has expired without being ordered.
+    pub(super) canary: Option<Envelope>,
+}
+
+pub(super) fn body(tag: u64, kind: Kind, padding: usize) -> Body {
+    let padding = vec![0; padding].into();
+    let command = Datum::encode(&Command { tag, kind, padding });
+    Body {
+        is_query: false,
+        items: vec![command.unwrap()],
+    }
+}
+
+/// Changes one byte.
+pub(super) fn flipped(bytes: &[u8], at: usize) -> Bytes {
+    let mut bytes = bytes.to_vec();
+    let len = bytes.len();
+    bytes[at % len] ^= 1;
+    bytes.into()
+}
+
+/// Changes every proposal. All recipients get the same block.
+fn leader(own: usize, mut change: impl FnMut(&mut Draft) + Send + 'static) -> Tamper {
+    let mut last: Option<Draft> = None;
+    proposals(own, move |_, mut draft| {
+        if last.as_ref().is_none_or(|last| last.view != draft.view) {
+            change(&mut draft);
+            last = Some(draft);
+        }
+        last.iter().cloned().collect()
+    })
+}
+
+fn each(mut change: impl FnMut(Peer, Message) -> Option<Message> + Send + 'static) -> Tamper {
+    Box::new(move |to, message| change(to, message).into_iter().collect())
+}
+
+impl Behaviour {
+    pub(super) fn has_faulty_validators(self) -> bool {
+        !matches!(self, Self::Honest | Self::Flood)
+    }
+
+    pub(super) fn tamper(
+        self,
+        charter: &Charter,
+        key: &SecretKey,
+        overheard: Arc<Mutex<Overheard>>,
+    ) -> Tamper {
+        let own = charter.index_of(&key.public()).unwrap();
+        let (author, signer) = (Author::new(charter, key), keys::signer(key));
+        let mut rng = Rng::from_seed(key.to_bytes());
+        let (size, quorum, sender) = (charter.size(), charter.quorum(), key.public());
+        match self {
+            Self::Silent => proposals(own, |_, _| Vec::new()),
+            Self::Censor => leader(own, |draft| draft.envelopes.clear()),
+            Self::Equivocate => corrupt::equivocate_and_censor(charter, own),
+            Self::FutureStamps => leader(own, |draft| draft.stamp = Millis::MAX - draft.view % 2),
+            Self::FrozenStamps => leader(own, |draft| draft.stamp = 0),
+            Self::WithholdBlocks => each(move |to, message| match (to, &message) {
+                (Peer::Validator(to), Message::Block(_)) if (to + size - own) % size >= quorum => {
+                    None
+                }
+                _ => Some(message),
+            }),
+            Self::ForgeEnvelopes => leader(own, move |draft| {
+                if let Some(victim) = overheard.lock().envelopes.last() {
+                    let head = Head {
+                        sealing: Sealing::Plain,
+                        expiry: draft.stamp + 9_000,
+                        ..victim.head
+                    };
+                    let forged = head.sign(&body(u64::MAX, Kind::Normal, 0).encode(), &signer);
+                    draft.envelopes = vec![forged.unwrap().bytes];
+                }
+            }),
+            Self::Replay => leader(own, move |draft| {
+                let overheard = overheard.lock();
+                let old = overheard.envelopes.iter().take(4).chain(&overheard.canary);
+                draft.envelopes = old.map(|envelope| envelope.bytes.clone()).collect();
+            }),
+            Self::BurnBudget => {
+                // The first blocks may come before the key, or not become final.
+                let mut turns = 0..WAITING_WEIGHT / BLOCK_WEIGHT + 2;
+                leader(own, move |draft| {
+                    let overheard = overheard.lock();
+                    let timed = overheard.envelopes.iter().rev().filter(|it| it.is_timed());
+                    draft.envelopes = timed.take(4).map(|it| it.bytes.clone()).collect();
+                    if overheard.canary.is_some() && turns.next().is_some() {
+                        let expiry = (draft.stamp + 50_000).next_multiple_of(SLOT);
+                        let mut junk = || author.head((Sealing::UntilExpiry, expiry), &mut rng);
+                        let junk = (0..BLOCK_WEIGHT / MIN_SEALED_WEIGHT)
+                            .map(|_| junk().sign(&[], &signer));
+                        draft.envelopes = junk.map(|it| it.unwrap().bytes).collect();
+                    }
+                })
+            }
+            Self::CopyCiphertexts => leader(own, move |draft| {
+                if let Some(canary) = &overheard.lock().canary
+                    && draft.view % 3 == 0
+                {
+                    let head = Head {
+                        sender,
+                        expiry: draft.stamp + 9_000,
+                        ..canary.head
+                    };
+                    let bodies = [canary.body(), flipped(&canary.body(), draft.view as usize)];
+                    draft.envelopes = bodies
+                        .map(|it| head.sign(&it, &signer).unwrap().bytes)
+                        .into();
+                }
+            }),
+            Self::WrongShares => {
+                let valid_point = ops::hash::<MinSig>(b"wrong", b"share").encode();
+                each(move |_, mut message| {
+                    if let Message::Shares(height, _, shares) = &mut message
+                        && let Some(last) = shares.last_mut()
+                    {
+                        *last = if *height % 2 == 0 {
+                            valid_point.clone()
+                        } else {
+                            flipped(last, 9)
+                        };
+                    }
+                    Some(message)
+                })
+            }
+            Self::WithholdShares => {
+                each(|_, it| (!matches!(it, Message::Shares(..))).then_some(it))
+            }
+            Self::BadDealer => {
+                let mut bad_log = leader(own, |draft| draft.dealer_log = Some(vec![7; 300].into()));
+                Box::new(move |to, message| match message {
+                    Message::Dealing(public, part) => {
+                        vec![Message::Dealing(public, flipped(&part, 31))]
+                    }
+                    Message::Acknowledgement(signed) => {
+                        vec![Message::Acknowledgement(flipped(&signed, 3))]
+                    }
+                    other => bad_log(to, other),
+                })
+            }
+            Self::SilentDealer => each(|_, message| {
+                let is_dealing =
+                    matches!(message, Message::Dealing(..) | Message::Acknowledgement(_));
+                (!is_dealing).then_some(message)
+            }),
+            Self::LieToClients => {
+                let other_key = ops::keypair::<_, MinSig>(&mut rng).1.encode();
+                Box::new(move |_, message| match message {
+                    Message::Key(_) => vec![Message::Key(other_key.clone())],
+                    Message::Receipt(id, proof) => vec![
+                        Message::Refused(id, Refusal::Expired),
+                        Message::Receipt(id, false_proof(&id, proof)),
+                    ],
+                    other => vec![other],
+                })
+            }
+            Self::ForgeRecords => each(move |_, mut message| {
+                if let Message::Records { records, .. } = &mut message {
+                    let record = &mut records[0];
+                    match draw(&mut rng, 0..3) {
+                        0 => record.block = flipped(&record.block, record.block.len() - 3),
+                        1 => record.label_keys.push(record.certificate.signature.clone()),
+                        _ => record.certificate.header.time += 1,
+                    }
+                }
+                Some(message)
+            }),
+            Self::ForgeCheckpoints => {
+                let junk = Bytes::from_static(b"not a state");
+                // The chunk of a forged checkpoint is sent unasked, and often, so that one is on time.
+                Box::new(move |_, message| match message {
+                    Message::Records { mut records, .. } => {
+                        let mut certificate = records.remove(0).certificate;
+                        let header = &mut certificate.header;
+                        if !header.is_checkpoint() {
+                            (header.state, header.state_bytes) =
+                                (Digest::hash(&junk), junk.len() as u64);
+                        }
+                        let chunks = vec![Message::Chunk(header.height, 0, junk.clone()); 4];
+                        [vec![Message::Checkpoint(certificate)], chunks].concat()
+                    }
+                    Message::Chunk(height, index, chunk) => {
+                        vec![Message::Chunk(height, index, flipped(&chunk, 5))]
+                    }
+                    other => vec![other],
+                })
+            }
+            _ => each(|_, message| Some(message)),
+        }
+    }
+}
+
+/// Returns a proof of another result, which only the signature contradicts.
+fn false_proof(envelope: &Digest, genuine: Bytes) -> Bytes {
+    let mut certificate = Certificate::read(&mut Fields(genuine)).unwrap();
+    let result = Datum::encode(&u64::MAX).unwrap();
+    let outcomes = receipt::encode_outcomes(&[Outcome::Applied(Some(result))]);
+    let tree = Tree::new(vec![certificate::leaf(envelope, &outcomes)]);
+    certificate.header.results = tree.root();
+    receipt::proof(&certificate, &tree, 0, &outcomes)
+}

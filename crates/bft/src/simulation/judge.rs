@@ -1,0 +1,245 @@
+//! The state machine of the simulation, and the [`Judge`] that watches all its replicas.
+
+use {
+    crate::{
+        ExecuteError, Machine, Receipt,
+        envelope::{Envelope, Sealing},
+        limits::{Millis, millis},
+    },
+    bytes::Bytes,
+    mosaik::{
+        Digest, PeerId, UniqueId,
+        groups::{ApplyContext, LogReplaySync, StateMachine},
+    },
+    parking_lot::Mutex,
+    serde::{Deserialize, Serialize},
+    std::{collections::BTreeMap, io, sync::Arc},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Violation {
+    /// Two replicas have different commands or states at one position.
+    Disagreement,
+    AppliedTwice,
+    /// A command was applied that its sender did not submit, or that fails the check.
+    Unauthored,
+    /// The group's clock passed every honest clock.
+    ClockAhead,
+    /// The clock passed the time at which all honest validators had a command, without it.
+    PassedOver,
+    OpenedEarly,
+    /// A client believed a receipt or a refusal that was not true.
+    FalseAnswer,
+    Halted,
+    Stalled,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Command {
+    pub(super) tag: u64,
+    pub(super) kind: Kind,
+    pub(super) padding: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Kind {
+    Normal,
+    Panics,
+    FailsCheck,
+}
+
+/// A command that a client has submitted.
+struct Issued {
+    envelope: Envelope,
+    /// When each honest validator admitted the envelope, by its own clock.
+    admitted: BTreeMap<usize, Millis>,
+    /// Whether a validator refused the envelope, or lost its pool.
+    is_excused: bool,
+    position: Option<u64>,
+    is_reported_unapplied: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Judge {
+    pub(super) honest_count: usize,
+    pub(super) fastest_clock: Millis,
+    issued: BTreeMap<u64, Issued>,
+    tags: BTreeMap<Digest, u64>,
+    /// The hash of all commands up to each position.
+    history: BTreeMap<u64, Digest>,
+    pub(super) violation: Option<(Violation, String)>,
+}
+
+impl Judge {
+    pub(super) fn fail(&mut self, violation: Violation, detail: String) {
+        self.violation.get_or_insert((violation, detail));
+    }
+
+    pub(super) fn issue(&mut self, tag: u64, envelope: &Envelope) {
+        let issued = Issued {
+            envelope: envelope.clone(),
+            admitted: BTreeMap::new(),
+            is_excused: false,
+            position: None,
+            is_reported_unapplied: false,
+        };
+        self.tags.insert(envelope.id, tag);
+        self.issued.insert(tag, issued);
+    }
+
+    fn by_id(&mut self, id: &Digest) -> Option<&mut Issued> {
+        self.issued.get_mut(self.tags.get(id)?)
+    }
+
+    pub(super) fn admitted(&mut self, id: &Digest, validator: usize, at: Millis) {
+        if let Some(issued) = self.by_id(id) {
+            issued.admitted.entry(validator).or_insert(at);
+        }
+    }
+
+    /// Releases the group from ordering this envelope in time, or else every envelope so far.
+    pub(super) fn excuse(&mut self, id: Option<&Digest>) {
+        match id {
+            Some(id) => self
+                .by_id(id)
+                .into_iter()
+                .for_each(|it| it.is_excused = true),
+            None => self.issued.values_mut().for_each(|it| it.is_excused = true),
+        }
+    }
+
+    pub(super) fn answered(&mut self, tag: u64, answer: &Result<Receipt<u64>, ExecuteError>) {
+        let issued = self.issued.get_mut(&tag).expect("a client's command");
+        issued.is_reported_unapplied = answer.is_err();
+        let is_true = match answer {
+            Ok(receipt) => {
+                issued.position.is_some() && receipt.result() == issued.position.as_ref()
+            }
+            Err(error) => *error == ExecuteError::Expired && issued.position.is_none(),
+        };
+        if !is_true {
+            let detail = format!("{answer:?} for {tag} at {:?}", issued.position);
+            self.fail(Violation::FalseAnswer, detail);
+        }
+    }
+
+    pub(super) fn compare(&mut self, (position, state): (u64, Digest)) {
+        if *self.history.entry(position).or_insert(state) != state {
+            self.fail(Violation::Disagreement, format!("at {position}"));
+        }
+    }
+
+    fn applied(&mut self, tag: u64, sender: Option<PeerId>, position: u64) {
+        let is_senders = |it: &&mut Issued| Some(it.envelope.head.sender) == sender;
+        let Some(issued) = self.issued.get_mut(&tag).filter(is_senders) else {
+            return self.fail(Violation::Unauthored, format!("tag {tag}"));
+        };
+        let head = issued.envelope.head;
+        let violation = if *issued.position.get_or_insert(position) != position {
+            Violation::AppliedTwice
+        } else if issued.is_reported_unapplied {
+            Violation::FalseAnswer
+        } else if head.sealing == Sealing::UntilExpiry && head.expiry > self.fastest_clock {
+            Violation::OpenedEarly
+        } else {
+            return;
+        };
+        self.fail(violation, format!("tag {tag} at {position}"));
+    }
+
+    pub(super) fn ticked(&mut self, time: Millis) {
+        if time > self.fastest_clock {
+            self.fail(
+                Violation::ClockAhead,
+                format!("{time} > {}", self.fastest_clock),
+            );
+        }
+        let is_overdue = |issued: &Issued| {
+            let (head, by_all) = (issued.envelope.head, issued.admitted.values().max());
+            issued.admitted.len() == self.honest_count
+                && by_all.is_some_and(|at| *at < time.min(head.expiry))
+                && (head.sealing != Sealing::UntilExpiry || head.expiry <= time)
+                && !issued.is_excused
+                && issued.position.is_none()
+        };
+        if let Some((tag, _)) = self.issued.iter().find(|(_, it)| is_overdue(it)) {
+            self.fail(Violation::PassedOver, format!("tag {tag} at {time}"));
+        }
+    }
+}
+
+/// Hashes all commands, and returns the position of each.
+pub(super) struct Probe {
+    pub(super) state: (u64, Digest),
+    /// `None` on a faulty validator.
+    pub(super) judge: Option<Arc<Mutex<Judge>>>,
+    /// Goes into the hash. A replica with another salt is not deterministic.
+    pub(super) salt: u64,
+}
+
+impl StateMachine for Probe {
+    type Command = Command;
+    type Query = ();
+    type QueryResult = u64;
+    type StateSync = LogReplaySync<Self>;
+
+    fn signature(&self) -> UniqueId {
+        UniqueId::from("probe")
+    }
+
+    fn apply(&mut self, command: Command, ctx: &dyn ApplyContext) {
+        self.apply_with_result(command, ctx);
+    }
+
+    fn apply_with_result(&mut self, command: Command, ctx: &dyn ApplyContext) -> Option<u64> {
+        if command.kind == Kind::Panics {
+            // Unlike `panic!`, this prints nothing.
+            std::panic::resume_unwind(Box::new("a command that panics"));
+        }
+        let (index, time) = (
+            u64::from(ctx.committed().index()),
+            millis(ctx.committed_time()),
+        );
+        let facts = [command.tag, index, time, self.salt].map(u64::to_be_bytes);
+        self.state = (self.state.0 + 1, self.state.1.derive(facts.concat()));
+        if let Some(judge) = &self.judge {
+            judge
+                .lock()
+                .applied(command.tag, ctx.sender(), self.state.0);
+            judge.lock().compare(self.state);
+        }
+        Some(self.state.0)
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.state.0
+    }
+
+    fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
+        out.write_all(&crate::message::encode(&self.state))?;
+        Ok(true)
+    }
+
+    fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes)?;
+        self.state = crate::message::decode(&bytes).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(true)
+    }
+
+    fn state_sync(&self) -> LogReplaySync<Self> {
+        LogReplaySync::default()
+    }
+}
+
+impl Machine for Probe {
+    fn check(command: &Command) -> bool {
+        command.kind != Kind::FailsCheck
+    }
+
+    fn tick(&mut self, ctx: &dyn ApplyContext) {
+        if let Some(judge) = &self.judge {
+            judge.lock().ticked(millis(ctx.committed_time()));
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The simulated links and disks.
+
+use {
+    crate::{
+        keys::Rng,
+        limits::Millis,
+        net::{Absence, Lane, Peer, Wire},
+        validator::disk::{Changes, Disk},
+    },
+    bytes::Bytes,
+    core::ops::Range,
+    parking_lot::Mutex,
+    rand_chacha::rand_core::Rng as _,
+    std::{collections::BTreeMap, sync::Arc},
+};
+
+pub(super) fn draw(rng: &mut Rng, range: Range<u64>) -> u64 {
+    range.start + rng.next_u64() % (range.end - range.start)
+}
+
+pub(super) struct Packet {
+    pub(super) from: Peer,
+    pub(super) to: Peer,
+    pub(super) lane: Lane,
+    pub(super) bytes: Bytes,
+}
+
+/// Unlike real channels, these links also reorder and lose single messages.
+pub(super) struct Links {
+    pub(super) rng: Rng,
+    pub(super) now: Millis,
+    pub(super) delay: Range<Millis>,
+    pub(super) loss_percent: u64,
+    /// Nothing passes between these peers and the others.
+    pub(super) cut_off: Vec<Peer>,
+    /// Extra delay for what a peer sends.
+    pub(super) slowness: BTreeMap<Peer, Millis>,
+    /// Everything that was sent since the world last looked, including what was lost.
+    pub(super) sent: Vec<Packet>,
+    pub(super) under_way: BTreeMap<(Millis, u64), Packet>,
+}
+
+impl Links {
+    pub(super) fn send(&mut self, from: Peer, to: Peer, lane: Lane, bytes: Bytes) {
+        let packet = || Packet {
+            from,
+            to,
+            lane,
+            bytes: bytes.clone(),
+        };
+        self.sent.push(packet());
+        if self.cut_off.contains(&from) == self.cut_off.contains(&to)
+            && draw(&mut self.rng, 0..100) >= self.loss_percent
+        {
+            let delay =
+                draw(&mut self.rng, self.delay.clone()) + self.slowness.get(&from).unwrap_or(&0);
+            self.under_way
+                .insert((self.now + delay, self.rng.next_u64()), packet());
+        }
+    }
+
+    pub(super) fn arrive(&mut self) -> Option<Packet> {
+        let first = self.under_way.first_entry()?;
+        (first.key().0 <= self.now).then(|| first.remove())
+    }
+}
+
+pub(super) struct Port(pub(super) Peer, pub(super) Arc<Mutex<Links>>);
+
+impl Wire for Port {
+    fn send(&self, to: Peer, lane: Lane, bytes: Bytes) {
+        self.1.lock().send(self.0, to, lane, bytes);
+    }
+
+    fn has_room(&self, _: Peer) -> bool {
+        true
+    }
+
+    fn absence(&self, _: usize) -> Option<Absence> {
+        None
+    }
+}
+
+/// Outlives its validator. What the store had only buffered is lost in a crash.
+#[derive(Clone, Default)]
+pub(super) struct Memory(pub(super) Arc<Mutex<BTreeMap<Vec<u8>, Bytes>>>);
+
+impl Disk for Memory {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String> {
+        Ok(self.0.lock().get(key).cloned())
+    }
+
+    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+        let map = self.0.lock();
+        let entries = map.range(start.to_vec()..end.to_vec());
+        Ok(entries.map(|(key, _)| key.clone()).collect())
+    }
+
+    fn commit(&mut self, changes: Changes) -> Result<(), String> {
+        for (key, value) in changes {
+            match value {
+                Some(value) => self.0.lock().insert(key, value),
+                None => self.0.lock().remove(&key),
+            };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,8 @@
+//! Groups on real networks and disks. The simulation in `src` covers faulty validators.
+
+mod commands;
+mod joining;
+#[path = "../../src/bin/mosaik-bft/ledger.rs"]
+mod ledger;
+mod processes;
+mod support;

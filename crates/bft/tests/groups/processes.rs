@@ -1,0 +1,87 @@
+//! Validators as processes.
+
+use {
+    crate::ledger::{self, Ledger},
+    futures::future::join_all,
+    mosaik::{Digest, Network, network::Preset},
+    mosaik_bft::{Charter, Client, Seal},
+    std::{
+        cell::Cell,
+        process::{Command, Stdio},
+    },
+    testkit::{Process, TempDir, future::until, seconds},
+};
+
+fn program() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik-bft"));
+    // A validator exits when its standard input closes.
+    testkit::piped(&mut command).stdin(Stdio::piped());
+    command
+}
+
+/// The demo checks its own result.
+#[test]
+fn the_demo_succeeds() {
+    Process::start(program().arg("demo")).succeed(seconds(240));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn killing_all_validators_loses_no_command_and_repeats_none() {
+    let (name, directory) = (format!("kills-{}", Digest::random()), TempDir::new("bft"));
+    let builder = || Network::builder(name.as_str()).with_preset(Preset::Local);
+    let (data_dirs, mut ids) = (
+        [0, 1, 2, 3].map(|index| directory.path().join(index.to_string())),
+        Vec::new(),
+    );
+    for data_dir in &data_dirs {
+        let node = builder().with_data_dir(data_dir).build().await.unwrap();
+        ids.push(node.local().id());
+        node.close().await;
+    }
+    let list = ids
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",");
+    let start = || {
+        data_dirs.each_ref().map(|data_dir| {
+            let mut command = program();
+            command.args(["validator", "--network", &name, "--validators", &list]);
+            Process::start(command.arg("--data-dir").arg(data_dir))
+        })
+    };
+    let mut validators = start();
+    let network = builder().build().await.unwrap();
+    let charter = Charter::new("ledger", ids.clone(), ledger::SIGNATURE).unwrap();
+    let client = Client::<Ledger>::connect(&network, &charter).await.unwrap();
+
+    let (count, is_over) = (Cell::new(0), Cell::new(false));
+    let send = async |seal: Seal| {
+        let mut positions = Vec::new();
+        while !is_over.get() {
+            let receipt = client.execute_sealed("entry".into(), seal).await.unwrap();
+            positions.push(receipt.result().unwrap().0);
+            count.set(count.get() + 1);
+        }
+        positions
+    };
+    let killing = async {
+        for round in 0..4 {
+            let goal = count.get() + 20;
+            until("more receipts", || count.get() >= goal).await;
+            if round < 3 {
+                validators.iter_mut().for_each(Process::kill);
+                validators = start();
+            }
+        }
+        is_over.set(true);
+    };
+    let senders = join_all([Seal::None, Seal::None, Seal::None, Seal::UntilOrdered].map(&send));
+    let mut positions = tokio::join!(senders, killing).0.concat();
+    positions.sort_unstable();
+    assert_eq!(positions, Vec::from_iter(1..=count.get()));
+    assert_eq!(
+        client.query(()).await.unwrap().result().unwrap().0,
+        count.get()
+    );
+}
