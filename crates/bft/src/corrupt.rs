@@ -124,12 +124,12 @@ impl Wire for Corrupt {
     fn send(&self, to: Peer, lane: Lane, bytes: Bytes) {
         match lane {
             Lane::Data if let Some(message) = message::decode(&bytes) => {
-                self.send_data(to, message)
+                self.send_data(to, message);
             }
             Lane::Votes if let Some(votes) = self.twin_votes(to, &bytes) => {
-                votes
-                    .into_iter()
-                    .for_each(|vote| self.wire.send(to, lane, vote));
+                for vote in votes {
+                    self.wire.send(to, lane, vote);
+                }
             }
             _ => self.wire.send(to, lane, bytes),
         }

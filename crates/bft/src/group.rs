@@ -198,7 +198,7 @@ fn run<M: Machine>(
         .with_worker_threads(1)
         .with_catch_panics(false);
     // The runtime wants a directory even if nothing is stored.
-    let mut _unused = None;
+    let mut scratch = None;
     if let Some((index, signer, root)) = seat {
         let disk = match disk::File::open(&root.join("store.redb")) {
             Ok(disk) => Box::new(disk),
@@ -218,7 +218,7 @@ fn run<M: Machine>(
     } else {
         match tempfile::tempdir() {
             Ok(directory) => {
-                config = config.with_storage_directory(_unused.insert(directory).path())
+                config = config.with_storage_directory(scratch.insert(directory).path());
             }
             Err(error) => {
                 return Halt::Storage(format!("cannot create a temporary directory: {error}"));
@@ -226,10 +226,10 @@ fn run<M: Machine>(
         }
     }
     runtime::Runner::new(config).start(|context| async {
-        let running = node::run(context, parts, || {
+        let running = Box::pin(node::run(context, parts, || {
             // `join` no longer waits if it was cancelled, which also stops the node.
             let _ = opened.send(());
-        });
+        }));
         match stop.run_until_cancelled(running).await {
             Some(Err(halt)) => halt,
             None => Halt::Closed,

@@ -189,14 +189,14 @@ impl<M: Machine> Node<M> {
                 }
             }
             (Peer::Validator(from), Input::Block(block), Some(validator)) => {
-                validator.offer(from, block)
+                validator.offer(from, block);
             }
             (_, _, None) | (Peer::Guest(_), Input::Block(_), _) => {}
             (_, Input::Message(message), Some(validator)) => {
-                validator.handle(from, message, replica)?
+                validator.handle(from, message, replica)?;
             }
             (_, Input::Envelope(envelope, class), Some(validator)) => {
-                validator.submit((from, class), envelope, replica, now)
+                validator.submit((from, class), envelope, replica, now);
             }
             (_, Input::Answer(answer), Some(_)) => out.send(from, &answer),
         }

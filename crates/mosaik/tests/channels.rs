@@ -24,7 +24,7 @@ async fn messages_of_any_size_arrive_in_order_in_both_directions() {
     let (client, server) = two_nodes().await;
     let (opened, accepted) = connected(&client, &server).await;
     let sizes = [0, 1, 4_095, 4_096, 0, 3 << 20, 7, 70_000];
-    let messages = sizes.map(|len| Bytes::from_iter((0..len).map(|at| (at * 31 + len) as u8)));
+    let messages = sizes.map(|len| (0..len).map(|at| (at * 31 + len) as u8).collect::<Bytes>());
     let ((mut out, mut back), (mut echo, mut heard)) = (opened.split(), accepted.split());
     let sending = async { out.send(messages.clone()).await.unwrap() };
     let echoing = async {

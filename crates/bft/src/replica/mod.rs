@@ -63,7 +63,7 @@ pub(crate) struct Executed {
 
 #[derive(Debug)]
 pub(crate) enum News {
-    Certified(Executed, Certificate),
+    Certified(Box<Executed>, Certificate),
     /// The replica has skipped ahead to a checkpoint, with this state.
     Restored(Certificate, Bytes),
 }
@@ -226,7 +226,8 @@ impl<M: Machine> Replica<M> {
             |it: &Executed| it.header == certificate.header || planted(Plant::IgnoresDivergence);
         let executed = executed.filter(is_same).ok_or(Halt::Diverged(height))?;
         self.certified = (height, time);
-        self.news.push(News::Certified(executed, certificate));
+        self.news
+            .push(News::Certified(Box::new(executed), certificate));
         Ok(())
     }
 

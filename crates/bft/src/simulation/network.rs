@@ -54,8 +54,15 @@ impl Links {
         {
             let delay =
                 draw(&mut self.rng, self.delay.clone()) + self.slowness.get(&from).unwrap_or(&0);
-            self.under_way
-                .insert((self.now + delay, self.rng.next_u64()), packet());
+            self.under_way.insert(
+                (self.now + delay, self.rng.next_u64()),
+                Packet {
+                    from,
+                    to,
+                    lane,
+                    bytes,
+                },
+            );
         }
     }
 

@@ -309,7 +309,9 @@ impl World {
             self.happen(event);
         }
         let sent = core::mem::take(&mut self.links.lock().sent);
-        sent.iter().for_each(|packet| self.overhear(packet));
+        for packet in &sent {
+            self.overhear(packet);
+        }
         while let Some(packet) = { self.links.lock().arrive() } {
             self.deliver(&packet);
         }
@@ -501,9 +503,9 @@ impl World {
         envelopes.extend((0..45).map(|_| make(Kind::Panics, 60 << 10, now + LIFETIME)));
         let port = Port(Peer::Guest(FLOODER), Arc::clone(&self.links));
         let out = Out::new(Arc::new(port), &self.charter, None);
-        envelopes
-            .into_iter()
-            .for_each(|it| out.broadcast(&Message::Submit(it)));
+        for it in envelopes {
+            out.broadcast(&Message::Submit(it));
+        }
     }
 
     fn is_finished(&self) -> bool {

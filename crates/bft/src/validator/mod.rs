@@ -78,7 +78,7 @@ impl Validator {
                 let block = Block::parse(record.block.clone(), &replica.charter);
                 replica.follow(block.ok_or_else(|| store::damaged("block"))?, record)?;
                 if let Some(News::Certified(executed, certificate)) = replica.news.pop() {
-                    receipts.add(executed, certificate);
+                    receipts.add(*executed, certificate);
                 }
             }
             replica.news.clear();
@@ -184,7 +184,7 @@ impl Validator {
             self.store.append(&news)?;
             if let News::Certified(block, certificate) = news {
                 executed.extend(block.results.iter().map(|(key, _)| *key));
-                self.receipts.add(block, certificate);
+                self.receipts.add(*block, certificate);
             }
         }
         self.shares.forget_before(replica.first_unfinished());

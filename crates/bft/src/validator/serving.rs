@@ -41,10 +41,10 @@ impl Validator {
             Standing::Eligible => {}
             Standing::Early => replica.audit.count(Rejected::EarlyEnvelope),
             Standing::Expired | Standing::Forgotten => {
-                replica.audit.count(Rejected::ExpiredEnvelope)
+                replica.audit.count(Rejected::ExpiredEnvelope);
             }
             Standing::Waiting | Standing::ExecutedAt(_) => {
-                replica.audit.count(Rejected::RepeatedEnvelope)
+                replica.audit.count(Rejected::RepeatedEnvelope);
             }
         }
         let busy = is_busy.then_some(Message::Refused(key.1, Refusal::Busy));

@@ -39,7 +39,9 @@ impl Validator {
                     .path(replica.tip(), target, (&self.store, &self.out), now)?
         {
             self.target = None;
-            path.into_iter().for_each(|block| replica.finalize(block));
+            for block in path {
+                replica.finalize(block);
+            }
         }
         Ok(())
     }

@@ -73,7 +73,7 @@ async fn bad_commands_are_refused_or_skipped_and_the_group_goes_on() {
     let validators = Validators::start("notes", None).await;
     let guest = validators.guest().await;
     let client = validators.client(&guest).await;
-    let (now, minute) = (SystemTime::now(), Duration::from_secs(60));
+    let (now, minute) = (SystemTime::now(), Duration::from_mins(1));
     let refusals = [
         (
             vec![note("lost"), Command::FailCheck],

@@ -15,7 +15,7 @@ fn a_charter_has_4_to_16_different_validators_in_any_order() {
     assert_eq!(charter(&[1, 2, 3, 4]), charter(&[4, 2, 3, 1]));
     assert_eq!(charter(&[1, 2, 3]), Err(CharterError::Count(3)));
     assert_eq!(
-        charter(&Vec::from_iter(0..17)),
+        charter(&(0..17).collect::<Vec<_>>()),
         Err(CharterError::Count(17))
     );
     assert_eq!(charter(&[1, 2, 3, 1]), Err(CharterError::Duplicate(id(1))));

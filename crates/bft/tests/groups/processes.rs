@@ -79,7 +79,7 @@ async fn killing_all_validators_loses_no_command_and_repeats_none() {
     let senders = join_all([Seal::None, Seal::None, Seal::None, Seal::UntilOrdered].map(&send));
     let mut positions = tokio::join!(senders, killing).0.concat();
     positions.sort_unstable();
-    assert_eq!(positions, Vec::from_iter(1..=count.get()));
+    assert_eq!(positions, (1..=count.get()).collect::<Vec<_>>());
     assert_eq!(
         client.query(()).await.unwrap().result().unwrap().0,
         count.get()

@@ -20,7 +20,7 @@ const VICTIM: usize = 1;
 const COMMANDS: u64 = 100;
 const DOWNTIME: Duration = Duration::from_secs(2);
 const SEALED_FOR: Duration = Duration::from_secs(5);
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 type Entry = (Bytes, Receipt<(u64, Digest)>);
 

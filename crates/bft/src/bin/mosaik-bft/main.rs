@@ -52,7 +52,7 @@ async fn main() -> ExitCode {
     // Dropping the future on a signal stops the children and removes their data.
     let outcome = tokio::select! {
         outcome = running => outcome,
-        _ = mosaik::shutdown_signal() => Err("interrupted".into()),
+        () = mosaik::shutdown_signal() => Err("interrupted".into()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
