@@ -170,9 +170,12 @@ impl Envelope {
         self.bytes.slice(..self.bytes.len() - SIGNATURE_BYTES)
     }
 
+    pub(crate) fn signature(&self) -> Bytes {
+        self.bytes.slice(self.bytes.len() - SIGNATURE_BYTES..)
+    }
+
     pub(crate) fn is_authentic(&self) -> bool {
-        let signature = self.bytes.slice(self.bytes.len() - SIGNATURE_BYTES..);
-        ed25519::Signature::decode(signature).is_ok_and(|signature| {
+        ed25519::Signature::decode(self.signature()).is_ok_and(|signature| {
             keys::public_key(&self.head.sender).verify(NAMESPACE, self.id.as_bytes(), &signature)
         })
     }

@@ -39,6 +39,7 @@ mod status;
 mod validator;
 #[cfg(test)]
 mod vectors;
+mod verified;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/byzantine.md")]

@@ -90,7 +90,7 @@ pub(crate) async fn run<M: Machine>(
         validator = Some(Validator::open(
             (index, &signer),
             store,
-            out.clone(),
+            (out.clone(), mail.verified),
             &mut replica,
         )?);
         let (context, lanes) = (context.child("engine"), (&out, mail.engine));

@@ -9,6 +9,7 @@ use {
         envelope::{Body, Envelope, Sealing},
         keys::{Purpose, Rng},
         receipt,
+        verified::Verified,
     },
     bytes::Bytes,
     commonware_codec::Encode,
@@ -190,7 +191,8 @@ fn a_changed_envelope_is_not_authentic_and_does_not_open() {
     let sample = Sample::new();
     for (envelope, body, ..) in &sample.entries[2..4] {
         let key = sample.label_key(envelope).unwrap();
-        assert!(envelope.is_authentic());
+        let verified = Verified::default();
+        assert!(verified.is_authentic(envelope));
         assert_eq!(envelope.open(&key).as_ref(), Some(body));
         let as_header = sign(
             &sample.secret,
@@ -205,7 +207,7 @@ fn a_changed_envelope_is_not_authentic_and_does_not_open() {
         for changed in mutations(&envelope.bytes)
             .filter_map(|it| Envelope::parse(it, sample.charter.id()).ok())
         {
-            assert!(!changed.is_authentic());
+            assert!(!verified.is_authentic(&changed));
             assert!(changed.id == envelope.id || changed.open(&key).is_none());
         }
     }

@@ -14,6 +14,7 @@ use {
         machine::{Machine, Work},
         message::{self, Message, Refusal},
         status::{Audit, Rejected},
+        verified::Verified,
     },
     bytes::Bytes,
     mosaik::Digest,
@@ -132,6 +133,7 @@ pub(crate) enum Input {
 pub(crate) struct Inbox {
     charter: Charter,
     audit: Audit,
+    verified: Verified,
     is_valid: fn(&Bytes) -> bool,
     engine: [mpsc::Sender<(usize, Bytes)>; 3],
     validators: mpsc::Sender<(Peer, Input)>,
@@ -141,6 +143,7 @@ pub(crate) struct Inbox {
 
 /// The other end of an [`Inbox`].
 pub(crate) struct Mail {
+    pub(crate) verified: Verified,
     pub(crate) engine: [mpsc::Receiver<(usize, Bytes)>; 3],
     pub(crate) validators: mpsc::Receiver<(Peer, Input)>,
     pub(crate) guests: [mpsc::Receiver<(Peer, Input)>; 2],
@@ -153,12 +156,14 @@ impl Inbox {
         let inbox = Self {
             charter: charter.clone(),
             audit: audit.clone(),
+            verified: Verified::default(),
             is_valid: |body| Work::<M>::decode(body).is_some(),
             engine: [votes.0, certificates.0, resolver.0],
             validators: validators.0,
             guests: [preferred.0, anonymous.0],
         };
         let mail = Mail {
+            verified: inbox.verified.clone(),
             engine: [votes.1, certificates.1, resolver.1],
             validators: validators.1,
             guests: [preferred.1, anonymous.1],
@@ -210,7 +215,9 @@ impl Inbox {
     fn check(&self, bytes: Bytes, class: Class) -> Input {
         let (id, reason) = match Envelope::parse(bytes, self.charter.id()) {
             Err(reason) => (Digest::zero(), reason),
-            Ok(envelope) if !envelope.is_authentic() => (envelope.id, Rejected::ForgedEnvelope),
+            Ok(envelope) if !self.verified.is_authentic(&envelope) => {
+                (envelope.id, Rejected::ForgedEnvelope)
+            }
             Ok(envelope)
                 if envelope.head.sealing == Sealing::Plain
                     && !(self.is_valid)(&envelope.body()) =>

@@ -27,6 +27,7 @@ use {
         net::{Out, Peer},
         replica::{News, Replica, sequencer::Standing},
         status::Halt,
+        verified::Verified,
     },
     chain::Chain,
     commonware_cryptography::ed25519::PrivateKey,
@@ -44,6 +45,7 @@ pub(crate) struct Validator {
     own: usize,
     out: Out,
     store: Store,
+    verified: Verified,
     pool: Pool,
     chain: Chain,
     dealer: Dealer,
@@ -68,7 +70,7 @@ impl Validator {
     pub(crate) fn open<M: Machine>(
         (own, signer): (usize, &PrivateKey),
         mut store: Store,
-        out: Out,
+        (out, verified): (Out, Verified),
         replica: &mut Replica<M>,
     ) -> Result<Self, Halt> {
         let mut receipts = Receipts::default();
@@ -88,6 +90,7 @@ impl Validator {
         Ok(Self {
             own,
             out,
+            verified,
             pool: Pool::default(),
             chain: Chain::new(&replica.charter, own),
             dealer: Dealer::open(

@@ -24,12 +24,6 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    /// Returns whether the pool has these very bytes, whose signature is therefore right.
-    pub(super) fn has(&self, envelope: &Envelope) -> bool {
-        let position = self.positions.get(&envelope.key());
-        position.is_some_and(|at| self.queue[at].0.bytes == envelope.bytes)
-    }
-
     /// Adds an authentic envelope, and returns `false` if there is no room.
     ///
     /// `waiting` is the spent part of this validator's budget for timed envelopes. The pool takes

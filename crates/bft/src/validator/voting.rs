@@ -157,7 +157,7 @@ impl Validator {
             return Ok(Some(Err(Rejected::InvalidBlock)));
         }
         let mut envelopes = block.envelopes.iter();
-        let is_authentic = envelopes.all(|it| self.pool.has(it) || it.is_authentic());
+        let is_authentic = envelopes.all(|it| self.verified.is_authentic(it));
         if !is_authentic && !planted(Plant::SkipsSignatures) {
             return Ok(Some(Err(Rejected::ForgedEnvelope)));
         }
