@@ -51,7 +51,7 @@ impl Block {
         }
         let mut room = BLOCK_WEIGHT;
         let envelopes = draft.envelopes.into_iter().map(|bytes| {
-            let envelope = Envelope::parse(bytes, charter.id()).ok()?;
+            let envelope = Envelope::parse(bytes).ok()?;
             room = room.checked_sub(envelope.weight())?;
             Some(envelope)
         });

@@ -21,7 +21,7 @@ use {
         },
         ed25519,
     },
-    mosaik::{Digest, GroupId, PeerId},
+    mosaik::{Digest, PeerId},
     rand_chacha::rand_core::Rng as _,
 };
 
@@ -45,7 +45,8 @@ pub(crate) enum Sealing {
 /// The part of an envelope that is never encrypted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Head {
-    pub(crate) group: GroupId,
+    /// See [`GroupKey::address`].
+    pub(crate) group: Digest,
     pub(crate) sender: PeerId,
     pub(crate) nonce: [u8; 16],
     pub(crate) expiry: Millis,
@@ -151,13 +152,12 @@ impl Head {
 }
 
 impl Envelope {
-    pub(crate) fn parse(bytes: Bytes, group: GroupId) -> Result<Self, Rejected> {
+    pub(crate) fn parse(bytes: Bytes) -> Result<Self, Rejected> {
         if bytes.len() > ENVELOPE_BYTES {
             return Err(Rejected::OversizedEnvelope);
         }
         let signed = bytes.len().saturating_sub(SIGNATURE_BYTES);
         let head = Head::decode(&mut Fields(bytes.slice(..signed)));
-        let head = head.filter(|head| head.group == group);
         Ok(Self {
             head: head.ok_or(Rejected::MalformedEnvelope)?,
             id: Digest::hash(&bytes[..signed]),

@@ -39,20 +39,36 @@ pub(crate) fn add_to_reports(
 ) -> Arc<dyn Any + Send + Sync> {
     let charter = charter.clone();
     network.report_problems(move || {
-        let problems = current(&status).problems;
-        problems.iter().map(|it| describe(it, &charter)).collect()
+        // The tool shows one problem of a kind for each group.
+        let mut merged = Vec::<inspect::Problem>::new();
+        for problem in current(&status).problems {
+            let problem = describe(&problem, &charter);
+            match merged.iter_mut().find(|other| other.kind == problem.kind) {
+                Some(other) => {
+                    other.detail = format!("{}; {}", other.detail, problem.detail);
+                    other.peers.extend(problem.peers);
+                }
+                None => merged.push(problem),
+            }
+        }
+        merged
     })
 }
 
 fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
     let start_others = "Start the missing validators, all with the same charter.";
     let (kind, peer, remedy) = match problem {
-        Problem::Starting { .. } => ("empty replica", None, start_others),
+        Problem::Starting { .. } => (
+            "empty replica",
+            None,
+            "Start the missing validators. If none is missing, too many have lost their data.",
+        ),
         Problem::Stale(_) => (
             "stale replica",
             None,
-            "Start the missing validators, and check this machine's clock.",
+            "Start any missing validators, and check this machine's clock.",
         ),
+        Problem::NoQuorum { .. } => ("lost quorum", None, start_others),
         Problem::Unreachable(peer, _) => ("missing validator", Some(peer), start_others),
         Problem::Misbehaved(peer) => (
             "faulty validator",
@@ -62,12 +78,17 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
         Problem::NoShare => (
             "lost share",
             None,
-            "Move to a new group before another validator fails.",
+            "Keep all other validators running; the share cannot be recovered.",
         ),
         Problem::Halted(Halt::Diverged(_) | Halt::Machine(_)) => (
             "halted group",
             None,
             "Fix the state machine, and restart the node.",
+        ),
+        Problem::Halted(Halt::KeyChanged) => (
+            "halted group",
+            None,
+            "Find out why the validators have lost their data.",
         ),
         Problem::Halted(_) => (
             "halted group",

@@ -14,7 +14,7 @@ use {
     },
     commonware_utils::ordered::Set,
     core::{fmt, str::FromStr},
-    mosaik::{PeerId, SecretKey},
+    mosaik::{Digest, PeerId, SecretKey},
 };
 
 pub(crate) type Rng = rand_chacha::ChaCha20Rng;
@@ -81,6 +81,12 @@ impl GroupKey {
     /// Returns the key's 96 bytes.
     pub fn to_bytes(&self) -> Bytes {
         self.0.encode()
+    }
+
+    /// Envelopes name the key instead of the charter. If all validators lose their data, the charter
+    /// gets a new group with empty state, which must not take the old one's envelopes.
+    pub(crate) fn address(&self) -> Digest {
+        Digest::hash(&self.to_bytes())
     }
 
     pub(crate) fn has_signed(&self, purpose: Purpose, message: &[u8], signature: &Bytes) -> bool {

@@ -56,12 +56,14 @@ impl<M: Machine> Work<M> {
     /// Returns `None` unless every item decodes and passes the machine's check.
     pub(crate) fn decode(body: &Bytes) -> Option<Self> {
         let Body { is_query, items } = Body::decode(body)?;
-        let command = |item: &Bytes| M::Command::decode(item).ok().filter(M::check);
-        let query = |item: &Bytes| M::Query::decode(item).ok();
+        let command = |item: &Bytes| decode_whole(item).filter(M::check);
         let items = items.iter();
         let decoded = contained(|| {
             if is_query {
-                items.map(query).collect::<Option<_>>().map(Self::Queries)
+                items
+                    .map(decode_whole)
+                    .collect::<Option<_>>()
+                    .map(Self::Queries)
             } else {
                 let commands = items.map(command).collect::<Option<_>>();
                 commands.map(Self::Commands)
@@ -103,6 +105,13 @@ impl<M: Machine> Work<M> {
             }
         }
     }
+}
+
+/// Decoding ignores trailing bytes, so the start of another type could pass for a value. Only the
+/// lengths are compared, because a hash map encodes in any order.
+fn decode_whole<T: Datum>(item: &Bytes) -> Option<T> {
+    let value = T::decode(item).ok()?;
+    (value.encode().ok()?.len() == item.len()).then_some(value)
 }
 
 /// Runs the program's code, and returns the message if it panics.
@@ -206,5 +215,17 @@ impl ApplyContext for Context<'_> {
 
     fn result_slot(&self) -> Option<&ResultSlot> {
         Some(&self.result)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_of_another_type_is_not_a_value() {
+        let text = Datum::encode(&"hello".to_owned()).unwrap();
+        assert_eq!(decode_whole::<u64>(&text), None);
+        assert_eq!(decode_whole(&text), Some("hello".to_owned()));
     }
 }

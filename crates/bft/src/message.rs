@@ -61,6 +61,8 @@ pub(crate) enum Refusal {
     Early,
     /// The pool, or the sender's part of it, is full.
     Busy,
+    /// The envelope is for a group with another key.
+    OtherKey,
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Bytes {

@@ -234,6 +234,14 @@ impl<M: Machine> Node<M> {
                     .then_some(Problem::Misbehaved(peer)),
             );
         }
+        let is_absence = |problem: &&Problem| matches!(problem, Problem::Unreachable(..));
+        if self.validator.is_some()
+            && problems.iter().filter(is_absence).count() > charter.max_faulty()
+        {
+            problems.push(Problem::NoQuorum {
+                quorum: charter.quorum(),
+            });
+        }
         Status {
             is_validator: self.validator.is_some(),
             height: *height,

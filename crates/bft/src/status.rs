@@ -57,6 +57,13 @@ pub enum Problem {
     /// group has stalled, the replica is catching up, or a clock is wrong.
     #[error("the replica's clock is {} s off; the group has stalled, this node lags, or its clock is wrong", .0.as_secs())]
     Stale(Duration),
+    /// This validator reaches too few others for the group to make progress with it.
+    #[error("this validator reaches too few others; the group needs {quorum} connected validators")]
+    #[non_exhaustive]
+    NoQuorum {
+        /// How many validators must run.
+        quorum: usize,
+    },
     /// There is no connection to this validator, for the given reason.
     #[error("validator {} is unreachable: {}", .0.fmt_short(), .1)]
     Unreachable(PeerId, String),
@@ -84,6 +91,9 @@ pub enum Halt {
         "block {0} gave another result here than in the group: the state machine is not deterministic, or differs between nodes"
     )]
     Diverged(u64),
+    /// The other validators have lost their data, and founded a new group with the same charter.
+    #[error("the group has a new key: its validators have lost their data, and its state is gone")]
+    KeyChanged,
     /// The state machine could not be saved or restored.
     #[error("the state machine cannot be replicated: {0}")]
     Machine(String),
@@ -113,6 +123,7 @@ reasons! {
     MalformedMessage = "malformed_message",
     MalformedEnvelope = "malformed_envelope",
     OversizedEnvelope = "oversized_envelope",
+    ForeignEnvelope = "foreign_envelope",
     ForgedEnvelope = "forged_envelope",
     ExpiredEnvelope = "expired_envelope",
     EarlyEnvelope = "early_envelope",

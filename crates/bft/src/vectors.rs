@@ -37,7 +37,7 @@ impl Sample {
         let validators = (1..=4).map(|byte| SecretKey::from_bytes(&[byte; 32]).public());
         let charter = Charter::new("vectors", validators, Digest::hash(b"machine")).unwrap();
         let (author, key) = (
-            Author::new(&charter, &SecretKey::from_bytes(&[9; 32])),
+            Author::new(&SecretKey::from_bytes(&[9; 32])),
             GroupKey(public),
         );
         let value = |number: u64| Outcome::Applied(Some(Datum::encode(&number).unwrap()));
@@ -204,9 +204,7 @@ fn a_changed_envelope_is_not_authentic_and_does_not_open() {
             envelope.open(&sample.label_key(&sample.entries[4].0).unwrap()),
             None
         );
-        for changed in mutations(&envelope.bytes)
-            .filter_map(|it| Envelope::parse(it, sample.charter.id()).ok())
-        {
+        for changed in mutations(&envelope.bytes).filter_map(|it| Envelope::parse(it).ok()) {
             assert!(!verified.is_authentic(&changed));
             assert!(changed.id == envelope.id || changed.open(&key).is_none());
         }

@@ -43,6 +43,10 @@ pub enum ExecuteError {
     /// The command was applied, but its result is not of this program's type.
     #[error("the command was applied, but its result has another type: {0}")]
     ResultType(String),
+    /// The validators have lost their data, and founded a new group with the same charter. The new
+    /// group has not applied the command, and only a new client can use it.
+    #[error("the group has a new key: its validators have lost their data, and its state is gone")]
+    KeyChanged,
     /// Neither a receipt nor a refusal arrived. The text says what each validator did.
     #[error("no receipt arrived, and the command may or may not be applied ({0})")]
     Unknown(String),
@@ -53,7 +57,7 @@ impl ExecuteError {
     /// command again is safe only after `Some(false)`.
     pub const fn has_run(&self) -> Option<bool> {
         match self {
-            Self::Unknown(_) => None,
+            Self::Unknown(_) | Self::KeyChanged => None,
             Self::Panicked(_) | Self::ResultType(_) => Some(true),
             _ => Some(false),
         }

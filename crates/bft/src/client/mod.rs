@@ -105,7 +105,7 @@ impl<M: Machine> Client<M> {
             }
         };
         Ok(Self {
-            author: Author::new(charter, network.local().secret_key()),
+            author: Author::new(network.local().secret_key()),
             key,
             session,
             connections: Arc::new(connections),

@@ -26,7 +26,6 @@ const MAX_VERIFIED: usize = 16;
 /// Makes a node's envelopes.
 #[derive(Clone)]
 pub(crate) struct Author {
-    group: Digest,
     sender: PeerId,
     signer: PrivateKey,
 }
@@ -50,19 +49,23 @@ struct Pending<T> {
 }
 
 impl Author {
-    pub(crate) fn new(charter: &Charter, key: &SecretKey) -> Self {
+    pub(crate) fn new(key: &SecretKey) -> Self {
         Self {
-            group: charter.id(),
             sender: key.public(),
             signer: keys::signer(key),
         }
     }
 
-    pub(crate) fn head(&self, (sealing, expiry): (Sealing, Millis), rng: &mut Rng) -> Head {
+    pub(crate) fn head(
+        &self,
+        group: Digest,
+        (sealing, expiry): (Sealing, Millis),
+        rng: &mut Rng,
+    ) -> Head {
         let mut nonce = [0; 16];
         rng.fill_bytes(&mut nonce);
         Head {
-            group: self.group,
+            group,
             sender: self.sender,
             nonce,
             expiry,
@@ -80,7 +83,7 @@ impl Author {
         if !(1..=ENVELOPE_COMMANDS).contains(&body.items.len()) {
             return Err(ExecuteError::Count(body.items.len()));
         }
-        let (head, body) = (self.head(terms, rng), body.encode());
+        let (head, body) = (self.head(key.address(), terms, rng), body.encode());
         if body.len() > ENVELOPE_BYTES {
             return Err(ExecuteError::TooLarge(body.len()));
         }
@@ -149,6 +152,7 @@ impl<T> Session<T> {
                 match self.pending.get_mut(&id)?.refusals.report(from, refusal)? {
                     Refusal::Invalid => (id, Err(ExecuteError::Invalid)),
                     Refusal::Expired => (id, Err(ExecuteError::Expired)),
+                    Refusal::OtherKey => (id, Err(ExecuteError::KeyChanged)),
                     // These can change, or another validator may have the receipt.
                     Refusal::Busy | Refusal::Early | Refusal::Forgotten => return None,
                 }
@@ -214,6 +218,7 @@ impl<T> Session<T> {
                 Some(Some(Refusal::Early)) => {
                     "its clock is far behind: the group has stalled, or this machine's clock is ahead"
                 }
+                Some(Some(Refusal::OtherKey)) => "its group has another key",
                 Some(Some(Refusal::Busy)) => "its pool is full",
             };
             text.to_owned()

@@ -213,7 +213,7 @@ impl Inbox {
     }
 
     fn check(&self, bytes: Bytes, class: Class) -> Input {
-        let (id, reason) = match Envelope::parse(bytes, self.charter.id()) {
+        let (id, reason) = match Envelope::parse(bytes) {
             Err(reason) => (Digest::zero(), reason),
             Ok(envelope) if !self.verified.is_authentic(&envelope) => {
                 (envelope.id, Rejected::ForgedEnvelope)

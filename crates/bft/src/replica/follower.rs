@@ -86,9 +86,9 @@ impl Follower {
             return;
         }
         self.active_at = now;
-        if self.key.is_none() {
-            out.broadcast(&Message::WantKey);
-        } else if self.download.is_none() {
+        // A known key is asked for again, in case the group has been founded anew.
+        out.broadcast(&Message::WantKey);
+        if self.key.is_some() && self.download.is_none() {
             self.rotate();
             self.ask(replica, out, now);
         }
@@ -123,9 +123,14 @@ impl Follower {
         now: Millis,
     ) -> Result<(), Halt> {
         match message {
-            Message::Key(bytes) if self.key.is_none() && bytes.len() <= 96 => {
-                let confirmed = self.keys.report(from, bytes);
-                self.key = confirmed.and_then(|bytes| GroupKey::from_bytes(bytes).ok());
+            Message::Key(bytes) if bytes.len() <= 96 => {
+                match (self.keys.report(from, bytes), self.key) {
+                    (Some(bytes), None) => self.key = GroupKey::from_bytes(bytes).ok(),
+                    (Some(bytes), Some(key)) if *bytes != key.to_bytes() => {
+                        return Err(Halt::KeyChanged);
+                    }
+                    _ => {}
+                }
             }
             Message::Records { records, has_more } if self.was_asked(from, now) => {
                 let before = replica.certified.0;

@@ -21,6 +21,7 @@ use {
     commonware_parallel::Sequential,
     commonware_utils::N3f1,
     core::num::NonZeroU32,
+    mosaik::Digest,
     std::collections::BTreeMap,
 };
 
@@ -33,6 +34,8 @@ pub(crate) struct Founding {
     pub(crate) logs: BTreeMap<usize, Bytes>,
     /// The public polynomial, which verifies the validators' shares.
     pub(crate) sharing: Option<Sharing<MinSig>>,
+    /// See [`GroupKey::address`].
+    pub(crate) address: Option<Digest>,
 }
 
 /// Returns the parameters of a group's key generation, in which every validator deals to all.
@@ -54,6 +57,7 @@ impl Founding {
             charter: charter.clone(),
             logs,
             sharing: None,
+            address: None,
         };
         founding.conclude(rng);
         founding
@@ -96,6 +100,7 @@ impl Founding {
             // This fails while too few logs are valid.
             let output = dkg::observe(rng, self.signed_logs(), &Sequential).ok();
             self.sharing = output.map(|output| output.public().clone());
+            self.address = self.key().map(|key| key.address());
         }
     }
 }

@@ -128,8 +128,9 @@ impl<M: Machine> Replica<M> {
     pub(crate) fn next(&mut self) -> Option<(u64, &[Bytes])> {
         if self.planned.is_none() {
             let block = self.finals.pop_front()?;
-            let has_key = self.founding.sharing.is_some();
-            let plan = self.sequencer.order(&block, has_key, &self.charter);
+            let plan = self
+                .sequencer
+                .order(&block, self.founding.address, &self.charter);
             self.founding.read(&block, &mut self.rng);
             plan.skipped.iter().for_each(|why| self.audit.count(*why));
             self.planned = Some((block, plan));

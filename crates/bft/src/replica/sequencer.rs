@@ -88,21 +88,28 @@ impl Sequencer {
         self.waiting_weights[proposer]
     }
 
-    /// Takes the next block. Until the group has a key, its envelopes are ignored.
-    pub(crate) fn order(&mut self, block: &Block, has_key: bool, charter: &Charter) -> Plan {
+    /// Takes the next block. `group` is the address of the key, once there is one.
+    pub(crate) fn order(
+        &mut self,
+        block: &Block,
+        group: Option<Digest>,
+        charter: &Charter,
+    ) -> Plan {
         assert_eq!((block.height, block.parent), (self.height + 1, self.block));
         (self.height, self.block) = (block.height, block.digest);
         let mut plan = Plan {
             old_time: self.time,
             ..Plan::default()
         };
-        for envelope in block.envelopes.iter().filter(|_| has_key) {
-            if let Err(reason) = self.accept(envelope, block.proposer, &mut plan) {
+        for envelope in &block.envelopes {
+            if Some(envelope.head.group) != group {
+                plan.skipped.push(Rejected::ForeignEnvelope);
+            } else if let Err(reason) = self.accept(envelope, block.proposer, &mut plan) {
                 plan.skipped.push(reason);
             }
         }
         self.advance_clock(block, charter);
-        self.open_due(&mut plan, charter);
+        self.open_due(&mut plan);
         for envelope in plan.ordered.iter().chain(&plan.due) {
             self.accepted.insert(envelope.key(), Some(block.height));
             let label = envelope.head.label();
@@ -161,12 +168,12 @@ impl Sequencer {
         self.time = self.time.max(stamps[rank]);
     }
 
-    fn open_due(&mut self, plan: &mut Plan, charter: &Charter) {
+    fn open_due(&mut self, plan: &mut Plan) {
         while let Some(first) = self.waiting.first_entry()
             && (first.key().0 <= self.time || planted(Plant::OpensEarly))
         {
             let (proposer, bytes) = first.remove();
-            let envelope = Envelope::parse(bytes, charter.id()).expect("it was parsed before");
+            let envelope = Envelope::parse(bytes).expect("it was parsed before");
             self.waiting_weights[proposer] -= envelope.weight();
             plan.due.push(envelope);
         }

@@ -129,7 +129,7 @@ impl Behaviour {
         overheard: Arc<Mutex<Overheard>>,
     ) -> Tamper {
         let own = charter.index_of(&key.public()).unwrap();
-        let (author, signer) = (Author::new(charter, key), keys::signer(key));
+        let (author, signer) = (Author::new(key), keys::signer(key));
         let mut rng = Rng::from_seed(key.to_bytes());
         let (size, quorum, sender) = (charter.size(), charter.quorum(), key.public());
         match self {
@@ -167,9 +167,13 @@ impl Behaviour {
                     let overheard = overheard.lock();
                     let timed = overheard.envelopes.iter().rev().filter(|it| it.is_timed());
                     draft.envelopes = timed.take(4).map(|it| it.bytes.clone()).collect();
-                    if overheard.canary.is_some() && turns.next().is_some() {
+                    if let Some(canary) = &overheard.canary
+                        && turns.next().is_some()
+                    {
                         let expiry = (draft.stamp + 50_000).next_multiple_of(SLOT);
-                        let mut junk = || author.head((Sealing::UntilExpiry, expiry), &mut rng);
+                        let mut junk = || {
+                            author.head(canary.head.group, (Sealing::UntilExpiry, expiry), &mut rng)
+                        };
                         let junk = (0..BLOCK_WEIGHT / MIN_SEALED_WEIGHT)
                             .map(|_| junk().sign(&[], &signer));
                         draft.envelopes = junk.map(|it| it.unwrap().bytes).collect();

@@ -186,7 +186,7 @@ impl World {
         let client = |index: usize| {
             let port = Port(Peer::Guest(index as u64), Arc::clone(&links));
             Client {
-                author: Author::new(&charter, &secret_key(seed, 200 + index)),
+                author: Author::new(&secret_key(seed, 200 + index)),
                 session: Session::new(&charter, Out::new(Arc::new(port), &charter, None)),
                 unsettled: BTreeMap::new(),
                 issued: 0,
@@ -419,7 +419,7 @@ impl World {
             if let (Some(()), Peer::Validator(index), Peer::Guest(_)) =
                 (delivered, node.peer, packet.from)
                 && let Some(Message::Submit(bytes)) = message::decode(&packet.bytes)
-                && let Ok(envelope) = Envelope::parse(bytes, self.charter.id())
+                && let Ok(envelope) = Envelope::parse(bytes)
                 && node.is_honest
             {
                 let admitted_by = self.now.saturating_add_signed(node.skew) + 2 * STEP;
@@ -481,7 +481,7 @@ impl World {
 
     /// Sends envelopes that are wrong in every way, and more than the pool takes of one sender.
     fn flood(&mut self, key: &GroupKey) {
-        let (author, now) = (Author::new(&self.charter, &secret_key(0, 300)), self.now);
+        let (author, now) = (Author::new(&secret_key(0, 300)), self.now);
         let mut make = |kind, padding, expiry| {
             let envelope = author.envelope(
                 &body(0, kind, padding),

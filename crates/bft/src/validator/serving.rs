@@ -28,10 +28,20 @@ impl Validator {
         now: Millis,
     ) {
         let key = envelope.key();
+        if replica
+            .founding
+            .address
+            .is_some_and(|it| it != envelope.head.group)
+        {
+            replica.audit.count(Rejected::ForeignEnvelope);
+            return self
+                .out
+                .send(from, &Message::Refused(key.1, Refusal::OtherKey));
+        }
         let standing = replica.sequencer.standing(&key);
         let waiting = replica.sequencer.waiting_weight(self.own);
         // A block without a key would not execute the envelope, although later ones leave it out.
-        let has_key = replica.founding.sharing.is_some();
+        let has_key = replica.founding.address.is_some();
         let is_busy = match standing {
             Standing::Eligible => !has_key || !self.pool.admit(envelope, class, waiting, now),
             _ => false,

@@ -42,7 +42,7 @@ async fn commands_see_their_sender_and_the_clock_and_a_late_observer_gets_them_a
             .await
             .unwrap();
     }
-    let opens = SystemTime::now() + testkit::seconds(5).min(Duration::from_secs(50));
+    let opens = SystemTime::now() + testkit::seconds(8).min(Duration::from_secs(50));
     let receipt = client
         .execute_sealed(note("a bid"), Seal::Until(opens))
         .await
@@ -175,10 +175,16 @@ async fn without_a_quorum_no_replica_looks_healthy_and_a_waiting_command_is_appl
     assert!(
         kinds.contains(&("stale replica", true)) && kinds.contains(&("missing validator", false))
     );
+    assert!(kinds.contains(&("lost quorum", true)));
+    let missing = report
+        .problems
+        .iter()
+        .find(|it| it.kind == "missing validator");
+    assert_eq!(missing.unwrap().peers.len(), 2);
     let has_error = || {
         metrics
             .render()
-            .contains("mosaik_bft_errors{charter=\"outage\"} 1")
+            .contains("mosaik_bft_errors{charter=\"outage\"} 2")
     };
     until("the metrics show the stall", has_error).await;
 

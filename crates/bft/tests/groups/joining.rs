@@ -3,7 +3,7 @@
 use {
     crate::support::{Notes, SIGNATURE, Validators, node, note, reports},
     mosaik::{Digest, SecretKey},
-    mosaik_bft::{Charter, CharterError, Halt, JoinError, Problem, join},
+    mosaik_bft::{Charter, CharterError, ExecuteError, Halt, JoinError, Problem, join},
     std::{env, fs},
     testkit::{future::within, small_disk},
 };
@@ -69,8 +69,9 @@ async fn a_validator_that_has_lost_its_data_catches_up_and_says_that_it_has_no_s
     let mut validators = Validators::start("notes", None).await;
     let client = validators.client(&validators.nodes[0]).await;
     let receipt = client.execute(note("before")).await.unwrap();
-    validators.groups.pop().unwrap().close().await;
-    let own = &validators.nodes[3];
+    // The first validator was not late for the key generation, so the logs do not reveal its share.
+    validators.groups.remove(0).close().await;
+    let own = &validators.nodes[0];
     fs::remove_dir_all(own.data_dir().unwrap().join("bft")).unwrap();
     let wiped = validators.join(own).await;
     within("catching up", wiped.reached(receipt.height()))
@@ -78,6 +79,32 @@ async fn a_validator_that_has_lost_its_data_catches_up_and_says_that_it_has_no_s
         .unwrap();
     assert_eq!(wiped.query(0).ok().as_ref(), receipt.result());
     reports(&wiped, "the lost share", |it| *it == Problem::NoShare).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_that_is_founded_anew_does_not_pass_for_the_old_one() {
+    let mut validators = Validators::start("notes", None).await;
+    let guest = validators.guest().await;
+    let (client, observer) = (
+        validators.client(&guest).await,
+        validators.join(&guest).await,
+    );
+    within("observing", observer.reached(0)).await.unwrap();
+    for group in validators.groups.drain(..) {
+        group.close().await;
+    }
+    for node in &validators.nodes {
+        fs::remove_dir_all(node.data_dir().unwrap().join("bft")).unwrap();
+        validators.groups.push(validators.join(node).await);
+    }
+    let refusal = client.execute(note("for the old group")).await.unwrap_err();
+    assert_eq!(refusal, ExecuteError::KeyChanged);
+    assert_eq!(
+        within("the halt", observer.halted()).await,
+        Halt::KeyChanged
+    );
+    let new_client = validators.client(&guest).await;
+    assert_eq!(new_client.query(0).await.unwrap().result(), Some(&None));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

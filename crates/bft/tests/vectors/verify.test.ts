@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { blake3 } from "@noble/hashes/blake3.js";
 import { bytesToHex, hexToBytes } from "@noble/hashes/utils.js";
 import { isSignedByGroup, type Outcome, verifyEnvelope, verifyReceipt } from "./verify.js";
 
@@ -29,7 +30,7 @@ for (const [number, entry] of vectors.entries.entries()) {
   test(`envelope ${number} verifies only unchanged`, () => {
     const envelope = verifyEnvelope(hexToBytes(entry.envelope));
     assert.equal(bytesToHex(envelope.id), entry.id);
-    assert.equal(bytesToHex(envelope.group), vectors.group);
+    assert.deepEqual(envelope.address, blake3(key));
     if (envelope.label === null) {
       assert.equal(bytesToHex(envelope.body), entry.body);
     } else {
@@ -42,6 +43,7 @@ for (const [number, entry] of vectors.entries.entries()) {
   test(`receipt ${number} verifies only unchanged`, () => {
     const receipt = verifyReceipt(hexToBytes(entry.receipt), key);
     assert.equal(bytesToHex(receipt.envelope.id), entry.id);
+    assert.equal(bytesToHex(receipt.group), vectors.group);
     assert.equal(receipt.height, BigInt(vectors.height));
     assert.deepEqual(receipt.outcomes, entry.outcomes);
     for (const changed of mutations(entry.receipt)) {

@@ -9,7 +9,8 @@ export type Outcome = "applied" | "panicked" | "dropped" | { result: string };
 
 export interface Envelope {
   id: Uint8Array;
-  group: Uint8Array;
+  /** The hash of the group's key. */
+  address: Uint8Array;
   sender: Uint8Array;
   expiry: bigint;
   /** The message whose signature by the group opens the body, if the body is sealed. */
@@ -19,6 +20,7 @@ export interface Envelope {
 
 export interface Receipt {
   envelope: Envelope;
+  group: Uint8Array;
   height: bigint;
   time: bigint;
   outcomes: Outcome[];
@@ -65,13 +67,13 @@ export function isSignedByGroup(
 function parseUnsigned(bytes: Uint8Array): Envelope {
   const reader = new Reader(bytes);
   check(reader.small(1) === 1, "unknown version");
-  const [group, sender, nonce] = [reader.take(32), reader.take(32), reader.take(16)];
+  const [address, sender, nonce] = [reader.take(32), reader.take(32), reader.take(16)];
   const [expiry, seal] = [reader.take(8), reader.small(1)];
   check(seal <= 2, "unknown seal");
   const subject = seal === 1 ? concatBytes(sender, nonce) : expiry;
-  const label = seal === 0 ? null : concatBytes(group, Uint8Array.of(seal), subject);
+  const label = seal === 0 ? null : concatBytes(address, Uint8Array.of(seal), subject);
   const [id, body] = [blake3(bytes), reader.rest];
-  return { id, group, sender, expiry: new Reader(expiry).integer(8), label, body };
+  return { id, address, sender, expiry: new Reader(expiry).integer(8), label, body };
 }
 
 /** Throws unless the envelope is signed by its sender. */
@@ -108,6 +110,7 @@ export function verifyReceipt(bytes: Uint8Array, key: Uint8Array): Receipt {
     check(kind === 1 || outcome !== undefined, "unknown outcome");
     outcomes.push(outcome ?? { result: bytesToHex(reader.take(reader.small(4))) });
   }
-  const numbers = new Reader(header.subarray(32));
-  return { envelope, height: numbers.integer(8), time: numbers.integer(8), outcomes };
+  const fields = new Reader(header);
+  const [group, height, time] = [fields.take(32), fields.integer(8), fields.integer(8)];
+  return { envelope, group, height, time, outcomes };
 }

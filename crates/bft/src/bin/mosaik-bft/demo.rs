@@ -51,6 +51,14 @@ pub(crate) async fn run() -> Result<(), Failure> {
     entries.extend(during);
     entries.extend(send(&client, 2 * COMMANDS..3 * COMMANDS).await?);
 
+    // A bid must be ordered in time, which the liar can prevent while another validator is missing.
+    let mut reports = cluster.reports.subscribe();
+    let is_back = |reports: &[Report; SIZE]| {
+        reports[VICTIM]
+            .ledger
+            .is_some_and(|(count, _)| count == 3 * COMMANDS)
+    };
+    timeout(TIMEOUT, reports.wait_for(is_back)).await??;
     let (bid, opens) = (Bytes::from("a bid"), SystemTime::now() + SEALED_FOR);
     let receipt = client
         .execute_sealed(bid.clone(), Seal::Until(opens))
@@ -65,7 +73,6 @@ pub(crate) async fn run() -> Result<(), Failure> {
     println!(
         "All {count} receipts verify with the key alone, and show each command once, in one order."
     );
-    let mut reports = cluster.reports.subscribe();
     let agree = |reports: &[Report; SIZE]| {
         let honest = || reports.iter().skip(LIAR + 1);
         honest().all(|it| it.ledger == Some((count, hash)))
