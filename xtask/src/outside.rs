@@ -31,6 +31,8 @@ const TOOL: [&str; 3] = ["mosaik-cli", "mosaik-relay", "mosaik-toolkit"];
 const FIRST_STEPS: [&str; 2] = ["README.md", "docs/tutorial.md"];
 /// The page whose blocks are the parts of a single program.
 const ONE_PROGRAM: &str = "docs/build-your-own-service.md";
+/// The page whose program needs `mosaik-bft`, which is not packaged. It is a doctest of that crate.
+const DOCTESTED: &str = "docs/byzantine.md";
 /// The manifest of a user's crate, without mosaik's packages. It has the name of the tutorial's
 /// crate, whose programs share a library.
 const MANIFEST: &str = r#"[package]
@@ -123,7 +125,7 @@ fn write_code(root: &Path, binaries: &Path) -> Result<(), String> {
     write(&fragments.join("prelude.rs"), code::PRELUDE)?;
     let mut main = "#![allow(unused)]\nfn main() {}\nmod prelude;\n".to_owned();
     for (page, text) in files::read_all(root, "md")? {
-        if page != "README.md" && !page.starts_with(DIRECTORY) {
+        if page == DOCTESTED || page != "README.md" && !page.starts_with(DIRECTORY) {
             continue;
         }
         let name = page
