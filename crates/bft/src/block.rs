@@ -2,13 +2,13 @@
 
 use {
     crate::{
-        charter::Charter,
         envelope::Envelope,
         limits::{BLOCK_WEIGHT, DEALER_LOG_BYTES, Millis},
         message,
+        roster::Validators,
     },
     bytes::Bytes,
-    mosaik::Digest,
+    mosaik::{Digest, PeerId},
     serde::{Deserialize, Serialize},
     std::sync::Arc,
 };
@@ -19,11 +19,13 @@ pub(crate) struct Draft {
     pub(crate) view: u64,
     pub(crate) height: u64,
     pub(crate) parent: Digest,
-    pub(crate) proposer: usize,
+    pub(crate) proposer: PeerId,
     /// The proposer has left out no envelope that it admitted before this time.
     pub(crate) stamp: Millis,
-    /// The proposer's contribution to the group's key.
-    pub(crate) dealer_log: Option<Bytes>,
+    /// The number of a round of the key generation, and the proposer's contribution to it.
+    pub(crate) dealer_log: Option<(u64, Bytes)>,
+    /// The number of a ballot, and the validators for which the proposer votes.
+    pub(crate) vote: Option<(u64, Validators)>,
     pub(crate) envelopes: Vec<Bytes>,
 }
 
@@ -33,9 +35,10 @@ pub(crate) struct Block {
     pub(crate) view: u64,
     pub(crate) height: u64,
     pub(crate) parent: Digest,
-    pub(crate) proposer: usize,
+    pub(crate) proposer: PeerId,
     pub(crate) stamp: Millis,
-    pub(crate) dealer_log: Option<Bytes>,
+    pub(crate) dealer_log: Option<(u64, Bytes)>,
+    pub(crate) vote: Option<(u64, Validators)>,
     pub(crate) envelopes: Vec<Envelope>,
     /// The hash of `bytes`, on which validators vote.
     pub(crate) digest: Digest,
@@ -43,10 +46,10 @@ pub(crate) struct Block {
 }
 
 impl Block {
-    pub(crate) fn parse(bytes: Bytes, charter: &Charter) -> Option<Arc<Self>> {
+    pub(crate) fn parse(bytes: Bytes) -> Option<Arc<Self>> {
         let draft: Draft = message::decode(&bytes)?;
-        let log_bytes = draft.dealer_log.as_ref().map_or(0, Bytes::len);
-        if draft.proposer >= charter.size() || log_bytes > DEALER_LOG_BYTES {
+        let log_bytes = draft.dealer_log.as_ref().map_or(0, |(_, log)| log.len());
+        if log_bytes > DEALER_LOG_BYTES {
             return None;
         }
         let mut room = BLOCK_WEIGHT;
@@ -62,6 +65,7 @@ impl Block {
             proposer: draft.proposer,
             stamp: draft.stamp,
             dealer_log: draft.dealer_log,
+            vote: draft.vote,
             envelopes: envelopes.collect::<Option<_>>()?,
             digest: Digest::hash(&bytes),
             bytes,

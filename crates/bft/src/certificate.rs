@@ -25,6 +25,8 @@ pub(crate) struct Header {
     /// The hash and length of the state after the block. Both are zero between checkpoints.
     pub(crate) state: Digest,
     pub(crate) state_bytes: u64,
+    /// The hash of the [`Roster`](crate::roster::Roster) that orders the next block.
+    pub(crate) roster: Digest,
 }
 
 /// A header with a signature, which may be wrong.
@@ -54,6 +56,7 @@ impl Header {
         out.put_slice(self.results.as_bytes());
         out.put_slice(self.state.as_bytes());
         out.put_u64(self.state_bytes);
+        out.put_slice(self.roster.as_bytes());
         out.freeze()
     }
 
@@ -77,6 +80,7 @@ impl Certificate {
             results: fields.digest()?,
             state: fields.digest()?,
             state_bytes: fields.u64()?,
+            roster: fields.digest()?,
         };
         let signature = fields.take(SIGNATURE_BYTES)?;
         Some(Self { header, signature })

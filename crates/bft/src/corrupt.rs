@@ -8,7 +8,7 @@ use {
         block::Draft,
         charter::Charter,
         message::{self, Message},
-        net::{Absence, Lane, Peer, Wire},
+        net::{Absence, Lane, Peer, Route, Wire},
         validator::engine,
     },
     bytes::Bytes,
@@ -18,9 +18,12 @@ use {
         types::{Notarize, Vote},
     },
     commonware_cryptography::{blake3::Digest as Payload, ed25519::PrivateKey},
-    mosaik::Digest,
+    mosaik::{Digest, PeerId},
     parking_lot::Mutex,
-    std::{collections::BTreeMap, sync::Arc},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
 };
 
 /// Returns the messages that a peer gets in place of one. For each block that replaces a proposal,
@@ -29,7 +32,8 @@ pub(crate) type Tamper = Box<dyn FnMut(Peer, Message) -> Vec<Message> + Send>;
 
 struct Corrupt {
     wire: Arc<dyn Wire>,
-    scheme: Scheme,
+    /// `None` unless the validator is a founder.
+    scheme: Option<Scheme>,
     tamper: Mutex<Tamper>,
     /// For each peer, the last block that was replaced and the blocks that replaced it.
     twins: Mutex<BTreeMap<Peer, (Digest, Vec<Digest>)>>,
@@ -43,7 +47,7 @@ pub(crate) fn wrap(
 ) -> Arc<dyn Wire> {
     Arc::new(Corrupt {
         wire,
-        scheme: engine::scheme(charter, signer),
+        scheme: engine::scheme(charter.id(), charter.founders(), signer),
         tamper: Mutex::new(tamper),
         twins: Mutex::default(),
     })
@@ -51,8 +55,8 @@ pub(crate) fn wrap(
 
 /// Replaces each block that validator `own` proposes.
 pub(crate) fn proposals(
-    own: usize,
-    mut replace: impl FnMut(usize, Draft) -> Vec<Draft> + Send + 'static,
+    own: PeerId,
+    mut replace: impl FnMut(PeerId, Draft) -> Vec<Draft> + Send + 'static,
 ) -> Tamper {
     Box::new(move |to, message| {
         if let (Peer::Validator(to), Message::Block(bytes)) = (to, &message)
@@ -68,15 +72,22 @@ pub(crate) fn proposals(
     })
 }
 
+/// Returns how many places `to` is after `own` among the founders, or 0 for another node.
+pub(crate) fn rank(charter: &Charter, own: &PeerId, to: &PeerId) -> usize {
+    let founders = charter.founders();
+    let both = founders.index_of(own).zip(founders.index_of(to));
+    both.map_or(0, |(own, to)| (to + founders.len() - own) % founders.len())
+}
+
 /// Proposes no envelope at all. On every fourth turn, the validators get different blocks, and one
 /// of them gets both.
-pub(crate) fn equivocate_and_censor(charter: &Charter, own: usize) -> Tamper {
-    let size = charter.size();
+pub(crate) fn equivocate_and_censor(charter: &Charter, own: PeerId) -> Tamper {
+    let (size, charter) = (charter.founders().len(), charter.clone());
     proposals(own, move |to, mut draft| {
         draft.envelopes.clear();
         let mut twin = draft.clone();
         twin.stamp += 1;
-        match ((draft.view as usize / size) % 4, (to + size - own) % size) {
+        match ((draft.view as usize / size) % 4, rank(&charter, &own, &to)) {
             (3, 1) => vec![draft, twin],
             (3, rank) if rank % 2 == 0 => vec![twin],
             _ => vec![draft],
@@ -106,14 +117,18 @@ impl Corrupt {
 
     /// Returns the votes that replace this one.
     fn twin_votes(&self, to: Peer, vote: &Bytes) -> Option<Vec<Bytes>> {
-        let Ok(Vote::<Scheme, Payload>::Notarize(vote)) = Vote::decode(vote.clone()) else {
+        let (epoch, vote) = Route::unframe(vote.clone())?;
+        let Ok(Vote::<Scheme, Payload>::Notarize(vote)) = Vote::decode(vote) else {
             return None;
         };
         let (original, twins) = self.twins.lock().get(&to)?.clone();
         let sign = |twin: &Digest| {
             let mut proposal = vote.proposal.clone();
             proposal.payload = engine::payload(twin);
-            Some(Vote::Notarize(Notarize::sign(&self.scheme, proposal)?).encode())
+            let mut twin = Notarize::sign(self.scheme.as_ref()?, proposal)?;
+            // The validator's index depends on the epoch.
+            twin.attestation.signer = vote.attestation.signer;
+            Some(Route::frame(epoch, &Vote::Notarize(twin).encode()))
         };
         let is_replaced = vote.proposal.payload == engine::payload(&original);
         is_replaced.then(|| twins.iter().filter_map(sign).collect())
@@ -139,7 +154,11 @@ impl Wire for Corrupt {
         self.wire.has_room(to)
     }
 
-    fn absence(&self, validator: usize) -> Option<Absence> {
+    fn absence(&self, validator: &PeerId) -> Option<Absence> {
         self.wire.absence(validator)
+    }
+
+    fn set_peers(&self, validators: &BTreeSet<PeerId>) {
+        self.wire.set_peers(validators);
     }
 }

@@ -2,18 +2,25 @@
 
 use {
     crate::{
+        ballot_box,
         charter::Charter,
         corrupt, directory, health, keys,
         machine::{self, Machine},
-        net::{Inbox, Lane, Out, Wire, links::Links, reserve::Reserve},
+        net::{
+            Inbox, Lane, Out, Wire,
+            links::{Links, Role},
+            reserve::Reserve,
+        },
         node::{self, Parts, Seat},
+        roster::{Roster, Validators},
         status::{Audit, Halt, Problem, Status},
-        validator::disk,
+        validator::{ballot::VoteError, disk},
     },
     commonware_cryptography::ed25519::PrivateKey,
     commonware_runtime::{Runner as _, tokio as runtime},
     core::{any::Any, fmt},
-    mosaik::{GroupId, Network, tickets::TicketValidator},
+    futures::FutureExt,
+    mosaik::{GroupId, Network, PeerId, tickets::TicketValidator},
     parking_lot::RwLock,
     std::{path::PathBuf, sync::Arc, thread},
     tokio::{
@@ -31,6 +38,8 @@ pub struct Group<M: Machine> {
     live: Arc<RwLock<M>>,
     status: watch::Receiver<Status>,
     reserve: Reserve,
+    own: PeerId,
+    inbox: Inbox,
     _inspected: Arc<dyn Any + Send + Sync>,
     stop: DropGuard,
     supervisor: JoinHandle<()>,
@@ -48,7 +57,7 @@ pub enum JoinError {
     NoDataDir,
     /// The data directory holds a group of this name with another charter. Joining would start
     /// with empty state, so nothing was changed.
-    #[error("{} holds group {stored}, but the charter is that of {given}: its validators or its state machine's signature differ. Use the old charter, or another name for a new group", directory.display())]
+    #[error("{} holds group {stored}, but the charter is that of {given}: its founders or its state machine's signature differ. Use the old charter and vote for other validators, or use another name for a new group", directory.display())]
     #[non_exhaustive]
     OtherCharter {
         /// Where the stored group is.
@@ -58,10 +67,7 @@ pub enum JoinError {
         /// The id of the given charter.
         given: GroupId,
     },
-    /// The node's identity was a validator of this group when its data was written.
-    #[error("{} holds a validator's data, but the charter does not list this node", .0.display())]
-    NotListed(PathBuf),
-    /// This validator already runs on this node.
+    /// The node has a data directory, and a replica of this group already.
     #[error("this node has already joined the group")]
     AlreadyJoined,
     /// The replica could not start.
@@ -71,9 +77,9 @@ pub enum JoinError {
 
 /// Starts this node's replica of a group, and returns once its stored state has been read.
 ///
-/// A node that the charter lists is a **validator**, and keeps its data in the network's data
-/// directory. Any other node is an **observer**, which keeps the state in memory and applies only
-/// what the group has certified. `machine` must be in its initial state.
+/// The node is a **validator** while the group's current list has its id, and otherwise an
+/// **observer**, which applies only what the group has certified. The replica is stored in the
+/// network's data directory; an observer needs none. `machine` must be in its initial state.
 pub async fn join<M: Machine>(
     network: &Network,
     charter: &Charter,
@@ -107,37 +113,42 @@ async fn start<M: Machine>(
     machine::restore(&mut machine, &initial)?;
 
     let live = Arc::new(RwLock::new(machine));
-    let (own, audit) = (charter.index_of(&network.local().id()), Audit::new(charter));
-    let ((inbox, mail), mut tasks) = (Inbox::new::<M>(charter, &audit), JoinSet::new());
+    let (own, audit) = (network.local().id(), Audit::new(charter));
+    let ((inbox, mail), mut tasks) = (Inbox::new::<M>(&audit), JoinSet::new());
     let signer = keys::signer(network.local().secret_key());
-    let reserve = Reserve::new(network);
-    let root = directory::prepare(network.data_dir(), charter, own.is_some())?;
-    let wire: Arc<dyn Wire> = if let Some(own) = own {
-        let links = Links::of_validator(network, (charter, own), &mut tasks, (&inbox, &reserve));
-        let links = links.or(Err(JoinError::AlreadyJoined))?;
-        if is_corrupt {
-            corrupt::wrap(
-                links,
-                charter,
-                &signer,
-                corrupt::equivocate_and_censor(charter, own),
-            )
-        } else {
-            links
-        }
-    } else {
-        Links::of_guest(network, charter, &mut tasks, move |from, bytes| {
-            let inbox = inbox.clone();
-            async move { inbox.of_validator(from, Lane::Data, bytes).await }
-        })
+    let (reserve, is_listed) = (Reserve::new(network), charter.validators().contains(&own));
+    let (role, root, listeners) = match network.data_dir() {
+        Some(data_dir) => (
+            Role::Server,
+            Some(directory::prepare(data_dir, charter)?),
+            Links::listen(network, charter).or(Err(JoinError::AlreadyJoined))?,
+        ),
+        None if is_listed => return Err(JoinError::NoDataDir),
+        None => (Role::Observer, None, Vec::new()),
     };
-    let (publish, status) = watch::channel(Status::new(charter, own.is_some()));
+    let answers = inbox.clone();
+    let deliver = Arc::new(move |from, bytes| {
+        let inbox = answers.clone();
+        async move { inbox.of_validator(from, Lane::Data, bytes).await }.boxed()
+    });
+    let links = Links::new(network, charter, role, deliver);
+    for listener in listeners {
+        tasks.spawn(Arc::clone(&links).serve(listener, inbox.clone(), reserve.clone()));
+    }
+    tasks.extend((root.clone()).map(|root| ballot_box::serve(root, inbox.clone(), own)));
+    let mut wire: Arc<dyn Wire> = links;
+    if is_corrupt {
+        let tamper = corrupt::equivocate_and_censor(charter, own);
+        wire = corrupt::wrap(wire, charter, &signer, tamper);
+    }
+    let (publish, status) = watch::channel(Status::new(charter, is_listed));
     let parts = Parts {
         charter: charter.clone(),
         network: *network.network_id(),
+        own,
         live: Arc::clone(&live),
         audit,
-        out: Out::new(wire, charter, own),
+        out: Out::new(wire, own),
         mail,
         status: publish.clone(),
         seat: None,
@@ -150,7 +161,7 @@ async fn start<M: Machine>(
     let spawned = thread::Builder::new()
         .name("mosaik-bft".into())
         .spawn(move || {
-            let seat = own.zip(root).map(|(index, root)| (index, signer, root));
+            let seat = root.map(|root| (signer, root));
             let halt = machine::contained(|| run(parts, seat, opened, &stopped));
             // The supervisor is gone only if its runtime has shut down.
             let _ = ended.send(halt.unwrap_or_else(Halt::Engine));
@@ -178,6 +189,8 @@ async fn start<M: Machine>(
         _inspected: health::add_to_reports(network, charter, status.clone()),
         status,
         reserve,
+        own,
+        inbox,
         stop: guard,
         supervisor,
     };
@@ -190,7 +203,7 @@ async fn start<M: Machine>(
 /// Runs the node on this thread.
 fn run<M: Machine>(
     mut parts: Parts<M>,
-    seat: Option<(usize, PrivateKey, PathBuf)>,
+    seat: Option<(PrivateKey, PathBuf)>,
     opened: oneshot::Sender<()>,
     stop: &CancellationToken,
 ) -> Halt {
@@ -199,19 +212,20 @@ fn run<M: Machine>(
         .with_catch_panics(false);
     // The runtime wants a directory even if nothing is stored.
     let mut scratch = None;
-    if let Some((index, signer, root)) = seat {
-        let disk = match disk::File::open(&root.join("store.redb")) {
-            Ok(disk) => Box::new(disk),
-            Err(error) => return Halt::Storage(error),
+    if let Some((signer, root)) = seat {
+        let disk = disk::File::open(&root.join("store.redb"));
+        let (disk, secrets) = match (disk, disk::SmallFile::open(&root.join("secrets"))) {
+            (Ok(disk), Ok(secrets)) => (Box::new(disk), Box::new(secrets)),
+            (Err(error), _) | (_, Err(error)) => return Halt::Storage(error),
         };
         if let Err(error) = directory::sync(&root) {
             return Halt::Storage(format!("{}: {error}", root.display()));
         }
         let partition = "votes".to_owned();
         parts.seat = Some(Seat {
-            index,
             signer,
             disk,
+            secrets,
             partition,
         });
         config = config.with_storage_directory(root.join("engine"));
@@ -238,9 +252,32 @@ fn run<M: Machine>(
 }
 
 impl<M: Machine> Group<M> {
-    /// Returns the group's charter.
-    pub const fn charter(&self) -> &Charter {
-        &self.charter
+    /// Returns the charter with the group's key and its current validators, as far as this node
+    /// knows them. With that charter, a new node finds the group even if the founders are gone.
+    pub fn charter(&self) -> Charter {
+        let status = self.status.borrow();
+        let (epoch, validators) = (status.epoch, Validators::new(status.validators.clone()));
+        match status.key.zip(validators.ok()) {
+            Some((key, validators)) => self.charter.updated(key, &Roster { epoch, validators }),
+            None => self.charter.clone(),
+        }
+    }
+
+    /// Votes for `next` to replace the validators, and returns once the vote is in a final block.
+    ///
+    /// When n − f validators have voted for the same list, they deal the group's key to it, and it
+    /// takes over. That needs n − f of the new validators to have [joined](join), each with a data
+    /// directory. The key stays the same. A vote for the current list renews all shares.
+    ///
+    /// A vote stands until this validator casts another, or any list is elected.
+    pub async fn vote_for_validators(
+        &self,
+        next: impl IntoIterator<Item = PeerId>,
+    ) -> Result<(), VoteError> {
+        let next = Validators::new(next)?;
+        // A replica that lags would not know the current ballot.
+        self.reached(0).await?;
+        ballot_box::cast(&self.inbox, self.own, next).await
     }
 
     /// Returns the replica's state and problems.
@@ -249,7 +286,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Reserves half of this validator's pool and connections for the clients and observers whose
-    /// nodes hold a ticket that `validator` accepts. All others share the rest. Keys cost nothing,
+    /// nodes are validators, or hold a ticket that `validator` accepts. All others share the rest. Keys cost nothing,
     /// so without this, anybody can fill the pool. Call it on every validator.
     pub fn reserve_for(&self, validator: impl TicketValidator) {
         self.reserve.set(Arc::new(validator));
@@ -257,9 +294,7 @@ impl<M: Machine> Group<M> {
 
     /// Returns the problem that keeps the replica from being current, if there is one.
     fn lag(&self) -> Option<Problem> {
-        use Problem::{Halted, Stale, Starting};
-        let mut problems = self.status().problems.into_iter();
-        problems.find(|it| matches!(it, Halted(_) | Stale(_) | Starting { .. }))
+        self.status().problems.into_iter().find(health::is_lag)
     }
 
     /// Waits until the replica is current, and has applied the block at `height`. With a
@@ -281,9 +316,15 @@ impl<M: Machine> Group<M> {
     /// the group by up to 10 s; beyond that, this returns the problem instead.
     /// [`Client::query`](crate::Client::query) never lags.
     pub fn query(&self, query: M::Query) -> Result<M::QueryResult, Problem> {
+        self.read(|machine| machine.query(query))
+    }
+
+    /// Like [`Group::query`], for questions that clients must not put to the group, for example
+    /// because they take long. The replica applies no command meanwhile.
+    pub fn read<R>(&self, read: impl FnOnce(&M) -> R) -> Result<R, Problem> {
         match self.lag() {
             Some(problem) => Err(problem),
-            None => Ok(self.live.read().query(query)),
+            None => Ok(read(&self.live.read())),
         }
     }
 

@@ -4,6 +4,7 @@ use {
     crate::{
         charter::Charter,
         limits::{MAX_STALENESS, millis},
+        roster::max_faulty,
         status::{Halt, Problem, Status},
     },
     core::{any::Any, time::Duration},
@@ -28,21 +29,26 @@ pub(crate) fn current(status: &watch::Receiver<Status>) -> Status {
 
 /// Returns whether the problem is this node's own, and not only a peer's.
 const fn is_error(problem: &Problem) -> bool {
-    !matches!(problem, Problem::Unreachable(..) | Problem::Misbehaved(_))
+    !matches!(
+        problem,
+        Problem::Unreachable(..) | Problem::Misbehaved(_) | Problem::Changing(_)
+    )
 }
 
-/// Includes the replica's problems in the node's reports, until the returned value is dropped.
+/// Includes the replica and its problems in the node's reports, until the returned value is dropped.
 pub(crate) fn add_to_reports(
     network: &Network,
     charter: &Charter,
     status: watch::Receiver<Status>,
 ) -> Arc<dyn Any + Send + Sync> {
-    let charter = charter.clone();
-    network.report_problems(move || {
+    let (charter, is_durable) = (charter.clone(), network.data_dir().is_some());
+    network.extend_reports(move |report| {
+        let status = current(&status);
+        report.groups.push(summarize(&status, &charter, is_durable));
         // The tool shows one problem of a kind for each group.
         let mut merged = Vec::<inspect::Problem>::new();
-        for problem in current(&status).problems {
-            let problem = describe(&problem, &charter);
+        for problem in &status.problems {
+            let problem = describe(problem, &charter);
             match merged.iter_mut().find(|other| other.kind == problem.kind) {
                 Some(other) => {
                     other.detail = format!("{}; {}", other.detail, problem.detail);
@@ -51,8 +57,48 @@ pub(crate) fn add_to_reports(
                 None => merged.push(problem),
             }
         }
-        merged
+        report.problems.extend(merged);
     })
+}
+
+fn summarize(status: &Status, charter: &Charter, is_durable: bool) -> inspect::GroupReport {
+    let mut group = inspect::GroupReport::default();
+    (group.group.id, group.group.name) = (charter.id(), charter.name().to_owned());
+    "byzantine group".clone_into(&mut group.kind);
+    let role = if status.is_validator {
+        "validator"
+    } else {
+        "observer"
+    };
+    role.clone_into(&mut group.role);
+    (group.committed, group.applied) = (status.height, status.height);
+    group.is_durable = is_durable;
+    let mut failed = 0;
+    for validator in &status.validators {
+        let has = |is_it: &dyn Fn(&Problem) -> bool| status.problems.iter().any(is_it);
+        let mut member = inspect::MemberReport::default();
+        member.node = Digest::from_bytes(*validator.as_bytes());
+        "voter".clone_into(&mut member.standing);
+        member.is_missing = has(&|it| matches!(it, Problem::Unreachable(id, _) if id == validator));
+        failed +=
+            usize::from(member.is_missing || has(&|it| *it == Problem::Misbehaved(*validator)));
+        group.members.push(member);
+    }
+    failed += usize::from(status.problems.contains(&Problem::NoShare));
+    let spare = max_faulty(status.validators.len()).checked_sub(failed);
+    if !status.problems.iter().any(is_lag) {
+        group.can_lose = spare.map(|it| it as u32);
+        group.leader = status.leader.map(|it| Digest::from_bytes(*it.as_bytes()));
+    }
+    group
+}
+
+/// Returns whether the problem keeps the replica from being current.
+pub(crate) const fn is_lag(problem: &Problem) -> bool {
+    matches!(
+        problem,
+        Problem::Halted(_) | Problem::Stale(_) | Problem::Starting { .. }
+    )
 }
 
 fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
@@ -63,7 +109,7 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
             None,
             "Start the missing validators. If none is missing, too many have lost their data.",
         ),
-        Problem::Stale(_) => (
+        Problem::Stale(_) | Problem::PastEpoch => (
             "stale replica",
             None,
             "Start any missing validators, and check this machine's clock.",
@@ -78,7 +124,17 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
         Problem::NoShare => (
             "lost share",
             None,
-            "Keep all other validators running; the share cannot be recovered.",
+            "Have the validators vote for their current list, which renews all shares.",
+        ),
+        Problem::NoDataDir => (
+            "not durable",
+            None,
+            "Restart the node with a data directory.",
+        ),
+        Problem::Changing(_) => (
+            "pending change",
+            None,
+            "Start the new validators with data directories, or vote for another list.",
         ),
         Problem::Halted(Halt::Diverged(_) | Halt::Machine(_)) => (
             "halted group",
@@ -113,6 +169,7 @@ pub(crate) async fn export_metrics(charter: Charter, status: watch::Receiver<Sta
         let is_last = status.has_changed().is_err();
         let Status {
             height,
+            epoch,
             problems,
             rejected,
             ..
@@ -120,6 +177,7 @@ pub(crate) async fn export_metrics(charter: Charter, status: watch::Receiver<Sta
         let errors = problems.iter().filter(|it| is_error(it)).count();
         let gauges = [
             ("mosaik_bft_height", height),
+            ("mosaik_bft_epoch", epoch),
             ("mosaik_bft_errors", errors as u64),
             ("mosaik_bft_warnings", (problems.len() - errors) as u64),
         ];

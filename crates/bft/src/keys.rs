@@ -1,7 +1,7 @@
 //! A node's Ed25519 key, and the group's BLS key.
 
 use {
-    crate::charter::Charter,
+    crate::{limits::VALIDATORS, roster::Validators},
     bytes::Bytes,
     commonware_codec::{DecodeExt, Encode},
     commonware_cryptography::{
@@ -13,11 +13,14 @@ use {
         ed25519,
     },
     commonware_utils::ordered::Set,
-    core::{fmt, str::FromStr},
+    core::{fmt, num::NonZeroU32, str::FromStr},
     mosaik::{Digest, PeerId, SecretKey},
 };
 
 pub(crate) type Rng = rand_chacha::ChaCha20Rng;
+
+/// Bounds what is decoded of a key generation.
+pub(crate) const MAX_PARTICIPANTS: NonZeroU32 = NonZeroU32::new(*VALIDATORS.end() as u32).unwrap();
 
 pub(crate) fn signer(key: &SecretKey) -> ed25519::PrivateKey {
     let seed = key.to_bytes().to_vec();
@@ -29,9 +32,9 @@ pub(crate) fn public_key(peer: &PeerId) -> ed25519::PublicKey {
     ed25519::PublicKey::decode(bytes).expect("a peer id is a point of the curve")
 }
 
-/// Returns the validators in the charter's order.
-pub(crate) fn participants(charter: &Charter) -> Set<ed25519::PublicKey> {
-    let keys = || charter.validators().iter().map(public_key);
+/// Returns the validators' keys, in the same order.
+pub(crate) fn participants(validators: &Validators) -> Set<ed25519::PublicKey> {
+    let keys = || validators.iter().map(public_key);
     let set = Set::from_iter_dedup(keys());
     assert!(set.iter().cloned().eq(keys()), "both sort by bytes");
     set
@@ -115,28 +118,5 @@ impl fmt::Display for GroupKey {
 impl fmt::Debug for GroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "GroupKey({self})")
-    }
-}
-
-/// Finds the value that f + 1 validators report, of whom one must be honest.
-#[derive(Debug)]
-pub(crate) struct Tally<T>(Vec<Option<T>>, usize);
-
-impl<T: PartialEq> Tally<T> {
-    pub(crate) fn new(charter: &Charter) -> Self {
-        let reports = charter.validators().iter().map(|_| None);
-        Self(reports.collect(), charter.max_faulty())
-    }
-
-    /// Replaces a validator's report, and returns the value if it is confirmed now.
-    pub(crate) fn report(&mut self, validator: usize, value: T) -> Option<&T> {
-        self.0[validator] = Some(value);
-        let value = &self.0[validator];
-        let count = self.0.iter().filter(|other| *other == value).count();
-        value.as_ref().filter(|_| count > self.1)
-    }
-
-    pub(crate) fn of(&self, validator: usize) -> Option<&T> {
-        self.0[validator].as_ref()
     }
 }

@@ -1,6 +1,6 @@
 //! Groups for [`mosaik`] that tolerate f lying validators among 3f + 1.
 //!
-//! A [`Charter`] names the validators. Each of them calls [`join`] with a [`Machine`], and so can
+//! A [`Charter`] names the first validators. Each of them calls [`join`] with a [`Machine`], and so can
 //! any other node, to observe. A [`Client`] sends signed commands, which it can [`Seal`], and gets
 //! a [`Receipt`] that anybody verifies with the [`GroupKey`].
 //!
@@ -14,6 +14,7 @@
 //! group's key and the store. All of these take time as an argument; `node` is their loop, and runs
 //! unchanged in the `simulation`.
 
+mod ballot_box;
 mod block;
 mod certificate;
 mod charter;
@@ -23,6 +24,7 @@ mod directory;
 mod envelope;
 mod fields;
 mod group;
+mod guide;
 mod health;
 mod keys;
 mod limits;
@@ -33,6 +35,8 @@ mod node;
 mod planted;
 mod receipt;
 mod replica;
+mod reports;
+mod roster;
 #[cfg(test)]
 mod simulation;
 mod status;
@@ -46,13 +50,16 @@ mod verified;
 struct Manual;
 
 #[doc(hidden)]
-pub use group::join_corrupt;
+pub use {ballot_box::request_vote, group::join_corrupt};
 pub use {
-    charter::{Charter, CharterError},
+    charter::{Charter, InvalidCharter},
     client::{Client, ConnectError, ExecuteError, Seal},
     group::{Group, JoinError, join},
     keys::{GroupKey, MalformedKey},
     machine::Machine,
     receipt::{InvalidReceipt, Outcome, Receipt},
+    reports::Reports,
+    roster::InvalidValidators,
     status::{Halt, Problem, Status},
+    validator::ballot::VoteError,
 };

@@ -2,7 +2,6 @@
 
 use {
     crate::{
-        charter::Charter,
         envelope::Body,
         limits::{Millis, RESULT_BYTES, STATE_BYTES, system_time},
         receipt::Outcome,
@@ -150,7 +149,7 @@ fn supported(method: &str, call: impl FnOnce() -> io::Result<bool>) -> Result<()
 
 /// What the machine sees while it applies a command.
 pub(crate) struct Context<'c> {
-    charter: &'c Charter,
+    validators: &'c [PeerId],
     group: GroupId,
     network: NetworkId,
     pub(crate) time: Millis,
@@ -162,14 +161,14 @@ pub(crate) struct Context<'c> {
 
 impl<'c> Context<'c> {
     pub(crate) fn new(
-        charter: &'c Charter,
-        network: NetworkId,
+        (network, group): (NetworkId, GroupId),
+        validators: &'c [PeerId],
         time: Millis,
         commands: u64,
     ) -> Self {
         Self {
-            charter,
-            group: charter.id(),
+            validators,
+            group,
             network,
             time,
             commands,
@@ -210,7 +209,7 @@ impl ApplyContext for Context<'_> {
     }
 
     fn validators(&self) -> &[PeerId] {
-        self.charter.validators()
+        self.validators
     }
 
     fn result_slot(&self) -> Option<&ResultSlot> {

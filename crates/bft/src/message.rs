@@ -1,7 +1,7 @@
 //! What validators, observers and clients send each other, beside the consensus engine's messages.
 
 use {
-    crate::{certificate::Certificate, keys::Purpose},
+    crate::{certificate::Certificate, guide::Introduction, keys::Purpose},
     bytes::Bytes,
     mosaik::Digest,
     serde::{Deserialize, Serialize, de::DeserializeOwned},
@@ -15,9 +15,9 @@ pub(crate) enum Message {
     Receipt(Digest, Bytes),
     Refused(Digest, Refusal),
 
-    /// Answered by `Key`, once the group has one.
-    WantKey,
-    Key(Bytes),
+    /// Answered once the group has a key.
+    WantIntroduction,
+    Introduction(Box<Introduction>),
     /// Asks for the certified blocks from this height on. Answered by `Records` as soon as there
     /// is one, or by `Checkpoint` if the first has been pruned.
     WantRecords(u64),
@@ -35,9 +35,9 @@ pub(crate) enum Message {
     WantBlock(Digest),
     /// The sender's shares of the signatures on a block's labels, or on its header.
     Shares(u64, Purpose, Vec<Bytes>),
-    /// A dealer's commitment and the recipient's secret part, answered by `Acknowledgement`.
-    Dealing(Bytes, Bytes),
-    Acknowledgement(Bytes),
+    /// A round's number, a dealer's commitment and the recipient's secret part.
+    Dealing(u64, Bytes, Bytes),
+    Acknowledgement(u64, Bytes),
 }
 
 /// A certified block, with everything that it takes to apply it.

@@ -7,19 +7,21 @@ use {
         limits::{Millis, TICK, has_passed, millis, system_time},
         machine::Machine,
         message::Message,
-        net::{Input, Mail, Out, Peer},
+        net::{Input, Mail, Out, Peer, Route},
         replica::{Replica, follower::Follower},
         status::{Audit, Halt, Problem, Status},
         validator::{
             Validator,
+            ballot::VoteError,
             disk::Disk,
             engine::{self, Engine, Runtime},
+            secrets::Secrets,
             store::Store,
         },
     },
     commonware_cryptography::ed25519::PrivateKey,
     core::{convert::Infallible, future::pending, pin::pin, time::Duration},
-    mosaik::NetworkId,
+    mosaik::{NetworkId, PeerId},
     parking_lot::RwLock,
     rand_chacha::rand_core::{Rng as _, SeedableRng},
     std::sync::Arc,
@@ -34,31 +36,36 @@ const BATCH_TIME: Millis = 5;
 pub(crate) struct Parts<M> {
     pub(crate) charter: Charter,
     pub(crate) network: NetworkId,
+    pub(crate) own: PeerId,
     pub(crate) live: Arc<RwLock<M>>,
     pub(crate) audit: Audit,
     pub(crate) out: Out,
     pub(crate) mail: Mail,
     pub(crate) status: watch::Sender<Status>,
-    /// `None` for an observer.
+    /// `None` without a data directory.
     pub(crate) seat: Option<Seat>,
     /// Added to the runtime's clock. Only the simulation has wrong clocks.
     pub(crate) skew: i64,
 }
 
-/// What only a validator has.
+/// What a node needs to be a validator.
 pub(crate) struct Seat {
-    pub(crate) index: usize,
     pub(crate) signer: PrivateKey,
     pub(crate) disk: Box<dyn Disk>,
-    /// Where the runtime keeps the engine's journal.
+    pub(crate) secrets: Box<dyn Disk>,
+    /// The start of the names under which the runtime keeps the engines' journals.
     pub(crate) partition: String,
 }
 
 struct Node<M> {
+    own: PeerId,
     replica: Replica<M>,
     follower: Follower,
     validator: Option<Validator>,
     out: Out,
+    engine: Option<Engine>,
+    route: Route,
+    partition: String,
 }
 
 /// Runs a node until it halts. `on_open` is called once the stored state has been read.
@@ -69,45 +76,44 @@ pub(crate) async fn run<M: Machine>(
 ) -> Result<Infallible, Halt> {
     let Parts {
         charter,
+        own,
         audit,
         out,
         mail,
         ..
     } = parts;
     let mut rng = Rng::from_rng(&mut context);
-    let own = parts.seat.as_ref().map(|seat| seat.index);
-    let follower = Follower::new(&charter, own, rng.next_u32() as usize);
-    let mut replica = Replica::new(&charter, parts.network, parts.live, audit.clone(), rng);
-    let (mut validator, mut engine) = (None, None);
-    if let Some(Seat {
-        index,
-        signer,
-        disk,
-        partition,
-    }) = parts.seat
-    {
-        let store = Store::open(disk)?;
+    let turn = rng.next_u32() as usize;
+    let mut follower = Follower::new(&charter, own, parts.seat.is_some(), turn);
+    let mut replica = Replica::new(&charter, parts.network, parts.live, audit, rng);
+    let (mut validator, mut partition) = (None, String::new());
+    if let Some(seat) = parts.seat {
+        partition = seat.partition;
         validator = Some(Validator::open(
-            (index, &signer),
-            store,
+            (own, seat.signer),
+            (Store::open(seat.disk)?, Secrets(seat.secrets)),
             (out.clone(), mail.verified),
             &mut replica,
         )?);
-        let (context, lanes) = (context.child("engine"), (&out, mail.engine));
-        engine = Some(engine::start(
-            context,
-            (&charter, &signer),
-            partition,
-            lanes,
-            &audit,
-        ));
     }
+    if (charter.key().zip(replica.key())).is_some_and(|(given, stored)| given != stored) {
+        return Err(Halt::KeyChanged);
+    }
+    follower.connect(&replica, &out);
     let mut node = Node {
+        own,
         replica,
         follower,
         validator,
         out,
+        engine: None,
+        route: mail.engine,
+        partition,
     };
+    // A crash may have come between the end of that epoch and the removal.
+    if let Some(previous) = node.replica.serving.roster.epoch.checked_sub(1) {
+        node.remove_journal(&context, previous).await?;
+    }
     let clock = || millis(context.current()).saturating_add_signed(parts.skew);
     parts.status.send_replace(node.status());
     on_open();
@@ -116,16 +122,16 @@ pub(crate) async fn run<M: Machine>(
     let next_tick = || context.sleep(Duration::from_millis(TICK));
     let mut tick = pin!(next_tick());
     loop {
+        node.switch_engine(&context).await?;
         // The order is fixed, so that a simulation repeats. Every queue gets its turn below.
         tokio::select! {
             biased;
             () = &mut tick => {
                 tick.set(next_tick());
                 node.tick(clock())?;
-                engine.as_ref().inspect(|engine| engine.penalties.tick(clock()));
-                parts.status.send_replace(node.status());
+                                parts.status.send_replace(node.status());
             }
-            heard = hear(engine.as_mut(), node.validator.as_mut(), &clock) => heard?,
+            heard = hear(node.engine.as_mut(), node.validator.as_mut(), &clock) => heard?,
             Some((from, input)) = validators.recv() => node.handle(from, input, clock())?,
             Some((from, input)) = preferred.recv() => node.handle(from, input, clock())?,
             Some((from, input)) = anonymous.recv() => node.handle(from, input, clock())?,
@@ -173,13 +179,60 @@ async fn hear(
 }
 
 impl<M: Machine> Node<M> {
+    /// Runs the serving epoch's engine, and no other, if this node is one of its validators.
+    async fn switch_engine(&mut self, context: &impl Runtime) -> Result<(), Halt> {
+        let epoch = self.replica.serving.roster.epoch;
+        if let Some(old) = self.engine.take_if(|engine| engine.epoch != epoch) {
+            old.task.abort();
+            // The error only says that the task was aborted.
+            let _ = old.task.await;
+            self.remove_journal(context, old.epoch).await?;
+        }
+        // The charter may show that the replica's epoch is over.
+        if let (None, Some(validator)) = (&self.engine, &self.validator)
+            && self.follower.is_validator(&self.replica)
+            && self.replica.charter.roster().epoch <= epoch
+        {
+            let Replica {
+                charter,
+                serving,
+                audit,
+                ..
+            } = &self.replica;
+            self.engine = Some(engine::start(
+                context.child("engine").with_attribute("epoch", epoch),
+                (charter.id(), serving, &validator.signer),
+                format!("{}-{epoch}", self.partition),
+                (&self.out, &self.route),
+                audit,
+            ));
+        }
+        Ok(())
+    }
+
+    fn remove_journal(
+        &self,
+        context: &impl Runtime,
+        epoch: u64,
+    ) -> impl Future<Output = Result<(), Halt>> {
+        let partition = format!("{}-{epoch}", self.partition);
+        async move {
+            match context.remove(&partition, None).await {
+                Ok(()) | Err(commonware_runtime::Error::PartitionMissing(_)) => Ok(()),
+                Err(error) => Err(Halt::Storage(format!("cannot remove {partition}: {error}"))),
+            }
+        }
+    }
+
     fn handle(&mut self, from: Peer, input: Input, now: Millis) -> Result<(), Halt> {
-        use Message::{Checkpoint, Chunk, Key, Records};
+        use Message::{Checkpoint, Chunk, Introduction, Records};
         let Self { replica, out, .. } = self;
         match (from, input, &mut self.validator) {
             (
                 Peer::Validator(from),
-                Input::Message(answer @ (Key(_) | Records { .. } | Checkpoint(_) | Chunk(..))),
+                Input::Message(
+                    answer @ (Introduction(_) | Records { .. } | Checkpoint(_) | Chunk(..)),
+                ),
                 validator,
             ) => {
                 self.follower.handle(from, answer, replica, out, now)?;
@@ -191,6 +244,8 @@ impl<M: Machine> Node<M> {
             (Peer::Validator(from), Input::Block(block), Some(validator)) => {
                 validator.offer(from, block);
             }
+            (_, Input::Ballot(ballot), Some(validator)) => validator.cast(ballot),
+            (_, Input::Ballot(ballot), None) => ballot.end(Err(VoteError::NotValidator)),
             (_, _, None) | (Peer::Guest(_), Input::Block(_), _) => {}
             (_, Input::Message(message), Some(validator)) => {
                 validator.handle(from, message, replica)?;
@@ -205,48 +260,66 @@ impl<M: Machine> Node<M> {
 
     fn tick(&mut self, now: Millis) -> Result<(), Halt> {
         self.follower.tick(&self.replica, &self.out, now);
+        (self.engine.as_ref()).inspect(|engine| engine.penalties.tick(now));
         let validator = self.validator.as_mut();
         validator.map_or(Ok(()), |validator| validator.tick(&self.replica, now))
     }
 
     fn status(&self) -> Status {
-        let Replica {
-            charter,
-            audit,
-            certified: (height, time),
-            ..
-        } = &self.replica;
+        let (
+            Replica {
+                audit, membership, ..
+            },
+            guide,
+        ) = (&self.replica, &self.follower.guide);
+        let (height, time) = self.replica.certified;
+        // The guide may know of a later epoch than the replica.
+        let validators = &guide.roster.validators;
+        let (quorum, is_listed) = (validators.quorum(), validators.contains(&self.own));
+        let is_validator = is_listed && self.validator.is_some();
         let mut problems = Vec::new();
-        if *height == 0 {
-            problems.push(Problem::Starting {
-                quorum: charter.quorum(),
-            });
+        if height == 0 {
+            problems.push(Problem::Starting { quorum });
         }
-        if self.validator.as_ref().is_some_and(Validator::lacks_share) {
-            problems.push(Problem::NoShare);
+        if guide.roster.epoch > self.replica.serving.roster.epoch {
+            problems.push(Problem::PastEpoch);
         }
-        for index in self.out.others() {
-            let (peer, absence) = (charter.validators()[index], self.out.wire.absence(index));
-            problems.extend(absence.map(|absence| Problem::Unreachable(peer, absence.0)));
+        let elected = membership.elected();
+        match &self.validator {
+            None if is_listed || elected.is_some_and(|it| it.contains(&self.own)) => {
+                problems.push(Problem::NoDataDir);
+            }
+            Some(it) if self.follower.is_validator(&self.replica) && it.lacks_share() => {
+                problems.push(Problem::NoShare);
+            }
+            _ => {}
+        }
+        problems.extend(elected.map(|it| Problem::Changing(it.to_vec())));
+        let mut absent = 0;
+        for peer in self.out.others(validators.iter()) {
+            if let Some(absence) = self.out.wire.absence(&peer) {
+                absent += 1;
+                problems.push(Problem::Unreachable(peer, absence.0));
+            }
             problems.extend(
                 audit
-                    .has_misbehaved(index)
+                    .has_misbehaved(&peer)
                     .then_some(Problem::Misbehaved(peer)),
             );
         }
-        let is_absence = |problem: &&Problem| matches!(problem, Problem::Unreachable(..));
-        if self.validator.is_some()
-            && problems.iter().filter(is_absence).count() > charter.max_faulty()
-        {
-            problems.push(Problem::NoQuorum {
-                quorum: charter.quorum(),
-            });
+        if is_validator && absent > validators.max_faulty() {
+            problems.push(Problem::NoQuorum { quorum });
         }
+        let votes = membership.votes.iter();
         Status {
-            is_validator: self.validator.is_some(),
-            height: *height,
-            time: system_time(*time),
-            key: self.follower.key().or_else(|| self.replica.founding.key()),
+            is_validator,
+            height,
+            time: system_time(time),
+            key: guide.key,
+            validators: validators.to_vec(),
+            epoch: guide.roster.epoch,
+            leader: self.replica.proposer,
+            votes: votes.map(|(voter, list)| (*voter, list.to_vec())).collect(),
             problems,
             rejected: audit.counts(),
         }

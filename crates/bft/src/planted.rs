@@ -11,6 +11,9 @@ pub(crate) enum Plant {
     TrustsReceipts,
     SkipsSignatures,
     ForgetsBlocks,
+    TrustsOneVote,
+    TrustsRosters,
+    KeepsOldShares,
 }
 
 #[cfg(test)]

@@ -1,11 +1,15 @@
 //! [`Status`]: how a replica is doing, and what it has rejected.
 
 use {
-    crate::{charter::Charter, keys::GroupKey},
+    crate::{charter::Charter, keys::GroupKey, roster::Roster},
     core::time::Duration,
     mosaik::PeerId,
     parking_lot::Mutex,
-    std::{collections::BTreeMap, sync::Arc, time::SystemTime},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+        time::SystemTime,
+    },
 };
 
 /// The state of this node's replica.
@@ -20,6 +24,14 @@ pub struct Status {
     pub time: SystemTime,
     /// The group's key, once this node knows it.
     pub key: Option<GroupKey>,
+    /// The current validators, sorted by id.
+    pub validators: Vec<PeerId>,
+    /// The validator that proposed the block at `height`. They take turns.
+    pub leader: Option<PeerId>,
+    /// How often the validators have changed.
+    pub epoch: u64,
+    /// The list that each validator has voted for, since a vote last reached a quorum.
+    pub votes: BTreeMap<PeerId, Vec<PeerId>>,
     /// Everything that is wrong. A healthy node has no problems.
     pub problems: Vec<Problem>,
     /// How often this node has rejected input since it started, by the reason's name.
@@ -28,12 +40,17 @@ pub struct Status {
 
 impl Status {
     pub(crate) fn new(charter: &Charter, is_validator: bool) -> Self {
-        let quorum = charter.quorum();
+        let Roster { epoch, validators } = charter.roster();
+        let quorum = validators.quorum();
         Self {
             is_validator,
             height: 0,
             time: SystemTime::UNIX_EPOCH,
-            key: None,
+            key: charter.key(),
+            validators: validators.to_vec(),
+            leader: None,
+            epoch: *epoch,
+            votes: BTreeMap::new(),
             problems: vec![Problem::Starting { quorum }],
             rejected: BTreeMap::new(),
         }
@@ -57,6 +74,9 @@ pub enum Problem {
     /// group has stalled, the replica is catching up, or a clock is wrong.
     #[error("the replica's clock is {} s off; the group has stalled, this node lags, or its clock is wrong", .0.as_secs())]
     Stale(Duration),
+    /// The group has other validators than this replica's state says, and the replica is catching up.
+    #[error("the group's validators have changed, and this replica has not caught up with that")]
+    PastEpoch,
     /// This validator reaches too few others for the group to make progress with it.
     #[error("this validator reaches too few others; the group needs {quorum} connected validators")]
     #[non_exhaustive]
@@ -71,9 +91,16 @@ pub enum Problem {
     #[error("validator {} has broken the protocol", .0.fmt_short())]
     Misbehaved(PeerId),
     /// This validator has lost its share of the group's key with its data. It still votes, but
-    /// counts as faulty.
+    /// counts as faulty until the next [change](crate::Group::vote_for_validators).
     #[error("this validator has no share of the group's key, because its data was lost")]
     NoShare,
+    /// This node has been voted in as a validator, but its network has no data directory.
+    #[error("this node is a validator, but cannot serve without a data directory")]
+    NoDataDir,
+    /// A quorum has voted for these validators, and they have not taken over yet. That needs
+    /// n − f of them to run, each with a data directory.
+    #[error("the group waits to hand over to the validators {}", .0.iter().map(|it| it.fmt_short().to_string()).collect::<Vec<_>>().join(", "))]
+    Changing(Vec<PeerId>),
     /// The replica has stopped.
     #[error(transparent)]
     Halted(Halt),
@@ -139,6 +166,7 @@ reasons! {
     WrongShare = "wrong_share",
     ForgedRecord = "forged_record",
     ForgedCheckpoint = "forged_checkpoint",
+    ForgedRoster = "forged_roster",
 }
 
 /// Counts rejected input, and remembers the validators that sent some. Clones share the counts.
@@ -151,8 +179,7 @@ pub(crate) struct Audit {
 #[derive(Debug, Default)]
 struct Findings {
     counts: BTreeMap<&'static str, u64>,
-    /// One bit for each validator.
-    misbehaved: u32,
+    misbehaved: BTreeSet<PeerId>,
 }
 
 impl Audit {
@@ -169,18 +196,17 @@ impl Audit {
     }
 
     /// Counts input that no honest validator sends.
-    pub(crate) fn blame(&self, validator: usize, reason: Rejected) {
+    pub(crate) fn blame(&self, validator: PeerId, reason: Rejected) {
         self.count(reason);
-        if !self.has_misbehaved(validator) {
-            self.findings.lock().misbehaved |= 1 << validator;
+        if self.findings.lock().misbehaved.insert(validator) {
             let (group, reason) = (self.charter.name(), reason.name());
-            let validator = self.charter.validators()[validator].fmt_short();
+            let validator = validator.fmt_short();
             tracing::warn!(?group, %validator, reason, "a validator has broken the protocol");
         }
     }
 
-    pub(crate) fn has_misbehaved(&self, validator: usize) -> bool {
-        self.findings.lock().misbehaved & (1 << validator) != 0
+    pub(crate) fn has_misbehaved(&self, validator: &PeerId) -> bool {
+        self.findings.lock().misbehaved.contains(validator)
     }
 
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {

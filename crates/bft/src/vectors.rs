@@ -75,6 +75,7 @@ impl Sample {
             results: tree.root(),
             state: Digest::zero(),
             state_bytes: 0,
+            roster: charter.roster().digest(),
         };
         let signature = sign(&secret, Purpose::Header, &header.encode());
         let certificate = Certificate { header, signature };

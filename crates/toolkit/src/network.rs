@@ -2,7 +2,7 @@
 
 use {
     mosaik::{
-        Network, NetworkId,
+        Network, NetworkId, PeerId,
         discovery::Seed,
         iroh::RelayUrl,
         network::{NetworkBuilder, Preset, RelayMode},
@@ -80,6 +80,13 @@ pub fn parse_host(text: &str) -> Result<String, String> {
             "`{text}` is not an address like 10.0.0.7:4433 or example.org:4433"
         )),
     }
+}
+
+/// Parses a node's id. `$(cat ids.txt)` keeps a byte-order mark and carriage returns.
+pub fn parse_peer_id(text: &str) -> Result<PeerId, &'static str> {
+    let id = text.trim_start_matches('\u{feff}').trim().to_lowercase();
+    id.parse()
+        .or(Err("expected a node's id of 64 hexadecimal digits"))
 }
 
 /// Parses a `--relay` argument.

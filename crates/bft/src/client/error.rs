@@ -7,8 +7,13 @@ use bytes::Bytes;
 #[non_exhaustive]
 pub enum ConnectError {
     /// Too few validators answered. The text says what each one did.
-    #[error("no f + 1 validators confirmed the group's key within 30 s ({0})")]
+    #[error(
+        "no f + 1 validators confirmed the group's key within 30 s; if they have been replaced, get a current charter ({0})"
+    )]
     Timeout(String),
+    /// The validators have another key than the charter.
+    #[error("the group has a new key: its validators have lost their data, and its state is gone")]
+    KeyChanged,
 }
 
 /// Why an envelope has no receipt. See [`ExecuteError::has_run`].

@@ -12,21 +12,25 @@ use {
         keys::{GroupKey, Rng},
         limits::{MAX_LIFETIME, Millis, SLOT, millis},
         machine::Machine,
-        net::{Out, links::Links},
+        net::{
+            Out,
+            links::{Links, Role},
+        },
         receipt::{Outcome, Receipt},
     },
+    bytes::Bytes,
     core::{fmt, time::Duration},
+    futures::FutureExt,
     mosaik::{Datum, Digest, Network},
     parking_lot::Mutex,
     rand_chacha::rand_core::SeedableRng,
     session::{Author, Session},
     std::{
-        sync::{Arc, OnceLock},
+        sync::{Arc, Weak},
         time::SystemTime,
     },
     tokio::{
         sync::oneshot,
-        task::JoinSet,
         time::{Instant, sleep, timeout},
     },
 };
@@ -38,6 +42,8 @@ const GRACE: Duration = Duration::from_secs(10);
 const RESEND: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const KEY_POLL: Duration = Duration::from_millis(50);
+/// An idle client must hear of new validators before the old ones are shut down.
+const INQUIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For how long nobody but the sender can read a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +73,7 @@ pub struct Client<M: Machine> {
     author: Author,
     key: GroupKey,
     session: Arc<Shared<M>>,
-    connections: Arc<JoinSet<()>>,
+    charter: Charter,
 }
 
 /// Forgets an envelope when its call ends.
@@ -82,34 +88,50 @@ impl<M: Machine> Drop for Submitted<'_, M> {
 impl<M: Machine> Client<M> {
     /// Connects to the validators, and waits up to 30 s for f + 1 of them to confirm the group's key.
     pub async fn connect(network: &Network, charter: &Charter) -> Result<Self, ConnectError> {
-        let (mut connections, shared) =
-            (JoinSet::new(), Arc::<OnceLock<Arc<Shared<M>>>>::default());
-        let heard = Arc::clone(&shared);
-        let links = Links::of_guest(network, charter, &mut connections, move |from, bytes| {
-            let settled = heard.get().and_then(|it| it.lock().hear(from, &bytes));
-            if let Some((reply, result)) = settled {
-                // The call was cancelled just now.
-                let _ = reply.send(result);
-            }
-            async {}
+        let session = Arc::new_cyclic(|session: &Weak<Shared<M>>| {
+            let session = Weak::clone(session);
+            let deliver = Arc::new(move |from, bytes: Bytes| {
+                let settled = (session.upgrade()).and_then(|it| it.lock().hear(from, &bytes));
+                if let Some((reply, result)) = settled {
+                    // The call was cancelled just now.
+                    let _ = reply.send(result);
+                }
+                async {}.boxed()
+            });
+            let links = Links::new(network, charter, Role::Client, deliver);
+            Mutex::new(Session::new(charter, Out::new(links, network.local().id())))
         });
-        let session = Session::new(charter, Out::new(links, charter, None));
-        let session = Arc::clone(shared.get_or_init(|| Arc::new(Mutex::new(session))));
         let started = Instant::now();
         let key = loop {
             let key = session.lock().key();
             match key {
                 Some(key) => break key,
-                None if started.elapsed() < CONNECT_TIMEOUT => sleep(KEY_POLL).await,
+                None if started.elapsed() < CONNECT_TIMEOUT => session.lock().inquire(),
                 None => return Err(ConnectError::Timeout(session.lock().diagnosis(None))),
             }
+            sleep(KEY_POLL).await;
         };
+        if session.lock().guide.has_key_changed() {
+            return Err(ConnectError::KeyChanged);
+        }
+        let inquirer = Arc::downgrade(&session);
+        tokio::spawn(async move {
+            while inquirer.upgrade().map(|it| it.lock().inquire()).is_some() {
+                sleep(INQUIRY_INTERVAL).await;
+            }
+        });
         Ok(Self {
             author: Author::new(network.local().secret_key()),
             key,
             session,
-            connections: Arc::new(connections),
+            charter: charter.clone(),
         })
+    }
+
+    /// Returns the charter with the group's key and its current validators. A client learns of a
+    /// change within about a second.
+    pub fn charter(&self) -> Charter {
+        (self.charter).updated(self.key, &self.session.lock().guide.roster)
     }
 
     /// Returns the key that verifies the group's receipts.
@@ -202,7 +224,7 @@ impl<M: Machine> Clone for Client<M> {
             author: self.author.clone(),
             key: self.key,
             session: Arc::clone(&self.session),
-            connections: Arc::clone(&self.connections),
+            charter: self.charter.clone(),
         }
     }
 }

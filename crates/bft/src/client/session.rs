@@ -6,14 +6,15 @@ use {
         certificate::Certificate,
         charter::Charter,
         envelope::{Body, Envelope, Head, Sealing},
-        keys::{self, GroupKey, Rng, Tally},
+        guide::Guide,
+        keys::{self, GroupKey, Rng},
         limits::{ENVELOPE_BYTES, ENVELOPE_COMMANDS, Millis},
         message::{self, Message, Refusal},
         net::Out,
         planted::{Plant, planted},
         receipt::{self, InvalidReceipt, Receipt},
+        roster::Tally,
     },
-    bytes::Bytes,
     commonware_cryptography::ed25519::PrivateKey,
     mosaik::{Datum, Digest, PeerId, SecretKey},
     rand_chacha::rand_core::Rng as _,
@@ -32,10 +33,8 @@ pub(crate) struct Author {
 
 /// The envelopes under way, each with a value of the caller's.
 pub(crate) struct Session<T> {
-    charter: Charter,
     out: Out,
-    keys: Tally<Bytes>,
-    key: Option<GroupKey>,
+    pub(crate) guide: Guide,
     verified: VecDeque<Certificate>,
     pending: BTreeMap<Digest, Pending<T>>,
 }
@@ -44,7 +43,7 @@ struct Pending<T> {
     envelope: Envelope,
     refusals: Tally<Refusal>,
     /// The validators that have sent a forged receipt, which get no second try.
-    forgers: Vec<usize>,
+    forgers: Vec<PeerId>,
     value: T,
 }
 
@@ -95,28 +94,29 @@ impl Author {
 impl<T> Session<T> {
     pub(crate) fn new(charter: &Charter, out: Out) -> Self {
         Self {
-            charter: charter.clone(),
             out,
-            keys: Tally::new(charter),
-            key: None,
+            guide: Guide::new(charter),
             verified: VecDeque::new(),
             pending: BTreeMap::new(),
         }
     }
 
-    /// Returns the group's key, or asks for it.
+    /// Asks for the group's key and its current validators.
+    pub(crate) fn inquire(&self) {
+        let validators = self.guide.roster.validators.iter();
+        self.out.broadcast(validators, &Message::WantIntroduction);
+    }
+
+    /// Returns the group's key, once f + 1 validators have named one.
     pub(crate) fn key(&self) -> Option<GroupKey> {
-        if self.key.is_none() {
-            self.out.broadcast(&Message::WantKey);
-        }
-        self.key
+        self.guide.key.filter(|_| self.guide.confirmed.is_some())
     }
 
     pub(crate) fn submit(&mut self, envelope: Envelope, value: T) {
         let id = envelope.id;
         let pending = Pending {
             envelope,
-            refusals: Tally::new(&self.charter),
+            refusals: Tally::new(),
             forgers: Vec::new(),
             value,
         };
@@ -128,7 +128,8 @@ impl<T> Session<T> {
     pub(crate) fn resend(&self, id: &Digest) {
         if let Some(pending) = self.pending.get(id) {
             let bytes = pending.envelope.bytes.clone();
-            self.out.broadcast(&Message::Submit(bytes));
+            let validators = self.guide.roster.validators.iter();
+            self.out.broadcast(validators, &Message::Submit(bytes));
         }
     }
 
@@ -139,17 +140,25 @@ impl<T> Session<T> {
     /// Takes a validator's message, and returns an envelope's value if that settles the envelope.
     pub(crate) fn hear<R: Datum>(
         &mut self,
-        from: usize,
+        from: PeerId,
         bytes: &[u8],
     ) -> Option<(T, Result<Receipt<R>, ExecuteError>)> {
         let (id, result) = match message::decode(bytes)? {
-            Message::Key(bytes) if self.key.is_none() && bytes.len() <= 96 => {
-                self.key = GroupKey::from_bytes(self.keys.report(from, bytes)?).ok();
+            Message::Introduction(introduction) => {
+                let epoch = self.guide.roster.epoch;
+                if !self.guide.hear(from, &introduction) {
+                    let validator = from.fmt_short();
+                    tracing::warn!(%validator, "a validator has sent a forged list of validators");
+                } else if self.guide.roster.epoch != epoch {
+                    let validators = self.guide.roster.validators.iter();
+                    self.out.wire.set_peers(&validators.copied().collect());
+                }
                 return None;
             }
             Message::Receipt(id, proof) => (id, self.verify(from, &id, &proof)?),
             Message::Refused(id, refusal) => {
-                match self.pending.get_mut(&id)?.refusals.report(from, refusal)? {
+                let refusals = &mut self.pending.get_mut(&id)?.refusals;
+                match refusals.report(from, refusal, &self.guide.roster.validators)? {
                     Refusal::Invalid => (id, Err(ExecuteError::Invalid)),
                     Refusal::Expired => (id, Err(ExecuteError::Expired)),
                     Refusal::OtherKey => (id, Err(ExecuteError::KeyChanged)),
@@ -164,11 +173,11 @@ impl<T> Session<T> {
 
     fn verify<R: Datum>(
         &mut self,
-        from: usize,
+        from: PeerId,
         id: &Digest,
         proof: &[u8],
     ) -> Option<Result<Receipt<R>, ExecuteError>> {
-        let (key, verified) = (self.key.as_ref()?, &mut self.verified);
+        let (key, verified) = (self.guide.key.as_ref()?, &mut self.verified);
         let pending = self
             .pending
             .get_mut(id)
@@ -191,7 +200,7 @@ impl<T> Session<T> {
             Ok(receipt) => Some(Ok(receipt)),
             Err(InvalidReceipt::ResultType(error)) => Some(Err(ExecuteError::ResultType(error))),
             Err(_) => {
-                let validator = self.charter.validators()[from].fmt_short();
+                let validator = from.fmt_short();
                 tracing::warn!(%validator, "a validator has sent a forged receipt");
                 pending.forgers.push(from);
                 None
@@ -202,12 +211,12 @@ impl<T> Session<T> {
     /// Says of each validator why it has not sent the key, or else this envelope's receipt.
     pub(crate) fn diagnosis(&self, id: Option<&Digest>) -> String {
         let pending = id.and_then(|id| self.pending.get(id));
-        let finding = |index: usize| {
-            if let Some(absence) = self.out.wire.absence(index) {
+        let finding = |peer: &PeerId| {
+            if let Some(absence) = self.out.wire.absence(peer) {
                 return absence.0;
             }
-            let text = match pending.map(|pending| pending.refusals.of(index)) {
-                None if self.keys.of(index).is_some() => "it has sent a key",
+            let text = match pending.map(|pending| pending.refusals.of(peer)) {
+                None if self.guide.keys.of(peer).is_some() => "it has sent a key",
                 None => "the group has no key yet, because too few validators are connected",
                 Some(None) => "connected, but the group has not certified the envelope",
                 Some(Some(Refusal::Invalid)) => "it finds the envelope invalid",
@@ -223,9 +232,8 @@ impl<T> Session<T> {
             };
             text.to_owned()
         };
-        let validators = self.charter.validators().iter().enumerate();
-        let lines =
-            validators.map(|(index, peer)| format!("{}: {}", peer.fmt_short(), finding(index)));
+        let validators = self.out.others(self.guide.roster.validators.iter());
+        let lines = validators.map(|peer| format!("{}: {}", peer.fmt_short(), finding(&peer)));
         lines.collect::<Vec<_>>().join("; ")
     }
 }

@@ -1,10 +1,11 @@
 //! [`Links`]: a node's connections, as mosaik channels.
 //!
-//! A validator opens one channel for each lane to every other validator, and only sends on those.
-//! A guest opens one channel to each validator, which carries both directions.
+//! A replica opens a channel for data to each validator, and a client one for guests. Between
+//! validators, each also opens a channel for each of the engine's lanes. Nodes learn of a change at
+//! different times, so the receiver decides whether a replica is a validator or a guest.
 
 use {
-    super::{Absence, Inbox, Lane, Peer, Wire, queue::Queue, reserve::Reserve},
+    super::{Absence, Class, Inbox, Lane, Peer, Wire, queue::Queue, reserve::Reserve},
     crate::{
         charter::Charter,
         limits::{MESSAGE_BYTES, SMALL_MESSAGE_BYTES},
@@ -12,14 +13,18 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
+    futures::{FutureExt, future::BoxFuture},
     mosaik::{
-        Network, PeerId, UniqueId,
+        GroupId, Network, PeerId, UniqueId,
         channels::{AlreadyListening, Channel, ChannelError, Channels, ConnectError, Listener},
         network::LinkError,
     },
     parking_lot::Mutex,
-    std::{collections::BTreeMap, sync::Arc},
-    tokio::task::JoinSet,
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
+    tokio::{runtime::Handle, task::JoinSet},
     tokio_util::sync::{CancellationToken, DropGuard},
 };
 
@@ -30,20 +35,73 @@ const MAX_GUESTS_PER_NODE: usize = 16;
 /// The dial goes on after this, but the next attempt can also use a link that the peer has opened
 /// meanwhile, for example from a new address.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+const NOT_YET: &str = "not connected yet";
 const MIN_REDIAL: Duration = Duration::from_millis(50);
 const MAX_REDIAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
-pub(crate) struct Links {
-    validators: BTreeMap<(usize, Lane), Arc<Queue>>,
-    guests: Mutex<BTreeMap<u64, (PeerId, Arc<Queue>)>>,
+/// Takes the messages that come back on the channels that this node has opened.
+pub(crate) type Deliver = Arc<dyn Fn(PeerId, Bytes) -> BoxFuture<'static, ()> + Send + Sync>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Client,
+    /// A replica that cannot become a validator.
+    Observer,
+    /// A replica that accepts channels.
+    Server,
 }
 
-/// `None` names the channel for guests.
-fn channel_id(charter: &Charter, lane: Option<Lane>) -> UniqueId {
-    charter
-        .id()
-        .derive([lane.map_or(u8::MAX, |lane| lane as u8)])
+/// Dropping this closes the channels that it has opened.
+pub(crate) struct Links {
+    channels: Channels,
+    group: GroupId,
+    own: PeerId,
+    role: Role,
+    deliver: Deliver,
+    runtime: Handle,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    validators: BTreeSet<PeerId>,
+    opened: BTreeMap<(PeerId, Lane), Link>,
+    /// A validator's new channel replaces its old one.
+    accepted: BTreeMap<(PeerId, Lane), Link>,
+    guests: BTreeMap<u64, Guest>,
+    last_guest: u64,
+}
+
+/// Dropping this ends the channel's task.
+struct Link {
+    queue: Arc<Queue>,
+    _stop: DropGuard,
+}
+
+struct Guest {
+    peer: PeerId,
+    is_replica: bool,
+    link: Link,
+}
+
+impl Link {
+    /// Returns the link, and a task that runs for as long as the link lives.
+    fn new<F: Future>(task: impl FnOnce(Arc<Queue>) -> F) -> (Self, impl Future<Output = ()>) {
+        let (queue, stop) = (Arc::<Queue>::default(), CancellationToken::new());
+        let task = stop
+            .clone()
+            .run_until_cancelled_owned(task(Arc::clone(&queue)));
+        let link = Self {
+            queue,
+            _stop: stop.drop_guard(),
+        };
+        (link, task.map(drop))
+    }
+}
+
+/// `None` names the channel for clients.
+fn channel_id(group: GroupId, lane: Option<Lane>) -> UniqueId {
+    group.derive([lane.map_or(u8::MAX, |lane| lane as u8)])
 }
 
 const fn max_bytes(lane: Lane) -> usize {
@@ -54,89 +112,142 @@ const fn max_bytes(lane: Lane) -> usize {
 }
 
 impl Links {
-    /// Connects a client or an observer to every validator, for as long as `tasks` run. On a
-    /// validator's own node, the other validators serve the guest.
-    pub(crate) fn of_guest<F: Future<Output = ()> + Send + 'static>(
+    /// Connects to the charter's validators. On a validator's own node, the others serve a client.
+    pub(crate) fn new(
         network: &Network,
         charter: &Charter,
-        tasks: &mut JoinSet<()>,
-        deliver: impl Fn(usize, Bytes) -> F + Clone + Send + Sync + 'static,
+        role: Role,
+        deliver: Deliver,
     ) -> Arc<Self> {
-        let mut validators = BTreeMap::new();
-        for (index, peer) in charter.validators().iter().enumerate() {
-            let (queue, deliver) = (Arc::<Queue>::default(), deliver.clone());
-            validators.insert((index, Lane::Data), Arc::clone(&queue));
-            let target = (*peer, channel_id(charter, None));
-            let deliver = move |bytes| deliver(index, bytes);
-            tasks.spawn(dial(network.channels().clone(), target, queue, deliver));
-        }
-        let guests = Mutex::default();
-        Arc::new(Self { validators, guests })
+        let links = Self {
+            channels: network.channels().clone(),
+            group: charter.id(),
+            own: network.local().id(),
+            role,
+            deliver,
+            runtime: Handle::current(),
+            state: Mutex::default(),
+        };
+        links.set_peers(&charter.validators().iter().copied().collect());
+        Arc::new(links)
     }
 
-    /// Connects validator `own` to the others, and accepts guests, for as long as `tasks` run.
-    pub(crate) fn of_validator(
+    /// Claims the group's channels on this node. [`Links::serve`] takes the result.
+    pub(crate) fn listen(
         network: &Network,
-        (charter, own): (&Charter, usize),
-        tasks: &mut JoinSet<()>,
-        (inbox, reserve): (&Inbox, &Reserve),
-    ) -> Result<Arc<Self>, AlreadyListening> {
-        let (channels, mut validators) = (network.channels(), BTreeMap::new());
-        let guests = channels.listen(channel_id(charter, None))?;
-        for lane in LANES {
-            let id = channel_id(charter, Some(lane));
-            let accepting =
-                accept_validators(channels.listen(id)?, charter.clone(), lane, inbox.clone());
-            tasks.spawn(accepting);
-            for index in (0..charter.size()).filter(|index| *index != own) {
-                let (queue, target) = (Arc::<Queue>::default(), (charter.validators()[index], id));
-                validators.insert((index, lane), Arc::clone(&queue));
-                tasks.spawn(dial(channels.clone(), target, queue, |_| async {}));
-            }
-        }
-        let links = Arc::new(Self {
-            validators,
-            guests: Mutex::default(),
-        });
-        tasks.spawn(Arc::clone(&links).accept_guests(guests, inbox.clone(), reserve.clone()));
-        Ok(links)
+        charter: &Charter,
+    ) -> Result<Vec<(Option<Lane>, Listener)>, AlreadyListening> {
+        let listen = |lane| {
+            Ok((
+                lane,
+                network.channels().listen(channel_id(charter.id(), lane))?,
+            ))
+        };
+        LANES
+            .map(Some)
+            .into_iter()
+            .chain([None])
+            .map(listen)
+            .collect()
     }
 
-    async fn accept_guests(
+    /// Accepts the channels of one listener, until the network closes.
+    pub(crate) async fn serve(
         self: Arc<Self>,
-        mut listener: Listener,
+        (lane, mut listener): (Option<Lane>, Listener),
         inbox: Inbox,
         reserve: Reserve,
     ) {
-        let (mut tasks, mut count) = (JoinSet::new(), 0);
+        let mut tasks = JoinSet::new();
         while let Some(channel) = listener.accept().await {
             while tasks.try_join_next().is_some() {}
-            let standing = reserve.standing(channel.peer());
-            let (class, mut guests) = (standing.class(), self.guests.lock());
-            let of_node = guests.values().filter(|(peer, _)| *peer == channel.peer());
-            if guests.len() >= class.part_of(MAX_GUESTS) || of_node.count() >= MAX_GUESTS_PER_NODE {
-                inbox.count(class.busy());
+            let (peer, inbox, mut state) = (channel.peer(), inbox.clone(), self.state.lock());
+            if let Some(lane) = lane.filter(|_| state.validators.contains(&peer)) {
+                let (link, task) = Link::new(move |queue| async move {
+                    let deliver = |bytes| inbox.of_validator(peer, lane, bytes);
+                    let end = exchange(channel, &queue, max_bytes(lane), deliver).await;
+                    queue.set_absent(end.to_string());
+                    if matches!(end, ChannelError::TooLarge { .. }) {
+                        inbox.count(Rejected::MalformedMessage);
+                    }
+                });
+                state.accepted.insert((peer, lane), link);
+                tasks.spawn(task);
                 continue;
             }
-            count += 1;
-            let (links, inbox, queue) = (Arc::clone(&self), inbox.clone(), Arc::<Queue>::default());
-            guests.insert(count, (channel.peer(), Arc::clone(&queue)));
-            tasks.spawn(async move {
-                let deliver = |bytes| inbox.of_guest(count, standing.class(), bytes);
-                let end = exchange(channel, &queue, SMALL_MESSAGE_BYTES, deliver).await;
-                if matches!(end, ChannelError::TooLarge { .. }) {
-                    inbox.count(Rejected::OversizedEnvelope);
-                }
-                links.guests.lock().remove(&count);
-            });
+            drop(state);
+            if lane.is_none_or(|lane| lane == Lane::Data) {
+                let task = self.admit(channel, lane.is_some(), inbox, &reserve);
+                tasks.extend(task);
+            }
         }
     }
 
-    fn queue(&self, peer: Peer, lane: Lane) -> Option<Arc<Queue>> {
-        match peer {
-            Peer::Validator(index) => self.validators.get(&(index, lane)).cloned(),
-            Peer::Guest(number) => Some(Arc::clone(&self.guests.lock().get(&number)?.1)),
+    /// Returns the task that serves a guest, if there is room.
+    fn admit(
+        self: &Arc<Self>,
+        channel: Channel,
+        is_replica: bool,
+        inbox: Inbox,
+        reserve: &Reserve,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        let (peer, standing) = (channel.peer(), reserve.standing(channel.peer()));
+        let (class, links, mut state) = (standing.class(), Arc::clone(self), self.state.lock());
+        // A validator's program sends its reports as a client, and needs no ticket for that.
+        let is_validator = state.validators.contains(&peer);
+        let of_node = state.guests.values().filter(|guest| guest.peer == peer);
+        if state.guests.len() >= class.part_of(MAX_GUESTS) && !is_validator
+            || of_node.count() >= MAX_GUESTS_PER_NODE
+        {
+            inbox.count(class.busy());
+            return None;
         }
+        state.last_guest += 1;
+        let number = state.last_guest;
+        let (link, task) = Link::new(move |queue| async move {
+            let class = || {
+                let is_validator = links.state.lock().validators.contains(&peer);
+                if is_validator {
+                    Class::Preferred
+                } else {
+                    standing.class()
+                }
+            };
+            let deliver = |bytes| inbox.of_guest(number, class(), bytes);
+            let end = exchange(channel, &queue, SMALL_MESSAGE_BYTES, deliver).await;
+            if matches!(end, ChannelError::TooLarge { .. }) {
+                inbox.count(Rejected::OversizedEnvelope);
+            }
+            links.state.lock().guests.remove(&number);
+        });
+        state.guests.insert(
+            number,
+            Guest {
+                peer,
+                is_replica,
+                link,
+            },
+        );
+        Some(task)
+    }
+
+    fn queue(&self, peer: Peer, lane: Lane) -> Option<Arc<Queue>> {
+        let state = self.state.lock();
+        let link = match peer {
+            Peer::Guest(number) => &state.guests.get(&number)?.link,
+            Peer::Validator(peer) => {
+                let opened = state.opened.get(&(peer, lane))?;
+                // A node without a data directory accepts no channel, and must still hear that it
+                // has been voted in.
+                let is_needed = |_: &&Link| lane == Lane::Data && opened.queue.absence().is_some();
+                state
+                    .accepted
+                    .get(&(peer, lane))
+                    .filter(is_needed)
+                    .unwrap_or(opened)
+            }
+        };
+        Some(Arc::clone(&link.queue))
     }
 }
 
@@ -152,29 +263,42 @@ impl Wire for Links {
             .is_some_and(|queue| queue.has_room())
     }
 
-    fn absence(&self, validator: usize) -> Option<Absence> {
-        self.queue(Peer::Validator(validator), Lane::Data)?
-            .absence()
+    fn absence(&self, validator: &PeerId) -> Option<Absence> {
+        match self.state.lock().opened.get(&(*validator, Lane::Data)) {
+            Some(link) => link.queue.absence(),
+            None => Some(Absence(NOT_YET.to_owned())),
+        }
     }
-}
 
-/// Reads one lane of every validator. A validator's new channel replaces its old one.
-async fn accept_validators(mut listener: Listener, charter: Charter, lane: Lane, inbox: Inbox) {
-    let (mut tasks, mut current) = (JoinSet::new(), BTreeMap::<usize, DropGuard>::new());
-    while let Some(channel) = listener.accept().await {
-        while tasks.try_join_next().is_some() {}
-        let Some(from) = charter.index_of(&channel.peer()) else {
-            continue;
+    fn set_peers(&self, validators: &BTreeSet<PeerId>) {
+        let is_validator = self.role == Role::Server && validators.contains(&self.own);
+        let lanes = if is_validator {
+            &LANES[..]
+        } else {
+            &[Lane::Data]
         };
-        let (inbox, replaced) = (inbox.clone(), CancellationToken::new());
-        current.insert(from, replaced.clone().drop_guard());
-        tasks.spawn(replaced.run_until_cancelled_owned(async move {
-            let deliver = |bytes| inbox.of_validator(from, lane, bytes);
-            let end = exchange(channel, &Queue::default(), max_bytes(lane), deliver).await;
-            if matches!(end, ChannelError::TooLarge { .. }) {
-                inbox.count(Rejected::MalformedMessage);
+        let mut state = self.state.lock();
+        state.validators.clone_from(validators);
+        state
+            .accepted
+            .retain(|(peer, _), _| validators.contains(peer));
+        (state.opened).retain(|(peer, lane), _| validators.contains(peer) && lanes.contains(lane));
+        // Such a guest connects again, and is then taken for a validator.
+        (state.guests).retain(|_, it| !it.is_replica || !validators.contains(&it.peer));
+        for &peer in validators.iter().filter(|peer| **peer != self.own) {
+            for &lane in lanes {
+                state.opened.entry((peer, lane)).or_insert_with(|| {
+                    let id = channel_id(self.group, (self.role != Role::Client).then_some(lane));
+                    let (channels, deliver) = (self.channels.clone(), Arc::clone(&self.deliver));
+                    let deliver = move |bytes| deliver(peer, bytes);
+                    let (link, task) =
+                        Link::new(move |queue| dial(channels, (peer, id), queue, deliver));
+                    link.queue.set_absent(NOT_YET.to_owned());
+                    self.runtime.spawn(task);
+                    link
+                });
             }
-        }));
+        }
     }
 }
 
@@ -185,7 +309,6 @@ async fn dial<F: Future<Output = ()>>(
     queue: Arc<Queue>,
     deliver: impl Fn(Bytes) -> F,
 ) {
-    queue.set_absent("not connected yet".to_owned());
     let mut pause = MIN_REDIAL;
     loop {
         let started = tokio::time::Instant::now();
@@ -201,7 +324,7 @@ async fn dial<F: Future<Output = ()>>(
                     .to_string()
             }
             Err(ConnectError::NotListening) => {
-                "it runs, but has not joined a group with this name, validators and signature"
+                "it runs, but has no data directory, or has not joined a group with this charter"
                     .to_owned()
             }
             Err(error) => error.to_string(),

@@ -9,23 +9,25 @@ pub(crate) mod reserve;
 use {
     crate::{
         block::Block,
-        charter::Charter,
         envelope::{Envelope, Sealing},
+        fields::Fields,
         machine::{Machine, Work},
         message::{self, Message, Refusal},
         status::{Audit, Rejected},
+        validator::ballot::Ballot,
         verified::Verified,
     },
     bytes::Bytes,
-    mosaik::Digest,
-    std::sync::Arc,
+    mosaik::{Digest, PeerId},
+    parking_lot::RwLock,
+    std::{collections::BTreeSet, sync::Arc},
     tokio::sync::mpsc,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Peer {
-    /// An index into the charter's validators.
-    Validator(usize),
+    /// One of the peers of [`Wire::set_peers`]. Its epoch may be over, or not have begun.
+    Validator(PeerId),
     /// One connection of a client or an observer.
     Guest(u64),
 }
@@ -79,36 +81,43 @@ pub(crate) trait Wire: Send + Sync {
     /// Returns whether the peer is connected, and has taken most of the data that was sent to it.
     fn has_room(&self, to: Peer) -> bool;
 
-    fn absence(&self, validator: usize) -> Option<Absence>;
+    fn absence(&self, validator: &PeerId) -> Option<Absence>;
+
+    /// Connects to these nodes, which may include this one, and takes all others for guests.
+    fn set_peers(&self, validators: &BTreeSet<PeerId>);
 }
 
 /// Sends a node's messages.
 #[derive(Clone)]
 pub(crate) struct Out {
     pub(crate) wire: Arc<dyn Wire>,
-    size: usize,
-    own: Option<usize>,
+    own: PeerId,
 }
 
 impl Out {
-    pub(crate) fn new(wire: Arc<dyn Wire>, charter: &Charter, own: Option<usize>) -> Self {
-        let size = charter.size();
-        Self { wire, size, own }
+    pub(crate) fn new(wire: Arc<dyn Wire>, own: PeerId) -> Self {
+        Self { wire, own }
     }
 
-    /// Returns the validators, without this node.
-    pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {
-        let own = self.own;
-        (0..self.size).filter(move |index| Some(*index) != own)
+    /// Returns the validators without this node.
+    pub(crate) fn others<'v>(
+        &self,
+        validators: impl IntoIterator<Item = &'v PeerId>,
+    ) -> impl Iterator<Item = PeerId> {
+        validators.into_iter().copied().filter(|it| *it != self.own)
     }
 
     pub(crate) fn send(&self, to: Peer, message: &Message) {
         self.wire.send(to, Lane::Data, message::encode(message));
     }
 
-    pub(crate) fn broadcast(&self, message: &Message) {
+    pub(crate) fn broadcast<'v>(
+        &self,
+        to: impl IntoIterator<Item = &'v PeerId>,
+        message: &Message,
+    ) {
         let bytes = message::encode(message);
-        for to in self.others() {
+        for to in self.others(to) {
             self.wire
                 .send(Peer::Validator(to), Lane::Data, bytes.clone());
         }
@@ -124,6 +133,39 @@ pub(crate) enum Input {
     Envelope(Envelope, Class),
     /// The sender must be told that its envelope is invalid.
     Answer(Message),
+    /// Comes from this node's program.
+    Ballot(Ballot),
+}
+
+/// Passes messages to the engine that runs now. Each message starts with the number of its epoch,
+/// because an engine takes another epoch's votes for forgeries.
+#[derive(Clone, Default)]
+pub(crate) struct Route(Arc<RwLock<Option<(u64, [Queue; 3])>>>);
+
+type Queue = mpsc::Sender<(PeerId, Bytes)>;
+
+impl Route {
+    pub(crate) fn frame(epoch: u64, message: &[u8]) -> Bytes {
+        [&epoch.to_be_bytes(), message].concat().into()
+    }
+
+    pub(crate) fn unframe(bytes: Bytes) -> Option<(u64, Bytes)> {
+        let mut fields = Fields(bytes);
+        Some((fields.u64()?, fields.0))
+    }
+
+    /// Returns an epoch's messages in the order of [`Lane::ENGINE`], and drops all others from now on.
+    pub(crate) fn open(&self, epoch: u64) -> [mpsc::Receiver<(PeerId, Bytes)>; 3] {
+        let [votes, certificates, resolver] = Lane::ENGINE.map(|_| mpsc::channel(256));
+        *self.0.write() = Some((epoch, [votes.0, certificates.0, resolver.0]));
+        [votes.1, certificates.1, resolver.1]
+    }
+
+    fn find(&self, lane: Lane, bytes: Bytes) -> Option<(Queue, Bytes)> {
+        let ((epoch, message), route) = (Self::unframe(bytes)?, self.0.read());
+        let (_, queues) = route.as_ref().filter(|(current, _)| *current == epoch)?;
+        Some((queues[lane as usize].clone(), message))
+    }
 }
 
 /// Takes a node's messages. Delivering waits for room, in the order of arrival, so a peer that
@@ -131,11 +173,10 @@ pub(crate) enum Input {
 /// connection's task, so they do not hold up the node.
 #[derive(Clone)]
 pub(crate) struct Inbox {
-    charter: Charter,
     audit: Audit,
     verified: Verified,
     is_valid: fn(&Bytes) -> bool,
-    engine: [mpsc::Sender<(usize, Bytes)>; 3],
+    engine: Route,
     validators: mpsc::Sender<(Peer, Input)>,
     /// One queue for each [`Class`].
     guests: [mpsc::Sender<(Peer, Input)>; 2],
@@ -144,41 +185,41 @@ pub(crate) struct Inbox {
 /// The other end of an [`Inbox`].
 pub(crate) struct Mail {
     pub(crate) verified: Verified,
-    pub(crate) engine: [mpsc::Receiver<(usize, Bytes)>; 3],
+    pub(crate) engine: Route,
     pub(crate) validators: mpsc::Receiver<(Peer, Input)>,
     pub(crate) guests: [mpsc::Receiver<(Peer, Input)>; 2],
 }
 
 impl Inbox {
-    pub(crate) fn new<M: Machine>(charter: &Charter, audit: &Audit) -> (Self, Mail) {
-        let [votes, certificates, resolver] = Lane::ENGINE.map(|_| mpsc::channel(256));
+    pub(crate) fn new<M: Machine>(audit: &Audit) -> (Self, Mail) {
         let [validators, preferred, anonymous] = [16, 512, 512].map(mpsc::channel);
         let inbox = Self {
-            charter: charter.clone(),
             audit: audit.clone(),
             verified: Verified::default(),
             is_valid: |body| Work::<M>::decode(body).is_some(),
-            engine: [votes.0, certificates.0, resolver.0],
+            engine: Route::default(),
             validators: validators.0,
             guests: [preferred.0, anonymous.0],
         };
         let mail = Mail {
             verified: inbox.verified.clone(),
-            engine: [votes.1, certificates.1, resolver.1],
+            engine: inbox.engine.clone(),
             validators: validators.1,
             guests: [preferred.1, anonymous.1],
         };
         (inbox, mail)
     }
 
-    pub(crate) async fn of_validator(&self, from: usize, lane: Lane, bytes: Bytes) {
-        // Sending fails only if the node has stopped, which also ends its connections.
+    pub(crate) async fn of_validator(&self, from: PeerId, lane: Lane, bytes: Bytes) {
+        // Sending fails only if the node or its engine has stopped.
         if lane != Lane::Data {
-            let _ = self.engine[lane as usize].send((from, bytes)).await;
+            if let Some((queue, message)) = self.engine.find(lane, bytes) {
+                let _ = queue.send((from, message)).await;
+            }
             return;
         }
         let input = match self.decode(&bytes) {
-            Some(Message::Block(bytes)) => match Block::parse(bytes, &self.charter) {
+            Some(Message::Block(bytes)) => match Block::parse(bytes) {
                 Some(block) => Input::Block(block),
                 None => return self.audit.blame(from, Rejected::InvalidBlock),
             },
@@ -198,6 +239,14 @@ impl Inbox {
         let _ = self.guests[class as usize]
             .send((Peer::Guest(from), input))
             .await;
+    }
+
+    pub(crate) async fn of_program(&self, own: PeerId, ballot: Ballot) {
+        // If the node has stopped, dropping the ballot tells the program.
+        let _ = (self
+            .validators
+            .send((Peer::Validator(own), Input::Ballot(ballot))))
+        .await;
     }
 
     fn decode(&self, bytes: &[u8]) -> Option<Message> {

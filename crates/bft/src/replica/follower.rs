@@ -8,7 +8,7 @@ use {
         block::Block,
         certificate::{self, Certificate},
         charter::Charter,
-        keys::{GroupKey, Tally},
+        guide::Guide,
         limits::{CHUNK_BYTES, Millis, RETRY, STATE_BYTES, has_passed},
         machine::Machine,
         message::{Message, Record},
@@ -16,49 +16,50 @@ use {
         planted::{Plant, planted},
         status::{Halt, Rejected},
     },
-    bytes::Bytes,
-    mosaik::Digest,
+    mosaik::{Digest, PeerId},
+    std::collections::{BTreeMap, BTreeSet},
 };
 
 /// How long a validator may take for one answer. With an answer of 512 KiB, this asks for 1 Mbit/s.
 const ANSWER_TIMEOUT: Millis = 4_000;
-/// An observer leaves a validator that lets it lag by more than this.
-const MAX_LAG: Millis = 2_000;
 
 #[derive(Debug)]
 pub(crate) struct Follower {
-    /// This node's index, if it is a validator.
-    own: Option<usize>,
-    keys: Tally<Bytes>,
-    key: Option<GroupKey>,
-    /// The validator that was asked last.
-    source: usize,
-    /// When each validator was asked for records, unless it has answered.
-    asked: Vec<Option<Millis>>,
+    own: PeerId,
+    /// Whether this node can be a validator.
+    has_store: bool,
+    pub(crate) guide: Guide,
+    /// The validators of the replica's epoch and of the guide's, and those that are about to serve.
+    peers: BTreeSet<PeerId>,
+    /// Counts the requests for records, which go to the peers in turn.
+    turn: usize,
+    /// When each peer was asked for records, unless it has answered.
+    asked: BTreeMap<PeerId, Millis>,
     /// When the last request was sent, or the replica last got further by itself.
     active_at: Millis,
     certified: u64,
     download: Option<Download>,
-    /// The validator whose checkpoint was last downloaded in vain.
-    failed: Option<usize>,
+    /// The peer whose checkpoint was last downloaded in vain.
+    failed: Option<PeerId>,
 }
 
 #[derive(Debug)]
 struct Download {
-    source: usize,
+    source: PeerId,
     certificate: Certificate,
     state: Vec<u8>,
     asked_at: Millis,
 }
 
 impl Follower {
-    pub(crate) fn new(charter: &Charter, own: Option<usize>, first_source: usize) -> Self {
+    pub(crate) fn new(charter: &Charter, own: PeerId, has_store: bool, turn: usize) -> Self {
         Self {
             own,
-            keys: Tally::new(charter),
-            key: None,
-            source: first_source % charter.size(),
-            asked: vec![None; charter.size()],
+            has_store,
+            guide: Guide::new(charter),
+            peers: BTreeSet::new(),
+            turn,
+            asked: BTreeMap::new(),
             active_at: 0,
             certified: 0,
             download: None,
@@ -66,12 +67,30 @@ impl Follower {
         }
     }
 
-    pub(crate) const fn key(&self) -> Option<GroupKey> {
-        self.key
+    pub(crate) fn is_validator<M: Machine>(&self, replica: &Replica<M>) -> bool {
+        self.has_store && replica.validators().contains(&self.own)
+    }
+
+    /// Connects this node to every validator that it knows of.
+    pub(crate) fn connect<M: Machine>(&mut self, replica: &Replica<M>, out: &Out) {
+        self.guide.key = self.guide.key.or_else(|| replica.key());
+        self.guide.adopt(&replica.serving.roster);
+        let lists = [
+            replica.validators(),
+            &replica.membership.epoch.roster.validators,
+            &self.guide.roster.validators,
+        ];
+        let lists = lists.into_iter().chain(replica.membership.elected());
+        let peers = lists.flat_map(|list| list.iter().copied()).collect();
+        if peers != self.peers {
+            out.wire.set_peers(&peers);
+            self.asked.retain(|peer, _| peers.contains(peer));
+            self.peers = peers;
+        }
     }
 
     pub(crate) fn tick<M: Machine>(&mut self, replica: &Replica<M>, out: &Out, now: Millis) {
-        self.key = self.key.or_else(|| replica.founding.key());
+        self.connect(replica, out);
         if self.certified != replica.certified.0 {
             (self.certified, self.active_at) = (replica.certified.0, now);
         }
@@ -86,50 +105,47 @@ impl Follower {
             return;
         }
         self.active_at = now;
-        // A known key is asked for again, in case the group has been founded anew.
-        out.broadcast(&Message::WantKey);
-        if self.key.is_some() && self.download.is_none() {
-            self.rotate();
+        // The validators may have changed, or founded the group anew.
+        out.broadcast(&self.peers, &Message::WantIntroduction);
+        if self.guide.key.is_some() && self.download.is_none() {
             self.ask(replica, out, now);
         }
     }
 
-    fn rotate(&mut self) {
-        self.source = (self.source + 1) % self.asked.len();
-        if Some(self.source) == self.own {
-            self.rotate();
-        }
-    }
-
+    /// Asks the next connected peer, so that a slow one delays only its own turn.
     fn ask<M: Machine>(&mut self, replica: &Replica<M>, out: &Out, now: Millis) {
-        (self.asked[self.source], self.active_at) = (Some(now), now);
-        let request = Message::WantRecords(replica.next_record());
-        out.send(Peer::Validator(self.source), &request);
+        let is_source = |peer: &&PeerId| **peer != self.own && out.wire.absence(peer).is_none();
+        let sources: Vec<_> = self.peers.iter().filter(is_source).collect();
+        (self.turn, self.active_at) = (self.turn.wrapping_add(1), now);
+        if let Some(index) = self.turn.checked_rem(sources.len()) {
+            self.asked.insert(*sources[index], now);
+            let request = Message::WantRecords(replica.next_record());
+            out.send(Peer::Validator(*sources[index]), &request);
+        }
     }
 
     /// Takes one answer for each request. Otherwise a faulty validator could feed records just
     /// fast enough that no other is asked.
-    fn was_asked(&mut self, validator: usize, now: Millis) -> bool {
-        let asked_at = self.asked[validator].take();
+    fn was_asked(&mut self, peer: PeerId, now: Millis) -> bool {
+        let asked_at = self.asked.remove(&peer);
         asked_at.is_some_and(|asked_at| !has_passed(ANSWER_TIMEOUT, asked_at, now))
     }
 
     pub(crate) fn handle<M: Machine>(
         &mut self,
-        from: usize,
+        from: PeerId,
         message: Message,
         replica: &mut Replica<M>,
         out: &Out,
         now: Millis,
     ) -> Result<(), Halt> {
         match message {
-            Message::Key(bytes) if bytes.len() <= 96 => {
-                match (self.keys.report(from, bytes), self.key) {
-                    (Some(bytes), None) => self.key = GroupKey::from_bytes(bytes).ok(),
-                    (Some(bytes), Some(key)) if *bytes != key.to_bytes() => {
-                        return Err(Halt::KeyChanged);
-                    }
-                    _ => {}
+            Message::Introduction(introduction) => {
+                if !self.guide.hear(from, &introduction) {
+                    replica.audit.blame(from, Rejected::ForgedRoster);
+                }
+                if self.guide.has_key_changed() {
+                    return Err(Halt::KeyChanged);
                 }
             }
             Message::Records { records, has_more } if self.was_asked(from, now) => {
@@ -139,10 +155,7 @@ impl Follower {
                         break;
                     }
                 }
-                if replica.certified.0 > before && (has_more || self.own.is_none()) {
-                    if now.saturating_sub(replica.certified.1) > MAX_LAG {
-                        self.rotate();
-                    }
+                if replica.certified.0 > before && (has_more || !self.is_validator(replica)) {
                     self.ask(replica, out, now);
                 }
             }
@@ -160,15 +173,15 @@ impl Follower {
     /// Returns whether the records after this one are worth reading.
     fn apply<M: Machine>(
         &self,
-        from: usize,
+        from: PeerId,
         record: Record,
         replica: &mut Replica<M>,
     ) -> Result<bool, Halt> {
         let (header, next) = (record.certificate.header, replica.next_record());
-        let (Some(key), true) = (&self.key, header.height == next) else {
+        let (Some(key), true) = (&self.guide.key, header.height == next) else {
             return Ok(header.height < next);
         };
-        let block = Block::parse(record.block.clone(), &replica.charter).filter(|block| {
+        let block = Block::parse(record.block.clone()).filter(|block| {
             header.inputs == certificate::inputs(&block.digest, &record.label_keys)
                 && record.certificate.is_signed_by(key)
         });
@@ -181,13 +194,13 @@ impl Follower {
 
     fn start_download<M: Machine>(
         &mut self,
-        source: usize,
+        source: PeerId,
         certificate: Certificate,
         replica: &Replica<M>,
         out: &Out,
         now: Millis,
     ) {
-        let (header, Some(key)) = (certificate.header, &self.key) else {
+        let (header, Some(key)) = (certificate.header, &self.guide.key) else {
             return;
         };
         // A validator whose download failed gives the others a turn.
@@ -201,7 +214,6 @@ impl Follower {
         if !is_plausible || !(certificate.is_signed_by(key) || planted(Plant::TrustsCheckpoints)) {
             return replica.audit.blame(source, Rejected::ForgedCheckpoint);
         }
-        self.source = source;
         out.send(
             Peer::Validator(source),
             &Message::WantChunk(header.height, 0),
@@ -216,7 +228,7 @@ impl Follower {
 
     fn add_chunk<M: Machine>(
         &mut self,
-        (from, height, index): (usize, u64, u32),
+        (from, height, index): (PeerId, u64, u32),
         chunk: &[u8],
         replica: &mut Replica<M>,
         out: &Out,

@@ -3,9 +3,12 @@
 //! A block is *final* once its position is fixed. It is *planned* by the sequencer, and *executed*
 //! when the keys to its sealed envelopes are known. It is *certified* when the group has signed the
 //! result. The replica does no I/O: validators and observers bring the blocks, keys and signatures.
+//!
+//! An epoch's validators certify its last block, and only then do the next ones take over. The
+//! blocks that the old validators have ordered meanwhile are dropped, without being planned.
 
 pub(crate) mod follower;
-pub(crate) mod founding;
+pub(crate) mod membership;
 pub(crate) mod sequencer;
 
 use {
@@ -14,17 +17,18 @@ use {
         certificate::{self, Certificate, Header, Tree},
         charter::Charter,
         envelope::Envelope,
-        keys::Rng,
+        keys::{GroupKey, Rng},
         limits::Millis,
         machine::{self, Context, Machine, Work},
         message::{self, Record},
         planted::{Plant, planted},
         receipt::{self, Outcome},
+        roster::Validators,
         status::{Audit, Halt, Rejected},
     },
     bytes::Bytes,
-    founding::Founding,
-    mosaik::{Digest, NetworkId},
+    membership::{Epoch, Membership},
+    mosaik::{Digest, NetworkId, PeerId},
     parking_lot::RwLock,
     sequencer::{Plan, Sequencer},
     std::{collections::VecDeque, sync::Arc},
@@ -37,7 +41,10 @@ pub(crate) struct Replica<M> {
     network: NetworkId,
     live: Arc<RwLock<M>>,
     pub(crate) sequencer: Sequencer,
-    pub(crate) founding: Founding,
+    /// As of the last planned block.
+    pub(crate) membership: Membership,
+    /// The epoch whose validators order and sign now.
+    pub(crate) serving: Epoch,
     /// How many commands the machine has applied.
     commands: u64,
     finals: VecDeque<Arc<Block>>,
@@ -45,6 +52,8 @@ pub(crate) struct Replica<M> {
     executed: VecDeque<Executed>,
     /// The height and time of the last certified block.
     pub(crate) certified: (u64, Millis),
+    /// The proposer of that block, unless the replica has only its checkpoint.
+    pub(crate) proposer: Option<PeerId>,
     /// What has been certified since the owner last looked.
     pub(crate) news: Vec<News>,
 }
@@ -74,23 +83,44 @@ impl<M: Machine> Replica<M> {
         network: NetworkId,
         live: Arc<RwLock<M>>,
         audit: Audit,
-        mut rng: Rng,
+        rng: Rng,
     ) -> Self {
+        let membership = Membership::new(charter);
         Self {
             charter: charter.clone(),
             audit,
             network,
             live,
             sequencer: Sequencer::new(charter),
-            founding: Founding::new(charter, [].into(), &mut rng),
+            serving: membership.epoch.clone(),
+            membership,
             rng,
             commands: 0,
             finals: VecDeque::new(),
             planned: None,
             executed: VecDeque::new(),
             certified: (0, 0),
+            proposer: None,
             news: Vec::new(),
         }
+    }
+
+    pub(crate) const fn validators(&self) -> &Validators {
+        &self.serving.roster.validators
+    }
+
+    pub(crate) fn key(&self) -> Option<GroupKey> {
+        self.serving.key.as_ref().map(membership::DealtKey::public)
+    }
+
+    /// See [`GroupKey::address`].
+    pub(crate) fn address(&self) -> Option<Digest> {
+        self.serving.key.as_ref().map(|key| key.address)
+    }
+
+    /// Returns whether the last planned block ends the serving epoch.
+    const fn is_epoch_ending(&self) -> bool {
+        self.membership.epoch.roster.epoch != self.serving.roster.epoch
     }
 
     /// Returns the height and digest of the last final block.
@@ -126,12 +156,13 @@ impl<M: Machine> Replica<M> {
 
     /// Returns the height of the next block to execute, and the labels whose keys it needs.
     pub(crate) fn next(&mut self) -> Option<(u64, &[Bytes])> {
-        if self.planned.is_none() {
-            let block = self.finals.pop_front()?;
-            let plan = self
-                .sequencer
-                .order(&block, self.founding.address, &self.charter);
-            self.founding.read(&block, &mut self.rng);
+        if self.planned.is_none() && !self.is_epoch_ending() {
+            let (block, address) = (self.finals.pop_front()?, self.address());
+            let plan = (self.sequencer).order(&block, address, &self.serving.roster.validators);
+            self.membership.read(&block, &mut self.rng);
+            if address.is_none() {
+                self.serving.key.clone_from(&self.membership.epoch.key);
+            }
             plan.skipped.iter().for_each(|why| self.audit.count(*why));
             self.planned = Some((block, plan));
         }
@@ -142,7 +173,7 @@ impl<M: Machine> Replica<M> {
     /// Executes the block that [`Replica::next`] named, with the group's signatures on its labels.
     pub(crate) fn execute(&mut self, label_keys: Vec<Bytes>) -> Result<(), Halt> {
         let (block, mut plan) = self.planned.take().expect("a block is planned");
-        if self.founding.sharing.is_none() {
+        if self.serving.key.is_none() {
             return Ok(());
         }
         let key_of = |envelope: &Envelope| {
@@ -161,7 +192,8 @@ impl<M: Machine> Replica<M> {
             .collect();
 
         let mut live = self.live.write();
-        let mut ctx = Context::new(&self.charter, self.network, plan.old_time, self.commands);
+        let ids = (self.network, self.charter.id());
+        let mut ctx = Context::new(ids, self.validators(), plan.old_time, self.commands);
         let mut results = Vec::new();
         for (envelope, work) in opened {
             ctx.sender = Some(envelope.head.sender);
@@ -180,6 +212,7 @@ impl<M: Machine> Replica<M> {
         // The first certified block is a checkpoint, so nobody needs the blocks before it.
         let is_first = self.certified.0 == 0 && self.executed.is_empty();
         let is_checkpoint = is_first
+            || self.is_epoch_ending()
             || block
                 .height
                 .is_multiple_of(self.charter.checkpoint_blocks());
@@ -196,6 +229,7 @@ impl<M: Machine> Replica<M> {
             results: tree.root(),
             state: state.as_deref().map_or(Digest::zero(), Digest::hash),
             state_bytes: state.as_ref().map_or(0, |state| state.len() as u64),
+            roster: self.membership.epoch.roster.digest(),
         };
         self.executed.push_back(Executed {
             block,
@@ -226,7 +260,11 @@ impl<M: Machine> Replica<M> {
         let is_same =
             |it: &Executed| it.header == certificate.header || planted(Plant::IgnoresDivergence);
         let executed = executed.filter(is_same).ok_or(Halt::Diverged(height))?;
-        self.certified = (height, time);
+        (self.certified, self.proposer) = ((height, time), Some(executed.block.proposer));
+        if self.is_epoch_ending() && executed.block.digest == self.membership.epoch.floor {
+            self.serving = self.membership.epoch.clone();
+            self.finals.clear();
+        }
         self.news
             .push(News::Certified(Box::new(executed), certificate));
         Ok(())
@@ -253,7 +291,7 @@ impl<M: Machine> Replica<M> {
     }
 
     fn save(&self) -> Result<Bytes, Halt> {
-        let ours = message::encode(&(&self.sequencer, &self.founding.logs, self.commands));
+        let ours = message::encode(&(&self.sequencer, &self.membership, self.commands));
         let mut state = Vec::from(ours);
         machine::save(&*self.live.read(), &mut state)?;
         Ok(state.into())
@@ -262,19 +300,21 @@ impl<M: Machine> Replica<M> {
     /// Replaces the state with that of a later checkpoint, whose certificate and hash are genuine.
     pub(crate) fn restore(&mut self, certificate: Certificate, state: Bytes) -> Result<(), Halt> {
         let Header { height, time, .. } = certificate.header;
-        let ((sequencer, logs, commands), rest) =
+        let ((sequencer, membership, commands), rest) =
             postcard::take_from_bytes(&state).map_err(|error| {
                 Halt::Storage(format!("checkpoint {height} has another format: {error}"))
             })?;
         machine::restore(&mut *self.live.write(), rest)?;
-        (self.sequencer, self.commands) = (sequencer, commands);
-        self.founding = Founding::new(&self.charter, logs, &mut self.rng);
-        // The blocks after the checkpoint stay final, and are executed again.
+        (self.sequencer, self.membership, self.commands) = (sequencer, membership, commands);
+        // Within an epoch, the blocks after the checkpoint stay final, and are executed again.
+        let is_same_epoch = !self.is_epoch_ending();
+        self.serving = self.membership.epoch.clone();
         let executed = self.executed.drain(..).map(|executed| executed.block);
         let planned = self.planned.take().map(|(block, _)| block);
         let blocks = executed.chain(planned).chain(self.finals.drain(..));
-        self.finals = blocks.filter(|block| block.height > height).collect();
-        self.certified = (height, time);
+        let later = blocks.filter(|block| is_same_epoch && block.height > height);
+        self.finals = later.collect();
+        (self.certified, self.proposer) = ((height, time), None);
         self.news.push(News::Restored(certificate, state));
         Ok(())
     }

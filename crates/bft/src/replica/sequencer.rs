@@ -10,10 +10,11 @@ use {
         envelope::{Envelope, Key},
         limits::{MAX_LIFETIME, MEMORY, Millis, WAITING_WEIGHT},
         planted::{Plant, planted},
+        roster::Validators,
         status::Rejected,
     },
     bytes::Bytes,
-    mosaik::Digest,
+    mosaik::{Digest, PeerId},
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };
@@ -24,13 +25,13 @@ pub(crate) struct Sequencer {
     pub(crate) block: Digest,
     pub(crate) time: Millis,
     /// The stamp of each validator's latest block.
-    stamps: Vec<Millis>,
+    stamps: BTreeMap<PeerId, Millis>,
     /// The accepted envelopes, with the height at which they were executed.
     accepted: BTreeMap<Key, Option<u64>>,
     /// The accepted envelopes that wait for their time, with their proposers.
-    waiting: BTreeMap<Key, (usize, Bytes)>,
+    waiting: BTreeMap<Key, (PeerId, Bytes)>,
     /// The weight of `waiting`, for each proposer.
-    waiting_weights: Vec<usize>,
+    waiting_weights: BTreeMap<PeerId, usize>,
 }
 
 /// What to execute for one block, all at the clock's old time.
@@ -65,10 +66,10 @@ impl Sequencer {
             height: 0,
             block: charter.id(),
             time: 0,
-            stamps: vec![0; charter.size()],
+            stamps: BTreeMap::new(),
             accepted: BTreeMap::new(),
             waiting: BTreeMap::new(),
-            waiting_weights: vec![0; charter.size()],
+            waiting_weights: BTreeMap::new(),
         }
     }
 
@@ -84,8 +85,8 @@ impl Sequencer {
         }
     }
 
-    pub(crate) fn waiting_weight(&self, proposer: usize) -> usize {
-        self.waiting_weights[proposer]
+    pub(crate) fn waiting_weight(&self, proposer: &PeerId) -> usize {
+        self.waiting_weights.get(proposer).copied().unwrap_or(0)
     }
 
     /// Takes the next block. `group` is the address of the key, once there is one.
@@ -93,7 +94,7 @@ impl Sequencer {
         &mut self,
         block: &Block,
         group: Option<Digest>,
-        charter: &Charter,
+        validators: &Validators,
     ) -> Plan {
         assert_eq!((block.height, block.parent), (self.height + 1, self.block));
         (self.height, self.block) = (block.height, block.digest);
@@ -108,7 +109,7 @@ impl Sequencer {
                 plan.skipped.push(reason);
             }
         }
-        self.advance_clock(block, charter);
+        self.advance_clock(block, validators);
         self.open_due(&mut plan);
         for envelope in plan.ordered.iter().chain(&plan.due) {
             self.accepted.insert(envelope.key(), Some(block.height));
@@ -124,7 +125,7 @@ impl Sequencer {
     fn accept(
         &mut self,
         envelope: &Envelope,
-        proposer: usize,
+        proposer: PeerId,
         plan: &mut Plan,
     ) -> Result<(), Rejected> {
         match self.standing(&envelope.key()) {
@@ -139,11 +140,11 @@ impl Sequencer {
         if envelope.is_timed() {
             // The envelope stays eligible. Otherwise a leader could burn others' envelopes by
             // proposing them with its own budget spent.
-            let weight = self.waiting_weights[proposer] + envelope.weight();
+            let weight = self.waiting_weight(&proposer) + envelope.weight();
             if weight > WAITING_WEIGHT {
                 return Err(Rejected::Busy);
             }
-            self.waiting_weights[proposer] = weight;
+            self.waiting_weights.insert(proposer, weight);
             let waiting = (proposer, envelope.bytes.clone());
             self.waiting.insert(envelope.key(), waiting);
             self.accepted.insert(envelope.key(), None);
@@ -156,16 +157,17 @@ impl Sequencer {
 
     /// The (f + 1)-th highest stamp is no later than an honest validator's. That validator has
     /// proposed all envelopes that it admitted before its stamp.
-    fn advance_clock(&mut self, block: &Block, charter: &Charter) {
-        self.stamps[block.proposer] = block.stamp;
-        let mut stamps = self.stamps.clone();
+    fn advance_clock(&mut self, block: &Block, validators: &Validators) {
+        self.stamps.insert(block.proposer, block.stamp);
+        self.stamps.retain(|peer, _| validators.contains(peer));
+        let mut stamps: Vec<_> = self.stamps.values().copied().collect();
         stamps.sort_unstable_by(|a, b| b.cmp(a));
         let rank = if planted(Plant::TrustsOneStamp) {
             0
         } else {
-            charter.max_faulty()
+            validators.max_faulty()
         };
-        self.time = self.time.max(stamps[rank]);
+        self.time = self.time.max(stamps.get(rank).copied().unwrap_or(0));
     }
 
     fn open_due(&mut self, plan: &mut Plan) {
@@ -174,7 +176,10 @@ impl Sequencer {
         {
             let (proposer, bytes) = first.remove();
             let envelope = Envelope::parse(bytes).expect("it was parsed before");
-            self.waiting_weights[proposer] -= envelope.weight();
+            match self.waiting_weight(&proposer) - envelope.weight() {
+                0 => self.waiting_weights.remove(&proposer),
+                rest => self.waiting_weights.insert(proposer, rest),
+            };
             plan.due.push(envelope);
         }
     }

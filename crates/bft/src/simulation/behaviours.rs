@@ -18,11 +18,12 @@ use {
         message::{Message, Refusal},
         net::Peer,
         receipt,
+        roster::Validators,
     },
     bytes::Bytes,
     commonware_codec::Encode,
     commonware_cryptography::bls12381::primitives::{ops, variant::MinSig},
-    mosaik::{Datum, Digest, SecretKey},
+    mosaik::{Datum, Digest, PeerId, SecretKey},
     parking_lot::Mutex,
     rand_chacha::rand_core::SeedableRng,
     std::sync::Arc,
@@ -64,7 +65,7 @@ behaviours! {
     WithholdShares,
     BadDealer,
     SilentDealer,
-    /// Sends false keys, receipts and refusals.
+    /// Sends false keys, lists of validators, receipts and refusals.
     LieToClients,
     ForgeRecords,
     ForgeCheckpoints,
@@ -73,6 +74,10 @@ behaviours! {
     Garbage,
     /// The validators are honest, but a client is not.
     Flood,
+    /// Votes for a list of strangers in every block.
+    VoteAlone,
+    /// The validators are honest. One is down during a change, and is needed after it.
+    MissChange,
 }
 
 /// What the faulty validators have overheard.
@@ -102,10 +107,13 @@ pub(super) fn flipped(bytes: &[u8], at: usize) -> Bytes {
 }
 
 /// Changes every proposal. All recipients get the same block.
-fn leader(own: usize, mut change: impl FnMut(&mut Draft) + Send + 'static) -> Tamper {
+fn leader(own: PeerId, mut change: impl FnMut(&mut Draft) + Send + 'static) -> Tamper {
     let mut last: Option<Draft> = None;
     proposals(own, move |_, mut draft| {
-        if last.as_ref().is_none_or(|last| last.view != draft.view) {
+        if last
+            .as_ref()
+            .is_none_or(|last| (last.view, last.parent) != (draft.view, draft.parent))
+        {
             change(&mut draft);
             last = Some(draft);
         }
@@ -119,7 +127,7 @@ fn each(mut change: impl FnMut(Peer, Message) -> Option<Message> + Send + 'stati
 
 impl Behaviour {
     pub(super) fn has_faulty_validators(self) -> bool {
-        !matches!(self, Self::Honest | Self::Flood)
+        !matches!(self, Self::Honest | Self::Flood | Self::MissChange)
     }
 
     pub(super) fn tamper(
@@ -128,18 +136,25 @@ impl Behaviour {
         key: &SecretKey,
         overheard: Arc<Mutex<Overheard>>,
     ) -> Tamper {
-        let own = charter.index_of(&key.public()).unwrap();
+        let (own, charter) = (key.public(), charter.clone());
         let (author, signer) = (Author::new(key), keys::signer(key));
         let mut rng = Rng::from_seed(key.to_bytes());
-        let (size, quorum, sender) = (charter.size(), charter.quorum(), key.public());
+        let (quorum, sender) = (charter.founders().quorum(), key.public());
+        let strangers = [1, 2, 3].map(|byte| SecretKey::from_bytes(&[byte; 32]).public());
+        let strangers = Validators::new(strangers.into_iter().chain([own])).unwrap();
         match self {
             Self::Silent => proposals(own, |_, _| Vec::new()),
             Self::Censor => leader(own, |draft| draft.envelopes.clear()),
-            Self::Equivocate => corrupt::equivocate_and_censor(charter, own),
+            Self::Equivocate => corrupt::equivocate_and_censor(&charter, own),
             Self::FutureStamps => leader(own, |draft| draft.stamp = Millis::MAX - draft.view % 2),
+            Self::VoteAlone => leader(own, move |draft| {
+                draft.vote = Some((1 + draft.view / 4 % 3, strangers.clone()));
+            }),
             Self::FrozenStamps => leader(own, |draft| draft.stamp = 0),
             Self::WithholdBlocks => each(move |to, message| match (to, &message) {
-                (Peer::Validator(to), Message::Block(_)) if (to + size - own) % size >= quorum => {
+                (Peer::Validator(to), Message::Block(_))
+                    if corrupt::rank(&charter, &own, &to) >= quorum =>
+                {
                     None
                 }
                 _ => Some(message),
@@ -214,26 +229,36 @@ impl Behaviour {
                 each(|_, it| (!matches!(it, Message::Shares(..))).then_some(it))
             }
             Self::BadDealer => {
-                let mut bad_log = leader(own, |draft| draft.dealer_log = Some(vec![7; 300].into()));
+                let mut bad_log = leader(own, |draft| {
+                    draft.dealer_log = Some((draft.view / 4 % 2, vec![7; 300].into()));
+                });
                 Box::new(move |to, message| match message {
-                    Message::Dealing(public, part) => {
-                        vec![Message::Dealing(public, flipped(&part, 31))]
+                    Message::Dealing(round, public, part) => {
+                        vec![Message::Dealing(round, public, flipped(&part, 31))]
                     }
-                    Message::Acknowledgement(signed) => {
-                        vec![Message::Acknowledgement(flipped(&signed, 3))]
+                    Message::Acknowledgement(round, signed) => {
+                        vec![Message::Acknowledgement(round, flipped(&signed, 3))]
                     }
                     other => bad_log(to, other),
                 })
             }
             Self::SilentDealer => each(|_, message| {
                 let is_dealing =
-                    matches!(message, Message::Dealing(..) | Message::Acknowledgement(_));
+                    matches!(message, Message::Dealing(..) | Message::Acknowledgement(..));
                 (!is_dealing).then_some(message)
             }),
             Self::LieToClients => {
                 let other_key = ops::keypair::<_, MinSig>(&mut rng).1.encode();
                 Box::new(move |_, message| match message {
-                    Message::Key(_) => vec![Message::Key(other_key.clone())],
+                    Message::Introduction(mut other_list) => {
+                        let mut other_group = other_list.clone();
+                        other_group.key = other_key.clone();
+                        if let Some((roster, certificate)) = &mut other_list.roster {
+                            (roster.epoch, roster.validators) = (9, strangers.clone());
+                            certificate.header.roster = roster.digest();
+                        }
+                        [other_list, other_group].map(Message::Introduction).into()
+                    }
                     Message::Receipt(id, proof) => vec![
                         Message::Refused(id, Refusal::Expired),
                         Message::Receipt(id, false_proof(&id, proof)),

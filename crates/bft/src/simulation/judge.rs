@@ -30,6 +30,10 @@ pub(super) enum Violation {
     OpenedEarly,
     /// A client believed a receipt or a refusal that was not true.
     FalseAnswer,
+    /// A node or a client took others for the validators than a quorum has voted for.
+    Usurped,
+    /// A node has kept what its share of an earlier epoch is made of.
+    KeptShare,
     Halted,
     Stalled,
 }
@@ -52,7 +56,7 @@ pub(super) enum Kind {
 struct Issued {
     envelope: Envelope,
     /// When each honest validator admitted the envelope, by its own clock.
-    admitted: BTreeMap<usize, Millis>,
+    admitted: BTreeMap<PeerId, Millis>,
     /// Whether a validator refused the envelope, or lost its pool.
     is_excused: bool,
     position: Option<u64>,
@@ -61,7 +65,8 @@ struct Issued {
 
 #[derive(Default)]
 pub(super) struct Judge {
-    pub(super) honest_count: usize,
+    /// The honest validators, as of the epoch in which the next commands are ordered.
+    pub(super) honest: Vec<PeerId>,
     pub(super) fastest_clock: Millis,
     issued: BTreeMap<u64, Issued>,
     tags: BTreeMap<Digest, u64>,
@@ -91,8 +96,10 @@ impl Judge {
         self.issued.get_mut(self.tags.get(id)?)
     }
 
-    pub(super) fn admitted(&mut self, id: &Digest, validator: usize, at: Millis) {
-        if let Some(issued) = self.by_id(id) {
+    pub(super) fn admitted(&mut self, id: &Digest, validator: PeerId, at: Millis) {
+        if self.honest.contains(&validator)
+            && let Some(issued) = self.by_id(id)
+        {
             issued.admitted.entry(validator).or_insert(at);
         }
     }
@@ -156,7 +163,7 @@ impl Judge {
         }
         let is_overdue = |issued: &Issued| {
             let (head, by_all) = (issued.envelope.head, issued.admitted.values().max());
-            issued.admitted.len() == self.honest_count
+            issued.admitted.len() == self.honest.len()
                 && by_all.is_some_and(|at| *at < time.min(head.expiry))
                 && (head.sealing != Sealing::UntilExpiry || head.expiry <= time)
                 && !issued.is_excused

@@ -4,6 +4,8 @@
 //! `MOSAIK_BFT_SEEDS=FIRST..END` selects the seeds of `any_seed`, which is what `cargo xtask bft` runs.
 
 mod behaviours;
+mod change;
+mod clients;
 mod judge;
 mod network;
 mod world;
@@ -73,11 +75,13 @@ behaviours! {
     withheld_shares_are_not_needed: WithholdShares, 14, [];
     a_bad_dealer_does_not_spoil_the_key: BadDealer, 15, ["invalid_dealing"];
     a_silent_dealer_does_not_stop_the_key: SilentDealer, 16, [];
-    forged_receipts_keys_and_refusals_deceive_no_client: LieToClients, 17, [];
+    forged_receipts_keys_and_refusals_deceive_no_client: LieToClients, 17, ["forged_roster"];
     forged_records_are_refused: ForgeRecords, 18, ["forged_record"];
     forged_checkpoints_are_refused: ForgeCheckpoints, 19, ["forged_checkpoint"];
     a_nondeterministic_machine_halts_alone: Nondeterministic, 20, [];
     garbage_and_others_votes_are_ignored: Garbage, 21, ["invalid_vote", "malformed_message"];
+    a_lone_vote_changes_nothing: VoteAlone, 23, [];
+    a_validator_that_missed_a_change_gets_its_share: MissChange, 24, [];
     a_flood_of_bad_envelopes_stops_nothing: Flood, 22, [
         "forged_envelope", "expired_envelope", "early_envelope", "oversized_envelope",
         "malformed_envelope", "invalid_command", "panic", "anonymous_busy",
@@ -108,5 +112,8 @@ plants! {
     the_judge_notices_a_false_receipt: TrustsReceipts, LieToClients, 17, FalseAnswer;
     the_judge_notices_a_halt: TrustsCheckpoints, ForgeCheckpoints, 21, Halted;
     the_judge_notices_different_states: IgnoresDivergence, Nondeterministic, 20, Disagreement;
+    the_judge_notices_a_lone_vote_that_counts: TrustsOneVote, VoteAlone, 23, Usurped;
+    the_judge_notices_a_forged_list_of_validators: TrustsRosters, LieToClients, 17, Usurped;
+    the_judge_notices_a_share_that_was_kept: KeepsOldShares, MissChange, 24, KeptShare;
     the_judge_notices_a_stall: ForgetsBlocks, Honest, 2, Stalled;
 }

@@ -9,10 +9,16 @@ use {
     },
     bytes::Bytes,
     core::ops::Range,
+    mosaik::PeerId,
     parking_lot::Mutex,
     rand_chacha::rand_core::Rng as _,
-    std::{collections::BTreeMap, sync::Arc},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
 };
+
+pub(super) const FIRST_NODE: u64 = 1_000;
 
 pub(super) fn draw(rng: &mut Rng, range: Range<u64>) -> u64 {
     range.start + rng.next_u64() % (range.end - range.start)
@@ -31,6 +37,8 @@ pub(super) struct Links {
     pub(super) now: Millis,
     pub(super) delay: Range<Millis>,
     pub(super) loss_percent: u64,
+    /// A node that takes one of these for a guest numbers it `FIRST_NODE` plus its index.
+    pub(super) nodes: Vec<PeerId>,
     /// Nothing passes between these peers and the others.
     pub(super) cut_off: Vec<Peer>,
     /// Extra delay for what a peer sends.
@@ -72,18 +80,48 @@ impl Links {
     }
 }
 
-pub(super) struct Port(pub(super) Peer, pub(super) Arc<Mutex<Links>>);
+pub(super) struct Port {
+    own: Peer,
+    links: Arc<Mutex<Links>>,
+    peers: Mutex<BTreeSet<PeerId>>,
+}
+
+impl Port {
+    pub(super) fn new(own: Peer, links: &Arc<Mutex<Links>>, peers: &[PeerId]) -> Arc<Self> {
+        let (links, peers) = (
+            Arc::clone(links),
+            Mutex::new(peers.iter().copied().collect()),
+        );
+        Arc::new(Self { own, links, peers })
+    }
+
+    pub(super) fn knows(&self, peer: &PeerId) -> bool {
+        self.peers.lock().contains(peer)
+    }
+}
 
 impl Wire for Port {
     fn send(&self, to: Peer, lane: Lane, bytes: Bytes) {
-        self.1.lock().send(self.0, to, lane, bytes);
+        let mut links = self.links.lock();
+        let to = match to {
+            Peer::Validator(peer) if !self.knows(&peer) => return,
+            Peer::Guest(number @ FIRST_NODE..) => {
+                Peer::Validator(links.nodes[(number - FIRST_NODE) as usize])
+            }
+            other => other,
+        };
+        links.send(self.own, to, lane, bytes);
+    }
+
+    fn set_peers(&self, validators: &BTreeSet<PeerId>) {
+        self.peers.lock().clone_from(validators);
     }
 
     fn has_room(&self, _: Peer) -> bool {
         true
     }
 
-    fn absence(&self, _: usize) -> Option<Absence> {
+    fn absence(&self, _: &PeerId) -> Option<Absence> {
         None
     }
 }

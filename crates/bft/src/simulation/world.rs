@@ -5,20 +5,17 @@
 
 use {
     super::{
-        behaviours::{Behaviour, Overheard, body, flipped},
-        judge::{Judge, Kind, Probe, Violation},
-        network::{Links, Memory, Packet, Port, draw},
+        behaviours::{Behaviour, Overheard, flipped},
+        change::Change,
+        clients::{Client, FLOODER},
+        judge::{Judge, Probe, Violation},
+        network::{FIRST_NODE, Links, Memory, Packet, Port, draw},
     },
     crate::{
-        Charter, GroupKey, Halt, Problem, Status,
-        client::{
-            LIFETIME,
-            session::{Author, Session},
-        },
-        corrupt,
-        envelope::{Envelope, Sealing},
+        Charter, Halt, Problem, Status, corrupt,
+        envelope::Envelope,
         keys::{self, Rng},
-        limits::{ENVELOPE_BYTES, MAX_LIFETIME, Millis, SLOT, millis},
+        limits::{Millis, millis},
         message::{self, Message},
         net::{Class, Inbox, Lane, Out, Peer, Wire},
         node::{self, Parts, Seat},
@@ -42,15 +39,11 @@ use {
     tokio::sync::watch,
 };
 
-const START: Millis = 1_800_000_000_000;
+pub(super) const START: Millis = 1_800_000_000_000;
 const STEP: Millis = 4;
 const STORM: Millis = 5_000;
-const DEADLINE: Millis = 45_000;
+const DEADLINE: Millis = 60_000;
 const CLIENTS: usize = 2;
-/// Each client's commands, beside one burst.
-const COMMANDS: u64 = 6;
-const FLOODER: u64 = 300;
-const OBSERVER: Peer = Peer::Guest(100);
 
 pub(super) struct Report {
     pub(super) violation: Option<Violation>,
@@ -61,51 +54,62 @@ pub(super) struct Report {
     pub(super) trace: Digest,
 }
 
-struct Node {
-    peer: Peer,
-    key: SecretKey,
-    is_honest: bool,
+pub(super) struct Node {
+    pub(super) peer: Peer,
+    pub(super) key: SecretKey,
+    pub(super) is_honest: bool,
+    pub(super) has_store: bool,
+    /// Whether the node stays down.
+    pub(super) is_retired: bool,
     skew: i64,
     disk: Memory,
-    life: Option<Life>,
+    pub(super) secrets: Memory,
+    pub(super) life: Option<Life>,
 }
 
-struct Life {
+pub(super) struct Life {
     task: Handle<Halt>,
-    inbox: Inbox,
+    port: Arc<Port>,
+    pub(super) inbox: Inbox,
     status: watch::Receiver<Status>,
     machine: Arc<RwLock<Probe>>,
 }
 
-struct Client {
-    author: Author,
-    session: Session<u64>,
-    /// When each envelope was last sent, by tag.
-    unsettled: BTreeMap<u64, (Digest, Millis)>,
-    issued: u64,
-    next_at: Millis,
+impl Node {
+    pub(super) fn status(&self) -> Option<Status> {
+        Some(self.life.as_ref()?.status.borrow().clone())
+    }
+
+    /// Returns whether the replica itself has got past the change, and not only heard of it.
+    pub(super) fn has_entered(&self) -> bool {
+        self.life.as_ref().is_some_and(|life| {
+            let status = life.status.borrow();
+            status.epoch > 0 && !status.problems.contains(&Problem::PastEpoch)
+        })
+    }
 }
 
 #[derive(Clone, Debug)]
-enum Event {
+pub(super) enum Event {
     Start(usize),
     Crash(usize),
     CutOff(Vec<Peer>),
     Calm,
 }
 
-struct World {
+pub(super) struct World {
     context: Context,
-    behaviour: Behaviour,
-    rng: Rng,
-    charter: Charter,
-    now: Millis,
+    pub(super) behaviour: Behaviour,
+    pub(super) rng: Rng,
+    pub(super) charter: Charter,
+    pub(super) now: Millis,
     events: Vec<(Millis, Event)>,
-    links: Arc<Mutex<Links>>,
-    judge: Arc<Mutex<Judge>>,
-    overheard: Arc<Mutex<Overheard>>,
-    nodes: Vec<Node>,
-    clients: Vec<Client>,
+    pub(super) links: Arc<Mutex<Links>>,
+    pub(super) judge: Arc<Mutex<Judge>>,
+    pub(super) overheard: Arc<Mutex<Overheard>>,
+    pub(super) nodes: Vec<Node>,
+    pub(super) clients: Vec<Client>,
+    pub(super) change: Option<Change>,
     /// The highest block of a receipt.
     height: u64,
     label_keys: BTreeSet<Bytes>,
@@ -128,7 +132,7 @@ pub(super) fn run(behaviour: Behaviour, seed: u64) -> Report {
     })
 }
 
-fn secret_key(seed: u64, index: usize) -> SecretKey {
+pub(super) fn secret_key(seed: u64, index: usize) -> SecretKey {
     SecretKey::from_bytes(Digest::hash(format!("{seed} {index}").as_bytes()).as_bytes())
 }
 
@@ -153,21 +157,24 @@ impl World {
         } else {
             0
         };
-        let mut node = |peer, key, is_honest| Node {
-            peer,
-            key,
+        let change = Change::draw(behaviour, &keys, seed, &mut rng);
+        let mut node = |key: &SecretKey, is_honest, has_store| Node {
+            peer: Peer::Validator(key.public()),
+            key: key.clone(),
             is_honest,
+            has_store,
+            is_retired: false,
             skew: draw(&mut rng, 0..400).cast_signed() - 200,
             disk: Memory::default(),
+            secrets: Memory::default(),
             life: None,
         };
         let twins = (0..faulty).filter(|_| behaviour == Behaviour::Twins);
-        let validator = |at: usize| {
-            let index = charter.index_of(&keys[at].public()).unwrap();
-            node(Peer::Validator(index), keys[at].clone(), at >= faulty)
-        };
-        let mut nodes: Vec<_> = (0..size).chain(twins).map(validator).collect();
-        nodes.push(node(OBSERVER, secret_key(seed, 100), true));
+        let founder = |at: usize| node(&keys[at], at >= faulty, true);
+        let mut nodes: Vec<_> = (0..size).chain(twins).map(founder).collect();
+        let newcomers = change.iter().flat_map(|it| &it.newcomers);
+        nodes.extend(newcomers.map(|key| node(key, true, true)));
+        nodes.push(node(&secret_key(seed, 100), true, false));
 
         let slow = nodes
             .iter()
@@ -178,28 +185,21 @@ impl World {
             now: START,
             delay: 1..longest,
             loss_percent: draw(&mut rng, 0..4),
+            nodes: nodes.iter().map(|node| node.key.public()).collect(),
             cut_off: Vec::new(),
             slowness: slow.map(|node| (node.peer, 380 - longest)).collect(),
             sent: Vec::new(),
             under_way: BTreeMap::new(),
         }));
-        let client = |index: usize| {
-            let port = Port(Peer::Guest(index as u64), Arc::clone(&links));
-            Client {
-                author: Author::new(&secret_key(seed, 200 + index)),
-                session: Session::new(&charter, Out::new(Arc::new(port), &charter, None)),
-                unsettled: BTreeMap::new(),
-                issued: 0,
-                next_at: 0,
-            }
-        };
+        let client =
+            |at: usize| Client::new(at as u64, &secret_key(seed, 200 + at), &charter, &links);
         let mut judge = Judge::default();
-        judge.honest_count = size - faulty;
+        judge.honest = keys[faulty..].iter().map(SecretKey::public).collect();
         Self {
             context,
             behaviour,
             now: START,
-            events: Self::storm(&nodes, size, &mut rng),
+            events: Self::storm(&nodes, &mut rng),
             rng,
             clients: (0..CLIENTS).map(client).collect(),
             charter,
@@ -207,6 +207,7 @@ impl World {
             judge: Arc::new(Mutex::new(judge)),
             overheard: Arc::default(),
             nodes,
+            change,
             height: 0,
             label_keys: BTreeSet::new(),
             rejected: BTreeSet::new(),
@@ -215,7 +216,9 @@ impl World {
     }
 
     /// Returns the events, last first.
-    fn storm(nodes: &[Node], size: usize, rng: &mut Rng) -> Vec<(Millis, Event)> {
+    fn storm(nodes: &[Node], rng: &mut Rng) -> Vec<(Millis, Event)> {
+        // The last node is the observer.
+        let size = nodes.len() - 1;
         let mut events: Vec<_> = (0..nodes.len())
             .map(|at| (draw(rng, 0..500), Event::Start(at)))
             .collect();
@@ -244,11 +247,9 @@ impl World {
 
     fn start(&mut self, at: usize) {
         let (node, charter) = (&mut self.nodes[at], &self.charter);
-        let (own, signer) = (
-            charter.index_of(&node.key.public()),
-            keys::signer(&node.key),
-        );
-        let mut wire: Arc<dyn Wire> = Arc::new(Port(node.peer, Arc::clone(&self.links)));
+        let (own, signer) = (node.key.public(), keys::signer(&node.key));
+        let port = Port::new(node.peer, &self.links, charter.validators());
+        let mut wire: Arc<dyn Wire> = port.clone();
         if !node.is_honest {
             let tamper = self
                 .behaviour
@@ -263,21 +264,22 @@ impl World {
         }));
         let (audit, (publish, status)) = (
             Audit::new(charter),
-            watch::channel(Status::new(charter, own.is_some())),
+            watch::channel(Status::new(charter, false)),
         );
-        let (inbox, mail) = Inbox::new::<Probe>(charter, &audit);
+        let (inbox, mail) = Inbox::new::<Probe>(&audit);
         let parts = Parts {
             charter: charter.clone(),
             network: Digest::zero(),
+            own,
             live: Arc::clone(&machine),
             audit,
-            out: Out::new(wire, charter, own),
+            out: Out::new(wire, own),
             mail,
             status: publish,
-            seat: own.map(|index| Seat {
-                index,
+            seat: node.has_store.then(|| Seat {
                 signer,
                 disk: Box::new(node.disk.clone()),
+                secrets: Box::new(node.secrets.clone()),
                 partition: format!("votes{at}"),
             }),
             skew: node.skew,
@@ -289,6 +291,7 @@ impl World {
         let task = context.spawn(|context| node::run(context, parts, || {}).map(|Err(halt)| halt));
         node.life = Some(Life {
             task,
+            port,
             inbox,
             status,
             machine,
@@ -301,7 +304,7 @@ impl World {
         let honest = self
             .nodes
             .iter()
-            .filter(|node| node.is_honest && node.peer != OBSERVER);
+            .filter(|node| node.is_honest && node.has_store);
         // The nodes run until the next step.
         let skew = honest.map(|node| node.skew).max().unwrap();
         self.judge.lock().fastest_clock = self.now.saturating_add_signed(skew) + STEP + 1;
@@ -316,6 +319,7 @@ impl World {
             self.deliver(&packet);
         }
         (0..CLIENTS).for_each(|index| self.drive_client(index));
+        self.drive_change();
         for node in &mut self.nodes {
             let Some(life) = &mut node.life else { continue };
             if node.is_honest {
@@ -334,11 +338,10 @@ impl World {
             }
         }
         if self.now > START + DEADLINE {
-            let status = |node: &Node| Some(node.life.as_ref()?.status.borrow().clone());
             let statuses: Vec<_> = self
                 .nodes
                 .iter()
-                .map(|it| (it.peer, it.is_honest, status(it)))
+                .map(|it| (it.peer, it.is_honest, it.status()))
                 .collect();
             let unsettled: Vec<_> = self
                 .clients
@@ -351,9 +354,11 @@ impl World {
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    pub(super) fn happen(&mut self, event: Event) {
         match event {
-            Event::Start(at) if self.nodes[at].life.is_none() => self.start(at),
+            Event::Start(at) if self.nodes[at].life.is_none() && !self.nodes[at].is_retired => {
+                self.start(at)
+            }
             Event::Start(_) => {}
             Event::Crash(at) => {
                 self.nodes[at].life.take().inspect(|life| life.task.abort());
@@ -408,122 +413,51 @@ impl World {
             let Some(life) = &node.life else { continue };
             let (inbox, bytes) = (&life.inbox, packet.bytes.clone());
             let delivered = match packet.from {
-                Peer::Validator(from) => {
+                Peer::Validator(from) if life.port.knows(&from) => {
                     inbox.of_validator(from, packet.lane, bytes).now_or_never()
                 }
+                Peer::Validator(from) if packet.lane == Lane::Data && node.has_store => {
+                    let index = self.nodes.iter().position(|it| it.key.public() == from);
+                    let guest = FIRST_NODE + index.unwrap() as u64;
+                    inbox
+                        .of_guest(guest, Class::Preferred, bytes)
+                        .now_or_never()
+                }
+                Peer::Validator(_) => None,
                 Peer::Guest(FLOODER) => inbox
                     .of_guest(FLOODER, Class::Anonymous, bytes)
                     .now_or_never(),
                 Peer::Guest(from) => inbox.of_guest(from, Class::Preferred, bytes).now_or_never(),
             };
-            if let (Some(()), Peer::Validator(index), Peer::Guest(_)) =
+            if let (Some(()), Peer::Validator(own), Peer::Guest(_)) =
                 (delivered, node.peer, packet.from)
                 && let Some(Message::Submit(bytes)) = message::decode(&packet.bytes)
                 && let Ok(envelope) = Envelope::parse(bytes)
                 && node.is_honest
             {
                 let admitted_by = self.now.saturating_add_signed(node.skew) + 2 * STEP;
-                self.judge.lock().admitted(&envelope.id, index, admitted_by);
+                self.judge.lock().admitted(&envelope.id, own, admitted_by);
             }
-        }
-    }
-
-    fn drive_client(&mut self, index: usize) {
-        let (client, now) = (&mut self.clients[index], self.now);
-        for (id, sent_at) in client.unsettled.values_mut() {
-            if now >= *sent_at + 1_000 {
-                *sent_at = now;
-                client.session.resend(id);
-            }
-        }
-        if now < client.next_at || client.issued == COMMANDS {
-            return;
-        }
-        client.next_at = now + draw(&mut self.rng, 100..1_200);
-        let Some(key) = client.session.key() else {
-            return;
-        };
-        client.issued += 1;
-        let (turn, lasting) = (client.issued, now + LIFETIME);
-        if self.overheard.lock().canary.is_none() {
-            let (secret, terms) = (
-                body(u64::MAX, Kind::Normal, 0),
-                (Sealing::UntilOrdered, now - 20_000),
-            );
-            let canary = client.author.envelope(&secret, terms, &key, &mut self.rng);
-            self.overheard.lock().canary = canary.ok();
-        }
-        let soon = (now + draw(&mut self.rng, 0..1_500)).next_multiple_of(SLOT);
-        let (count, padding, terms) = match turn {
-            1 => (1, 0, (Sealing::Plain, lasting)),
-            2 | 5 => (2, 0, (Sealing::UntilExpiry, soon)),
-            3 => (1, 0, (Sealing::UntilOrdered, lasting)),
-            4 => (1, 0, (Sealing::Plain, soon)),
-            // Several blocks' worth.
-            _ => (30, 60 << 10, (Sealing::Plain, lasting)),
-        };
-        for number in 0..count {
-            let tag = (index as u64 * 100 + turn) * 100 + number;
-            let body = body(tag, Kind::Normal, padding);
-            let envelope = client
-                .author
-                .envelope(&body, terms, &key, &mut self.rng)
-                .unwrap();
-            self.judge.lock().issue(tag, &envelope);
-            self.overheard.lock().envelopes.push(envelope.clone());
-            client.unsettled.insert(tag, (envelope.id, now));
-            client.session.submit(envelope, tag);
-        }
-        if self.behaviour == Behaviour::Flood && turn % 2 == 0 && index == 0 {
-            self.flood(&key);
-        }
-    }
-
-    /// Sends envelopes that are wrong in every way, and more than the pool takes of one sender.
-    fn flood(&mut self, key: &GroupKey) {
-        let (author, now) = (Author::new(&secret_key(0, 300)), self.now);
-        let mut make = |kind, padding, expiry| {
-            let envelope = author.envelope(
-                &body(0, kind, padding),
-                (Sealing::Plain, expiry),
-                key,
-                &mut self.rng,
-            );
-            envelope.unwrap().bytes
-        };
-        let valid = make(Kind::Normal, 0, now + LIFETIME);
-        let mut envelopes = vec![
-            flipped(&valid, valid.len() - 70),
-            valid.slice(..40),
-            [valid.to_vec(), vec![0; ENVELOPE_BYTES]].concat().into(),
-            make(Kind::Normal, 0, now - 20_000),
-            make(Kind::Normal, 0, now + 2 * MAX_LIFETIME),
-            make(Kind::FailsCheck, 0, now + LIFETIME),
-        ];
-        envelopes.extend((0..45).map(|_| make(Kind::Panics, 60 << 10, now + LIFETIME)));
-        let port = Port(Peer::Guest(FLOODER), Arc::clone(&self.links));
-        let out = Out::new(Arc::new(port), &self.charter, None);
-        for it in envelopes {
-            out.broadcast(&Message::Submit(it));
         }
     }
 
     fn is_finished(&self) -> bool {
-        let is_settled = |client: &Client| client.issued == COMMANDS && client.unsettled.is_empty();
         let has_caught_up = |node: &Node| match &node.life {
             // A replica that has diverged must halt, by the second checkpoint at the latest.
             Some(life) if self.behaviour == Behaviour::Nondeterministic && !node.is_honest => {
                 life.status.borrow().height > self.height + self.charter.checkpoint_blocks()
             }
             Some(life) if node.is_honest => life.status.borrow().height >= self.height,
-            _ => !node.is_honest,
+            _ => !node.is_honest || node.is_retired,
         };
         self.events.is_empty()
-            && self.clients.iter().all(is_settled)
+            && self.clients.iter().all(Client::is_settled)
+            && self.change.as_ref().is_none_or(|it| it.is_complete)
             && self.nodes.iter().all(has_caught_up)
     }
 
     fn report(self) -> Report {
+        self.check_erasure();
         let mut judge = self.judge.lock();
         let canary = self.overheard.lock().canary.clone();
         if canary.is_some_and(|it| self.label_keys.iter().any(|key| it.open(key).is_some())) {
@@ -541,9 +475,7 @@ impl World {
                 judge.compare(life.machine.read().state);
             }
             let is_false = |problem: &&Problem| match problem {
-                Problem::Misbehaved(id) => {
-                    self.is_honest(Peer::Validator(self.charter.index_of(id).unwrap()))
-                }
+                Problem::Misbehaved(id) => self.is_honest(Peer::Validator(*id)),
                 other => **other == Problem::NoShare,
             };
             if let Some(problem) = life
@@ -566,7 +498,16 @@ impl World {
                 "{entries} entries"
             );
         }
-        let summary = format!("{} blocks in {} ms", self.height, self.now - START);
+        let change = self
+            .change
+            .as_ref()
+            .map(|it| format!(", with {} newcomers", it.newcomers.len()));
+        let summary = format!(
+            "{} blocks in {} ms{}",
+            self.height,
+            self.now - START,
+            change.unwrap_or_default()
+        );
         let (violation, detail) = judge.violation.take().unzip();
         Report {
             violation,

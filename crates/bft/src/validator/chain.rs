@@ -4,13 +4,13 @@ use {
     super::store::{Store, damaged},
     crate::{
         block::Block,
-        charter::Charter,
         limits::{IDLE, MAX_AHEAD, Millis, has_passed},
         message::Message,
         net::{Out, Peer},
+        roster::Validators,
         status::Halt,
     },
-    mosaik::Digest,
+    mosaik::{Digest, PeerId},
     std::{
         collections::{BTreeMap, VecDeque},
         sync::Arc,
@@ -22,14 +22,14 @@ const MAX_OFFERED: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Chain {
-    charter: Charter,
-    own: usize,
+    /// The other validators of the epoch.
+    others: Vec<PeerId>,
     /// The blocks that were valid, notarized or final when the engine named them.
     adopted: BTreeMap<Digest, Arc<Block>>,
-    /// The latest other blocks from each validator.
+    /// The latest other blocks from each of `others`.
     offered: Vec<VecDeque<Arc<Block>>>,
     wanted: BTreeMap<Digest, Want>,
-    /// The validator that was asked last.
+    /// The index of the validator that was asked last.
     source: usize,
     /// Whether that validator has just answered, so that the next request need not wait.
     is_source_helpful: bool,
@@ -43,19 +43,22 @@ struct Want {
 }
 
 impl Chain {
-    pub(super) fn new(charter: &Charter, own: usize) -> Self {
+    pub(super) fn new(validators: &Validators, out: &Out) -> Self {
+        let others: Vec<_> = out.others(validators.iter()).collect();
         Self {
-            charter: charter.clone(),
-            own,
             adopted: BTreeMap::new(),
-            offered: vec![VecDeque::new(); charter.size()],
+            offered: vec![VecDeque::new(); others.len()],
             wanted: BTreeMap::new(),
-            source: own,
+            others,
+            source: 0,
             is_source_helpful: false,
         }
     }
 
-    pub(super) fn offer(&mut self, from: usize, block: Arc<Block>) {
+    pub(super) fn offer(&mut self, from: PeerId, block: Arc<Block>) {
+        let Some(from) = self.others.iter().position(|it| *it == from) else {
+            return;
+        };
         if self.wanted.remove(&block.digest).is_some() && from == self.source {
             self.is_source_helpful = true;
         }
@@ -96,7 +99,7 @@ impl Chain {
             return Ok(Some(Arc::clone(block)));
         }
         if let Some(bytes) = store.block(&digest)? {
-            let block = Block::parse(bytes, &self.charter);
+            let block = Block::parse(bytes);
             return block.map(Some).ok_or_else(|| damaged("block"));
         }
         // A proposal is usually on its way already, so the first request waits.
@@ -106,16 +109,12 @@ impl Chain {
             is_needed,
         });
         want.is_needed = true;
-        let is_due = has_passed(IDLE, want.asked_at, now);
-        if core::mem::take(&mut self.is_source_helpful) {
+        let is_helpful = core::mem::take(&mut self.is_source_helpful);
+        if is_helpful || has_passed(IDLE, want.asked_at, now) {
             want.asked_at = now;
-            out.send(Peer::Validator(self.source), &Message::WantBlock(digest));
-        } else if is_due {
-            want.asked_at = now;
-            let (size, own) = (self.charter.size(), self.own);
-            let others = (1..=size).map(|step| (self.source + step) % size);
-            self.source = others.into_iter().find(|it| *it != own).unwrap_or(own);
-            out.send(Peer::Validator(self.source), &Message::WantBlock(digest));
+            self.source = (self.source + usize::from(!is_helpful)) % self.others.len();
+            let source = Peer::Validator(self.others[self.source]);
+            out.send(source, &Message::WantBlock(digest));
         }
         Ok(None)
     }

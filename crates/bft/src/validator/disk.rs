@@ -1,10 +1,12 @@
-//! [`Disk`]: the ordered map under a validator's store. The simulation has its own.
+//! [`Disk`]: the ordered maps under a validator's store and secrets. The simulation has its own.
 
 use {
+    crate::{directory, message},
     bytes::Bytes,
     redb::{Database, ReadableDatabase, TableDefinition},
     std::{
         collections::BTreeMap,
+        fs, io,
         path::{Path, PathBuf},
     },
 };
@@ -79,5 +81,47 @@ impl Disk for File {
             drop(table);
             Ok(transaction.commit()?)
         })
+    }
+}
+
+/// A small map that is rewritten as a whole. A database would keep deleted values in its free pages.
+pub(crate) struct SmallFile {
+    entries: BTreeMap<Vec<u8>, Bytes>,
+    path: PathBuf,
+}
+
+impl SmallFile {
+    pub(crate) fn open(path: &Path) -> Result<Self, String> {
+        let entries = match fs::read(path) {
+            Ok(bytes) => message::decode(&bytes).ok_or_else(|| "the file is damaged".to_owned()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
+            Err(error) => Err(error.to_string()),
+        };
+        Ok(Self {
+            entries: entries.map_err(|why| format!("{}: {why}", path.display()))?,
+            path: path.to_owned(),
+        })
+    }
+}
+
+impl Disk for SmallFile {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String> {
+        Ok(self.entries.get(key).cloned())
+    }
+
+    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+        let entries = self.entries.range(start.to_vec()..end.to_vec());
+        Ok(entries.map(|(key, _)| key.clone()).collect())
+    }
+
+    fn commit(&mut self, changes: Changes) -> Result<(), String> {
+        for (key, value) in changes {
+            match value {
+                Some(value) => self.entries.insert(key, value),
+                None => self.entries.remove(&key),
+            };
+        }
+        directory::replace(&self.path, &message::encode(&self.entries))
+            .map_err(|error| format!("{}: {error}", self.path.display()))
     }
 }

@@ -2,10 +2,11 @@
 
 use {
     crate::{
-        charter::Charter,
         keys,
         limits::{Millis, has_passed},
-        net::{Lane, Out, Peer},
+        net::{Lane, Out, Peer, Route},
+        replica::membership,
+        roster::Validators,
         status::{Audit, Rejected},
     },
     bytes::Bytes,
@@ -35,7 +36,7 @@ use {
     },
     commonware_utils::{NZDuration, NZUsize, channel::ring, ordered::Set},
     core::{fmt, num::NonZeroUsize, time::Duration},
-    mosaik::Digest,
+    mosaik::{Digest, GroupId, PeerId},
     parking_lot::Mutex,
     rand_chacha::rand_core::CryptoRng,
     std::{collections::BTreeMap, io, sync::Arc, time::SystemTime},
@@ -59,7 +60,7 @@ impl<E: Clock + CryptoRng + Spawner + Storage + Metrics> Runtime for E {}
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Slot {
     pub(crate) view: u64,
-    pub(crate) leader: usize,
+    pub(crate) leader: PeerId,
     pub(crate) parent: Digest,
 }
 
@@ -72,7 +73,9 @@ pub(crate) enum Request {
     Keep(Digest, oneshot::Sender<bool>),
 }
 
+/// The engine of one epoch.
 pub(crate) struct Engine {
+    pub(crate) epoch: u64,
     pub(crate) task: Handle<()>,
     pub(crate) requests: mpsc::Receiver<Request>,
     /// The view and digest of the latest final block.
@@ -80,27 +83,41 @@ pub(crate) struct Engine {
     pub(crate) penalties: Penalties,
 }
 
-pub(crate) fn scheme(charter: &Charter, signer: &PrivateKey) -> Scheme {
-    let namespace = [b"mosaik-bft/votes".as_slice(), charter.id().as_bytes()].concat();
-    let scheme = Scheme::signer(&namespace, keys::participants(charter), signer.clone());
-    scheme.expect("the node is a validator")
+/// The epoch's validators, by id and by key.
+struct Participants {
+    ids: Validators,
+    keys: Set<PublicKey>,
+}
+
+/// Returns `None` unless the signer is one of the validators.
+pub(crate) fn scheme(
+    group: GroupId,
+    validators: &Validators,
+    signer: &PrivateKey,
+) -> Option<Scheme> {
+    let namespace = [b"mosaik-bft/votes".as_slice(), group.as_bytes()].concat();
+    Scheme::signer(&namespace, keys::participants(validators), signer.clone())
 }
 
 pub(crate) const fn payload(digest: &Digest) -> Payload {
     Payload(*digest.as_bytes())
 }
 
-/// Starts the engine, with its journal in `partition`. `lanes` are in the order of [`Lane::ENGINE`].
+/// Starts the engine of one of the epoch's validators, with its journal in `partition`.
 pub(crate) fn start(
     context: impl Runtime,
-    (charter, signer): (&Charter, &PrivateKey),
+    (group, epoch, signer): (GroupId, &membership::Epoch, &PrivateKey),
     partition: String,
-    (out, lanes): (&Out, [mpsc::Receiver<(usize, Bytes)>; 3]),
+    (out, route): (&Out, &Route),
     audit: &Audit,
 ) -> Engine {
-    let validators = Arc::new(keys::participants(charter));
+    let (number, ids) = (epoch.roster.epoch, &epoch.roster.validators);
+    let validators = Arc::new(Participants {
+        ids: ids.clone(),
+        keys: keys::participants(ids),
+    });
     let (ask, requests) = mpsc::channel(16);
-    let (finalize, finalized) = watch::channel((0, charter.id()));
+    let (finalize, finalized) = watch::channel((0, epoch.floor));
     let bridge = Bridge {
         validators: Arc::clone(&validators),
         ask,
@@ -113,7 +130,7 @@ pub(crate) fn start(
         state: Arc::default(),
     };
     let config = simplex::Config {
-        scheme: scheme(charter, signer),
+        scheme: scheme(group, ids, signer).expect("the node is a validator"),
         elector: RoundRobin::<Sha256>::default(),
         blocker: penalties.clone(),
         automaton: bridge.clone(),
@@ -123,8 +140,8 @@ pub(crate) fn start(
         strategy: Sequential,
         partition,
         mailbox_size: NZUsize!(256),
-        epoch: Epoch::zero(),
-        floor: Floor::Genesis(payload(&charter.id())),
+        epoch: Epoch::new(number),
+        floor: Floor::Genesis(payload(&epoch.floor)),
         replay_buffer: NZUsize!(64 << 10),
         write_buffer: NZUsize!(16 << 10),
         page_cache: CacheRef::new(page_size(4 << 10), NZUsize!(64)),
@@ -141,10 +158,11 @@ pub(crate) fn start(
         forward: ForwardPolicy::Disabled,
     };
     let mut names = Lane::ENGINE.into_iter();
-    let [votes, certificates, resolver] = lanes.map(|messages| {
+    let [votes, certificates, resolver] = route.open(number).map(|messages| {
         let sender = LaneSender {
             validators: Arc::clone(&penalties.validators),
             out: out.clone(),
+            epoch: number,
             lane: names.next().expect("one for each receiver"),
             recipients: Vec::new(),
         };
@@ -158,6 +176,7 @@ pub(crate) fn start(
         )
     });
     Engine {
+        epoch: number,
         task: simplex::Engine::new(context, config).start(votes, certificates, resolver),
         requests,
         finalized,
@@ -168,7 +187,7 @@ pub(crate) fn start(
 /// Passes the engine's questions and findings to the validator.
 #[derive(Clone)]
 struct Bridge {
-    validators: Arc<Set<PublicKey>>,
+    validators: Arc<Participants>,
     ask: mpsc::Sender<Request>,
     finalize: watch::Sender<(u64, Digest)>,
     audit: Audit,
@@ -176,10 +195,10 @@ struct Bridge {
 
 impl Bridge {
     fn slot(&self, context: &Context<Payload, PublicKey>) -> Slot {
-        let leader = self.validators.position(&context.leader);
+        let leader = self.validators.keys.position(&context.leader);
         Slot {
             view: context.round.view().get(),
-            leader: leader.expect("a validator leads"),
+            leader: self.validators.ids[leader.expect("a validator leads")],
             parent: Digest::from_bytes(context.parent.1.0),
         }
     }
@@ -253,8 +272,8 @@ impl Reporter for Bridge {
             Activity::NullifyFinalize(votes) => votes.signer(),
             _ => return Feedback::Ok,
         };
-        self.audit
-            .blame(culprit.get() as usize, Rejected::InvalidVote);
+        let culprit = self.validators.ids[culprit.get() as usize];
+        self.audit.blame(culprit, Rejected::InvalidVote);
         Feedback::Ok
     }
 }
@@ -263,7 +282,7 @@ impl Reporter for Bridge {
 /// mistake does not cost the group a validator for good.
 #[derive(Clone)]
 pub(crate) struct Penalties {
-    validators: Arc<Set<PublicKey>>,
+    validators: Arc<Participants>,
     audit: Audit,
     state: Arc<Mutex<Penalized>>,
 }
@@ -290,7 +309,7 @@ impl Penalties {
         let keys = state
             .since
             .keys()
-            .map(|index| self.validators[*index].clone());
+            .map(|index| self.validators.keys[*index].clone());
         let keys = Set::from_iter_dedup(keys);
         for subscriber in &state.subscribers {
             subscriber.send_lossy(keys.clone());
@@ -302,8 +321,9 @@ impl Blocker for Penalties {
     type PublicKey = PublicKey;
 
     fn block(&mut self, peer: PublicKey) -> Feedback {
-        if let Some(index) = self.validators.position(&peer) {
-            self.audit.blame(index, Rejected::InvalidVote);
+        if let Some(index) = self.validators.keys.position(&peer) {
+            self.audit
+                .blame(self.validators.ids[index], Rejected::InvalidVote);
             let mut state = self.state.lock();
             state.since.entry(index).or_default();
             self.publish(&state);
@@ -322,8 +342,9 @@ impl Blocker for Penalties {
 
 #[derive(Clone)]
 struct LaneSender {
-    validators: Arc<Set<PublicKey>>,
+    validators: Arc<Participants>,
     out: Out,
+    epoch: u64,
     lane: Lane,
     /// Set by `check`.
     recipients: Vec<usize>,
@@ -336,10 +357,15 @@ impl LimitedSender for LaneSender {
     fn check(&mut self, recipients: Recipients<PublicKey>) -> Result<&Self, SystemTime> {
         let is_recipient = |index: &usize| match &recipients {
             Recipients::All => true,
-            Recipients::Some(keys) => keys.contains(&self.validators[*index]),
-            Recipients::One(key) => *key == self.validators[*index],
+            Recipients::Some(keys) => keys.contains(&self.validators.keys[*index]),
+            Recipients::One(key) => *key == self.validators.keys[*index],
         };
-        self.recipients = self.out.others().filter(is_recipient).collect();
+        let ids = &self.validators.ids;
+        let others = self
+            .out
+            .others(ids.iter())
+            .filter_map(|it| ids.index_of(&it));
+        self.recipients = others.filter(is_recipient).collect();
         Ok(self)
     }
 }
@@ -348,23 +374,25 @@ impl CheckedSender for &LaneSender {
     type PublicKey = PublicKey;
 
     fn recipients(&self) -> Vec<PublicKey> {
-        let key = |index: &usize| self.validators[*index].clone();
+        let key = |index: &usize| self.validators.keys[*index].clone();
         self.recipients.iter().map(key).collect()
     }
 
     fn send(self, message: impl Into<IoBufs> + Send, _: bool) -> Unreliable<Feedback> {
-        let bytes = Bytes::from(message.into().coalesce());
+        let bytes = Route::frame(self.epoch, message.into().coalesce().as_ref());
         for to in &self.recipients {
-            self.out
-                .wire
-                .send(Peer::Validator(*to), self.lane, bytes.clone());
+            self.out.wire.send(
+                Peer::Validator(self.validators.ids[*to]),
+                self.lane,
+                bytes.clone(),
+            );
         }
         Unreliable::new(Feedback::Ok)
     }
 }
 
 struct LaneReceiver {
-    messages: mpsc::Receiver<(usize, Bytes)>,
+    messages: mpsc::Receiver<(PeerId, Bytes)>,
     penalties: Penalties,
 }
 
@@ -374,8 +402,10 @@ impl Receiver for LaneReceiver {
 
     async fn recv(&mut self) -> io::Result<(PublicKey, IoBuf)> {
         while let Some((from, bytes)) = self.messages.recv().await {
-            if !self.penalties.state.lock().since.contains_key(&from) {
-                return Ok((self.penalties.validators[from].clone(), bytes.into()));
+            if let Some(from) = self.penalties.validators.ids.index_of(&from)
+                && !self.penalties.state.lock().since.contains_key(&from)
+            {
+                return Ok((self.penalties.validators.keys[from].clone(), bytes.into()));
             }
         }
         Err(io::ErrorKind::BrokenPipe.into())

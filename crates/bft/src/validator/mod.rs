@@ -1,15 +1,20 @@
-//! [`Validator`]: what a validator does beside keeping a replica.
+//! [`Validator`]: what a node with a data directory does beside keeping a replica.
 //!
 //! It answers the consensus `engine` (`voting`) and its peers (`serving`), generates the group's key
 //! with the others (`dealer`), and signs with its share of that key (`shares`). Time is an argument,
 //! and all I/O goes through the `store` and `out`, so the simulation runs the same code.
+//!
+//! In an epoch whose validators do not include this node, it has no engine and no share, and only
+//! stores and serves the certified blocks.
 
+pub(crate) mod ballot;
 mod chain;
 mod dealer;
 pub(crate) mod disk;
 pub(crate) mod engine;
 mod pool;
 mod receipts;
+pub(crate) mod secrets;
 mod serving;
 mod shares;
 pub(crate) mod store;
@@ -25,33 +30,42 @@ use {
         machine::Machine,
         message::Message,
         net::{Out, Peer},
+        planted::{Plant, planted},
         replica::{News, Replica, sequencer::Standing},
         status::Halt,
         verified::Verified,
     },
+    ballot::{Ballot, VoteError},
     chain::Chain,
     commonware_cryptography::ed25519::PrivateKey,
     dealer::Dealer,
     engine::Request,
-    mosaik::Digest,
+    mosaik::{Digest, PeerId},
     pool::Pool,
     receipts::Receipts,
+    secrets::Secrets,
     shares::Shares,
     std::{collections::BTreeMap, sync::Arc},
     store::Store,
 };
 
 pub(crate) struct Validator {
-    own: usize,
+    own: PeerId,
+    pub(crate) signer: PrivateKey,
     out: Out,
     store: Store,
+    secrets: Secrets,
     verified: Verified,
     pool: Pool,
     chain: Chain,
-    dealer: Dealer,
+    /// The epoch to which `chain`, `requests` and `target` belong.
+    epoch: u64,
+    /// For the membership's pending round.
+    dealer: Option<Dealer>,
     shares: Shares,
-    /// Whether the validator has tried to compute its share of the finished key.
-    is_founded: bool,
+    /// The round whose share this node has tried to compute.
+    share_round: Option<u64>,
+    ballot: Option<Ballot>,
     receipts: Receipts,
     /// The engine's unanswered requests, with the times at which they came.
     requests: Vec<(Request, Millis)>,
@@ -68,8 +82,8 @@ pub(crate) struct Validator {
 impl Validator {
     /// Brings a new replica to where it was when the validator stopped.
     pub(crate) fn open<M: Machine>(
-        (own, signer): (usize, &PrivateKey),
-        mut store: Store,
+        (own, signer): (PeerId, PrivateKey),
+        (store, secrets): (Store, Secrets),
         (out, verified): (Out, Verified),
         replica: &mut Replica<M>,
     ) -> Result<Self, Halt> {
@@ -77,7 +91,7 @@ impl Validator {
         if let Some(checkpoint) = store.checkpoints().first() {
             replica.restore(checkpoint.clone(), store.state(checkpoint)?)?;
             while let Some(record) = store.record(replica.next_record())? {
-                let block = Block::parse(record.block.clone(), &replica.charter);
+                let block = Block::parse(record.block.clone());
                 replica.follow(block.ok_or_else(|| store::damaged("block"))?, record)?;
                 if let Some(News::Certified(executed, certificate)) = replica.news.pop() {
                     receipts.add(*executed, certificate);
@@ -87,36 +101,76 @@ impl Validator {
         }
         let mut shares = Shares::new(own);
         shares.forget_before(replica.first_unfinished());
-        Ok(Self {
+        let mut validator = Self {
             own,
+            signer,
+            chain: Chain::new(replica.validators(), &out),
+            epoch: replica.serving.roster.epoch,
             out,
             verified,
             pool: Pool::default(),
-            chain: Chain::new(&replica.charter, own),
-            dealer: Dealer::open(
-                &replica.charter,
-                (own, signer),
-                &mut store,
-                &mut replica.rng,
-            )?,
+            dealer: None,
             store,
+            secrets,
             shares,
-            is_founded: false,
+            share_round: None,
+            ballot: None,
             receipts,
             requests: Vec::new(),
             target: None,
             waiters: BTreeMap::new(),
             followers: BTreeMap::new(),
             active_at: 0,
-        })
+        };
+        validator.enter(replica)?;
+        Ok(validator)
+    }
+
+    /// Leaves the earlier epochs behind. The checkpoint that ends them must be on disk.
+    fn enter<M: Machine>(&mut self, replica: &mut Replica<M>) -> Result<(), Halt> {
+        self.epoch = replica.serving.roster.epoch;
+        (self.chain, self.target) = (Chain::new(replica.validators(), &self.out), None);
+        self.requests.clear();
+        if !replica.validators().contains(&self.own) {
+            self.pool = Pool::default();
+        }
+        if let Some(key) = &replica.serving.key
+            && !planted(Plant::KeepsOldShares)
+        {
+            self.secrets.erase_before(key.round.number)?;
+        }
+        self.follow_rounds(replica)
+    }
+
+    /// Computes this node's share when the key has been dealt anew, and joins the pending round.
+    fn follow_rounds<M: Machine>(&mut self, replica: &mut Replica<M>) -> Result<(), Halt> {
+        let rng = &mut replica.rng;
+        if let Some(key) = &replica.serving.key
+            && self.share_round.replace(key.round.number) != Some(key.round.number)
+        {
+            self.shares.secret = dealer::share(key, &self.signer, &self.secrets, rng)?;
+        }
+        let pending = replica.membership.pending.as_ref();
+        if pending.map(|it| it.number) != self.dealer.as_ref().map(|it| it.round.number) {
+            let own = (self.own, &self.signer, self.shares.secret.as_ref());
+            let open = |round| Dealer::open(round, own, &mut self.secrets, rng);
+            self.dealer = pending.map(open).transpose()?;
+        }
+        Ok(())
     }
 
     pub(crate) const fn lacks_share(&self) -> bool {
-        self.is_founded && self.shares.secret.is_none()
+        self.share_round.is_some() && self.shares.secret.is_none()
     }
 
-    pub(crate) fn offer(&mut self, from: usize, block: Arc<Block>) {
+    pub(crate) fn offer(&mut self, from: PeerId, block: Arc<Block>) {
         self.chain.offer(from, block);
+    }
+
+    pub(crate) fn cast(&mut self, ballot: Ballot) {
+        if let Some(earlier) = self.ballot.replace(ballot) {
+            earlier.end(Err(VoteError::Overtaken));
+        }
     }
 
     pub(crate) fn handle<M: Machine>(
@@ -131,15 +185,14 @@ impl Validator {
             }
             (
                 Peer::Validator(from),
-                message @ (Message::Dealing(..) | Message::Acknowledgement(_)),
+                message @ (Message::Dealing(..) | Message::Acknowledgement(..)),
             ) => {
-                if !self.is_founded {
-                    self.dealer.handle(
+                if let Some(dealer) = &mut self.dealer {
+                    dealer.handle(
                         from,
                         message,
-                        &mut self.store,
-                        &self.out,
-                        &replica.audit,
+                        &mut self.secrets,
+                        (&self.out, &replica.audit),
                     )?;
                 }
             }
@@ -156,13 +209,17 @@ impl Validator {
         self.chain.sweep(replica.first_unfinished());
         self.followers
             .retain(|peer, _| self.out.wire.has_room(*peer));
-        if !self.is_founded {
-            self.dealer
-                .tick(&mut self.store, &self.out, &replica.audit, now)?;
-        } else if has_passed(RETRY, self.active_at, now) {
-            self.active_at = now;
-            self.shares.own().for_each(|it| self.out.broadcast(&it));
+        if let Some(dealer) = &mut self.dealer {
+            dealer.tick(&mut self.secrets, (&self.out, &replica.audit), now)?;
         }
+        if has_passed(RETRY, self.active_at, now) {
+            self.active_at = now;
+            for shares in self.shares.own() {
+                self.out.broadcast(replica.validators().iter(), &shares);
+            }
+        }
+        let ballot = self.ballot.take();
+        self.ballot = ballot.and_then(|it| it.review(&self.own, &replica.membership));
         Ok(())
     }
 
@@ -172,6 +229,10 @@ impl Validator {
         replica: &mut Replica<M>,
         now: Millis,
     ) -> Result<(), Halt> {
+        // The follower may have brought the replica into another epoch.
+        if !replica.news.is_empty() {
+            self.publish(replica, now)?;
+        }
         // Votes first, because the next block does not wait for this one's execution.
         self.extend(replica, now)?;
         self.vote(replica, now)?;
@@ -181,6 +242,11 @@ impl Validator {
         if replica.news.is_empty() && replica.sequencer.height == planned {
             return Ok(());
         }
+        self.publish(replica, now)
+    }
+
+    /// Stores the replica's progress, and answers those who wait for it.
+    fn publish<M: Machine>(&mut self, replica: &mut Replica<M>, now: Millis) -> Result<(), Halt> {
         let mut executed = Vec::new();
         for news in core::mem::take(&mut replica.news) {
             self.active_at = now;
@@ -189,6 +255,9 @@ impl Validator {
                 executed.extend(block.results.iter().map(|(key, _)| *key));
                 self.receipts.add(*block, certificate);
             }
+        }
+        if self.epoch != replica.serving.roster.epoch {
+            self.enter(replica)?;
         }
         self.shares.forget_before(replica.first_unfinished());
         let sequencer = &replica.sequencer;
@@ -205,12 +274,7 @@ impl Validator {
             let next = replica
                 .next()
                 .map(|(height, labels)| (height, labels.to_vec()));
-            if !self.is_founded && replica.founding.sharing.is_some() {
-                self.is_founded = true;
-                self.shares.secret =
-                    self.dealer
-                        .share(&replica.founding, &self.store, &mut replica.rng)?;
-            }
+            self.follow_rounds(replica)?;
             let keys = match next {
                 None => None,
                 Some((_, labels)) if labels.is_empty() => Some(Vec::new()),
@@ -229,7 +293,7 @@ impl Validator {
             let shares = self
                 .shares
                 .sign((header.height, Purpose::Header), &[header.encode()]);
-            shares.inspect(|shares| self.out.broadcast(shares));
+            shares.inspect(|shares| self.out.broadcast(replica.validators().iter(), shares));
         }
         for header in headers {
             let subject = (header.height, Purpose::Header);
@@ -250,10 +314,9 @@ impl Validator {
         replica: &Replica<M>,
     ) -> Option<Vec<bytes::Bytes>> {
         if let Some(shares) = self.shares.sign(subject, messages) {
-            self.out.broadcast(&shares);
+            self.out.broadcast(replica.validators().iter(), &shares);
         }
-        let sharing = replica.founding.sharing.as_ref()?;
-        self.shares
-            .combine(subject, messages, sharing, &replica.audit)
+        let key = replica.serving.key.as_ref()?;
+        self.shares.combine(subject, messages, key, &replica.audit)
     }
 }

@@ -4,6 +4,7 @@ use {
     super::Validator,
     crate::{
         envelope::{Envelope, Key},
+        guide::Introduction,
         limits::{CHUNK_BYTES, Millis},
         machine::Machine,
         message::{self, Message, Refusal},
@@ -28,22 +29,18 @@ impl Validator {
         now: Millis,
     ) {
         let key = envelope.key();
-        if replica
-            .founding
-            .address
-            .is_some_and(|it| it != envelope.head.group)
-        {
+        if (replica.address()).is_some_and(|it| it != envelope.head.group) {
             replica.audit.count(Rejected::ForeignEnvelope);
             return self
                 .out
                 .send(from, &Message::Refused(key.1, Refusal::OtherKey));
         }
         let standing = replica.sequencer.standing(&key);
-        let waiting = replica.sequencer.waiting_weight(self.own);
+        let waiting = replica.sequencer.waiting_weight(&self.own);
         // A block without a key would not execute the envelope, although later ones leave it out.
-        let has_key = replica.founding.address.is_some();
+        let can_order = replica.address().is_some() && replica.validators().contains(&self.own);
         let is_busy = match standing {
-            Standing::Eligible => !has_key || !self.pool.admit(envelope, class, waiting, now),
+            Standing::Eligible => !can_order || !self.pool.admit(envelope, class, waiting, now),
             _ => false,
         };
         match standing {
@@ -95,7 +92,7 @@ impl Validator {
         }
     }
 
-    /// Answers a request for the key, records, a chunk or a block.
+    /// Answers a request for an introduction, records, a chunk or a block.
     pub(super) fn serve<M: Machine>(
         &mut self,
         from: Peer,
@@ -107,10 +104,14 @@ impl Validator {
             return Ok(());
         }
         let answer = match *request {
-            Message::WantKey => replica
-                .founding
-                .key()
-                .map(|key| Message::Key(key.to_bytes())),
+            // Each epoch starts with a checkpoint, so the newest one names the serving validators.
+            Message::WantIntroduction => replica.key().map(|key| {
+                let newest = self.store.checkpoints().last().cloned();
+                Message::Introduction(Box::new(Introduction {
+                    key: key.to_bytes(),
+                    roster: newest.map(|it| (replica.serving.roster.clone(), it)),
+                }))
+            }),
             Message::WantRecords(height) if height > replica.certified.0 => {
                 self.followers.insert(from, height);
                 None

@@ -5,6 +5,7 @@ use {
         keys::{Purpose, SIGNATURE_BYTES},
         limits::{BLOCK_WEIGHT, MAX_LIFETIME, MAX_UNCERTIFIED, MIN_SEALED_WEIGHT, SLOT},
         message::Message,
+        replica::membership::DealtKey,
         status::{Audit, Rejected},
     },
     bytes::Bytes,
@@ -12,11 +13,11 @@ use {
     commonware_cryptography::bls12381::primitives::{
         group::{G1, Share},
         ops::{self, threshold},
-        sharing::Sharing,
         variant::{MinSig, PartialSignature},
     },
     commonware_parallel::Sequential,
     commonware_utils::Participant,
+    mosaik::PeerId,
     std::collections::BTreeMap,
 };
 
@@ -26,17 +27,17 @@ const MAX_LABELS: usize = BLOCK_WEIGHT / MIN_SEALED_WEIGHT + (MAX_LIFETIME / SLO
 /// The shares for the blocks that have no certificate yet.
 #[derive(Debug)]
 pub(super) struct Shares {
-    own: usize,
+    own: PeerId,
     /// The first list from each validator. One that is found wrong is emptied.
-    lists: BTreeMap<(u64, Purpose), BTreeMap<usize, Vec<Bytes>>>,
+    lists: BTreeMap<(u64, Purpose), BTreeMap<PeerId, Vec<Bytes>>>,
     /// The lowest height that can need shares.
     first: u64,
-    /// Used for signing. `None` until the group has a key, or if this validator has lost it.
+    /// This node's share in the serving epoch, if it has one.
     pub(super) secret: Option<Share>,
 }
 
 impl Shares {
-    pub(super) const fn new(own: usize) -> Self {
+    pub(super) const fn new(own: PeerId) -> Self {
         Self {
             own,
             lists: BTreeMap::new(),
@@ -46,7 +47,7 @@ impl Shares {
     }
 
     /// Ignores shares for blocks that are far ahead; their senders repeat them.
-    pub(super) fn add(&mut self, from: usize, subject: (u64, Purpose), list: Vec<Bytes>) {
+    pub(super) fn add(&mut self, from: PeerId, subject: (u64, Purpose), list: Vec<Bytes>) {
         if (self.first..self.first + 2 * MAX_UNCERTIFIED).contains(&subject.0)
             && list.len() <= MAX_LABELS
             && list.iter().all(|share| share.len() == SIGNATURE_BYTES)
@@ -90,22 +91,23 @@ impl Shares {
         &mut self,
         subject: (u64, Purpose),
         messages: &[Bytes],
-        sharing: &Sharing<MinSig>,
+        key: &DealtKey,
         audit: &Audit,
     ) -> Option<Vec<Bytes>> {
         let (lists, namespace) = (self.lists.get_mut(&subject)?, subject.1.namespace());
+        let (sharing, signers) = (key.sharing(), &key.round.players);
         let required = sharing.required() as usize;
         let mut signatures = Vec::new();
         while let Some(message) = messages.get(signatures.len()) {
             let complete = lists.iter().filter(|(_, it)| it.len() == messages.len());
-            let mut chosen: Vec<_> = complete.map(|(from, _)| *from).collect();
+            let mut chosen: Vec<_> = complete.filter_map(|it| signers.index_of(it.0)).collect();
             if chosen.len() < required {
                 return None;
             }
-            chosen.sort_by_key(|from| audit.has_misbehaved(*from));
+            chosen.sort_by_key(|from| audit.has_misbehaved(&signers[*from]));
             chosen.truncate(required);
             let share_of = |from: &usize| {
-                let value = G1::decode(lists[from][signatures.len()].clone()).ok()?;
+                let value = G1::decode(lists[&signers[*from]][signatures.len()].clone()).ok()?;
                 let index = Participant::from_usize(*from);
                 Some(PartialSignature::<MinSig> { index, value })
             };
@@ -124,7 +126,7 @@ impl Shares {
             let checked = chosen.into_iter().zip(shares);
             let wrong =
                 checked.filter(|(_, share)| share.clone().is_none_or(|it| verify(it).is_err()));
-            let wrong: Vec<_> = wrong.map(|(from, _)| from).collect();
+            let wrong: Vec<_> = wrong.map(|(from, _)| signers[from]).collect();
             assert!(!wrong.is_empty(), "right shares give a right signature");
             for from in wrong {
                 lists.insert(from, Vec::new());

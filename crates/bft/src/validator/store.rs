@@ -1,10 +1,10 @@
-//! [`Store`]: a validator's blocks, certificates, checkpoints and secrets.
+//! [`Store`]: a validator's blocks, certificates and checkpoints.
 //!
 //! The store keeps two checkpoints and everything after the older one. A validator starts from the
 //! older, which brings back the receipts that clients may still ask for.
 //!
-//! Only blocks and secrets must be on disk before the validator goes on. Records and checkpoints
-//! can be computed again, so they are written with the next block.
+//! Blocks and checkpoints are on disk before the validator goes on. Records can be computed again,
+//! so they are written with the next block.
 
 use {
     super::disk::{Changes, Disk},
@@ -26,10 +26,9 @@ use {
 /// More than this is written at once.
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
 
-/// The first byte of a key. A big-endian number follows, which is a height except for `Secret`.
+/// The first byte of a key. A big-endian height follows.
 #[derive(Clone, Copy)]
 enum Table {
-    Secret = 1,
     /// Followed by the digest.
     Block = 2,
     /// The block's digest, its labels' keys and its certificate.
@@ -37,15 +36,6 @@ enum Table {
     Checkpoint = 4,
     /// Followed by the chunk's index.
     Chunk = 5,
-}
-
-#[derive(Clone, Copy)]
-pub(super) enum Secret {
-    /// The seed of this validator's dealing.
-    Seed,
-    Log,
-    /// What a dealer has sent to this validator.
-    Dealing(usize),
 }
 
 pub(crate) struct Store {
@@ -64,17 +54,6 @@ fn key(table: Table, number: u64, rest: &[u8]) -> Vec<u8> {
 
 pub(super) fn damaged(what: &str) -> Halt {
     Halt::Storage(format!("a stored {what} is damaged"))
-}
-
-impl Secret {
-    fn key(self) -> Vec<u8> {
-        let number = match self {
-            Self::Seed => 0,
-            Self::Log => 1,
-            Self::Dealing(dealer) => 2 + dealer as u64,
-        };
-        key(Table::Secret, number, &[])
-    }
 }
 
 impl Store {
@@ -131,15 +110,6 @@ impl Store {
         self.buffered_bytes = 0;
         let changes = core::mem::take(&mut self.buffered);
         self.disk.commit(changes).map_err(Halt::Storage)
-    }
-
-    pub(super) fn secret(&self, secret: Secret) -> Result<Option<Bytes>, Halt> {
-        self.get(&secret.key())
-    }
-
-    pub(super) fn keep_secret(&mut self, secret: Secret, value: Bytes) -> Result<(), Halt> {
-        self.put(secret.key(), value);
-        self.sync()
     }
 
     fn put_block(&mut self, block: &Block) {

@@ -3,6 +3,7 @@
 use {
     super::{
         Validator,
+        ballot::Ballot,
         engine::{self, Request, Slot},
     },
     crate::{
@@ -65,7 +66,8 @@ impl Validator {
                     if may_extend
                         && let Some(block) = self.propose(slot, since, replica, now)? =>
                 {
-                    self.out.broadcast(&Message::Block(block.bytes.clone()));
+                    let proposal = Message::Block(block.bytes.clone());
+                    self.out.broadcast(replica.validators().iter(), &proposal);
                     let _ = answer.send(engine::payload(&block.digest));
                     self.store.keep_block(&block)?;
                 }
@@ -118,9 +120,13 @@ impl Validator {
         let unplanned = ancestors.take_while(|block| block.height > replica.sequencer.height);
         let contained = unplanned.flat_map(|block| &block.envelopes).map(|it| it.id);
         let (envelopes, stamp) = self.pool.select(&contained.collect(), now);
-        let founding = &replica.founding;
-        let is_log_needed = founding.sharing.is_none() && !founding.logs.contains_key(&self.own);
-        let dealer_log = self.dealer.log.clone().filter(|_| is_log_needed);
+        let pending = replica.membership.pending.as_ref();
+        let dealer_log = self.dealer.as_ref().and_then(|dealer| {
+            let round = pending.filter(|it| it.number == dealer.round.number)?;
+            let is_needed = !round.logs.contains_key(&self.own);
+            Some((round.number, dealer.log.clone().filter(|_| is_needed)?))
+        });
+        let vote = self.ballot.as_ref().and_then(Ballot::vote);
         if envelopes.is_empty() && dealer_log.is_none() && !has_passed(IDLE, since, now) {
             return Ok(None);
         }
@@ -131,9 +137,10 @@ impl Validator {
             proposer: self.own,
             stamp,
             dealer_log,
+            vote,
             envelopes,
         };
-        let block = Block::parse(message::encode(&draft), &replica.charter);
+        let block = Block::parse(message::encode(&draft));
         let block = block.expect("the pool keeps to the limits");
         Ok(self.chain.adopt(&block, replica.tip().0).then_some(block))
     }

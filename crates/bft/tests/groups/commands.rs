@@ -152,6 +152,11 @@ async fn without_a_quorum_no_replica_looks_healthy_and_a_waiting_command_is_appl
         validators.join(&guest).await,
     );
     within("observing", observer.reached(0)).await.unwrap();
+    let healthy = validators.nodes[0].inspect().groups.remove(0);
+    assert_eq!(
+        (&*healthy.role, healthy.can_lose, healthy.members.len()),
+        ("validator", Some(1), 4)
+    );
     for group in validators.groups.split_off(2) {
         group.close().await;
     }
@@ -176,6 +181,14 @@ async fn without_a_quorum_no_replica_looks_healthy_and_a_waiting_command_is_appl
         kinds.contains(&("stale replica", true)) && kinds.contains(&("missing validator", false))
     );
     assert!(kinds.contains(&("lost quorum", true)));
+    let [group] = &report.groups[..] else {
+        panic!("{report:?}");
+    };
+    let missing = group.members.iter().filter(|it| it.is_missing).count();
+    assert_eq!(
+        (&*group.kind, group.leader, missing),
+        ("byzantine group", None, 2)
+    );
     let missing = report
         .problems
         .iter()

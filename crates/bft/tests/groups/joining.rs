@@ -3,7 +3,7 @@
 use {
     crate::support::{Notes, SIGNATURE, Validators, node, note, reports},
     mosaik::{Digest, SecretKey},
-    mosaik_bft::{Charter, CharterError, ExecuteError, Halt, JoinError, Problem, join},
+    mosaik_bft::{Charter, ExecuteError, Halt, InvalidValidators, JoinError, Problem, join},
     std::{env, fs},
     testkit::{future::within, small_disk},
 };
@@ -13,12 +13,35 @@ fn a_charter_has_4_to_16_different_validators_in_any_order() {
     let id = |byte: u8| SecretKey::from_bytes(&[byte; 32]).public();
     let charter = |bytes: &[u8]| Charter::new("a", bytes.iter().copied().map(id), SIGNATURE);
     assert_eq!(charter(&[1, 2, 3, 4]), charter(&[4, 2, 3, 1]));
-    assert_eq!(charter(&[1, 2, 3]), Err(CharterError::Count(3)));
+    assert_eq!(charter(&[1, 2, 3]), Err(InvalidValidators::Count(3)));
     assert_eq!(
         charter(&(0..17).collect::<Vec<_>>()),
-        Err(CharterError::Count(17))
+        Err(InvalidValidators::Count(17))
     );
-    assert_eq!(charter(&[1, 2, 3, 1]), Err(CharterError::Duplicate(id(1))));
+    assert_eq!(
+        charter(&[1, 2, 3, 1]),
+        Err(InvalidValidators::Duplicate(id(1)))
+    );
+
+    let (charter, directory) = (
+        charter(&[1, 2, 3, 4]).unwrap(),
+        testkit::TempDir::new("charter"),
+    );
+    let (path, text) = (directory.file("charter.json"), charter.to_string());
+    let saved = format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"));
+    let utf_16: Vec<_> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [saved.as_bytes(), &utf_16] {
+        fs::write(&path, bytes).unwrap();
+        assert_eq!(Charter::read(&path).as_ref(), Ok(&charter));
+    }
+    for (from, to, cause) in [
+        ("founders", "validators", "unknown field `validators`"),
+        (&id(2).to_string(), &id(1).to_string(), "listed twice"),
+        ("ure\": \"", "ure\": \"0", "64 hexadecimal digits"),
+    ] {
+        let why = text.replace(from, to).parse::<Charter>().unwrap_err();
+        assert!(why.to_string().contains(cause), "{why}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

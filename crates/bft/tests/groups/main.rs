@@ -1,5 +1,6 @@
 //! Groups on real networks and disks. The simulation in `src` covers faulty validators.
 
+mod changes;
 mod commands;
 mod joining;
 #[path = "../../src/bin/mosaik-bft/ledger.rs"]

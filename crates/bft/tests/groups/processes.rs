@@ -85,3 +85,49 @@ async fn killing_all_validators_loses_no_command_and_repeats_none() {
         count.get()
     );
 }
+
+#[test]
+fn the_commands_create_run_and_change_a_group() {
+    let (network, directory) = (format!("tool-{}", Digest::random()), TempDir::new("bft"));
+    let command = |line: &str| {
+        let (line, mut command) = (line.replace("NET", &network), program());
+        command.args(line.split(' ')).current_dir(directory.path());
+        command.env("MOSAIK_PRESET", "local");
+        command
+    };
+    let run = |line: &str| {
+        let output = command(line).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        let text = text(output.stdout) + &text(output.stderr);
+        if output.status.success() {
+            Ok(text)
+        } else {
+            Err(text)
+        }
+    };
+    let ids = [0, 1, 2, 3, 4].map(|at| run(&format!("id NET --data-dir {at}")).unwrap());
+    let charter = run(&format!("create ledger {}", ids[..4].join(" "))).unwrap();
+    std::fs::write(directory.file("c"), charter).unwrap();
+    let mut nodes = [0, 1, 2, 3, 4]
+        .map(|at| Process::start(&mut command(&format!("run NET c --data-dir {at}"))));
+    let first = run("submit NET c hello --receipt r").unwrap();
+    assert!(first.starts_with("entry 1,"), "{first}");
+    assert!(run("verify c r").unwrap_err().contains("has no key"));
+
+    let vote = |at: usize| run(&format!("vote c {} --data-dir {at}", ids[1..].join(" ")));
+    assert!(
+        vote(4)
+            .unwrap_err()
+            .contains("not one of the group's validators")
+    );
+    for at in 0..3 {
+        vote(at).unwrap();
+    }
+    let is_changed = || run("update NET c").unwrap().contains(&ids[4]);
+    testkit::until("the change", is_changed);
+    nodes[0].kill();
+    let second = run("submit NET c again --sealed").unwrap();
+    assert!(second.starts_with("entry 2,"), "{second}");
+    assert_eq!(run("verify c r"), Ok(first));
+    assert!(run("verify c c").unwrap_err().contains("malformed receipt"));
+}

@@ -89,7 +89,7 @@ export function verifyReceipt(bytes: Uint8Array, key: Uint8Array): Receipt {
   const reader = new Reader(bytes);
   check(reader.small(1) === 1, "unknown version");
   const envelope = parseUnsigned(reader.take(reader.small(4)));
-  const [header, signature] = [reader.take(152), reader.take(48)];
+  const [header, signature] = [reader.take(184), reader.take(48)];
   let index = reader.small(4);
   const path = Array.from({ length: reader.small(1) }, () => reader.take(32));
 

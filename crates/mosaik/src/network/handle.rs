@@ -320,18 +320,18 @@ impl Network {
         running.map_or_else(Report::default, |running| running.inspector.report())
     }
 
-    /// Adds what `source` returns to the problems of every report, until the returned value is
-    /// dropped. For `mosaik-bft`, whose groups the library does not know.
+    /// Lets `source` add to every report, until the returned value is dropped. For `mosaik-bft`,
+    /// whose groups the library does not know.
     #[doc(hidden)]
-    pub fn report_problems(
+    pub fn extend_reports(
         &self,
-        source: impl Fn() -> Vec<inspect::Problem> + Send + Sync + 'static,
+        source: impl Fn(&mut Report) + Send + Sync + 'static,
     ) -> Arc<dyn Any + Send + Sync> {
         struct Source<F>(F);
 
-        impl<F: Fn() -> Vec<inspect::Problem> + Send + Sync> Probe for Source<F> {
+        impl<F: Fn(&mut Report) + Send + Sync> Probe for Source<F> {
             fn report(&self, report: &mut Report) {
-                report.problems.extend(self.0());
+                self.0(report);
             }
         }
 

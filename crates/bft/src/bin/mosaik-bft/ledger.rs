@@ -1,4 +1,4 @@
-//! The state machine of the demo and the benchmark.
+//! The state machine of `mosaik-bft run`, the demo and the benchmark.
 
 use {
     mosaik::{

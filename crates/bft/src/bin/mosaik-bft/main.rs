@@ -1,9 +1,10 @@
-//! The demo and the benchmark of Byzantine groups.
+//! Creates, runs and changes Byzantine groups, and has their demo and benchmark.
 
 mod bench;
 mod cluster;
 mod demo;
 mod ledger;
+mod operate;
 
 use {
     clap::{Parser, Subcommand},
@@ -13,7 +14,7 @@ use {
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs a Byzantine group of four validators on this machine.
+/// Creates, runs and changes groups that tolerate lying validators.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
@@ -26,6 +27,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Operate(operate::Command),
     /// Applies commands while one validator lies and another restarts, and checks the result
     Demo,
     /// Measures throughput and latency
@@ -42,8 +45,10 @@ enum Command {
 async fn main() -> ExitCode {
     let Arguments { command, .. } = Arguments::parse();
     mosaik_toolkit::logging::start("error", std::io::stderr);
+    let is_service = matches!(&command, Command::Operate(it) if it.is_service());
     let running = async {
         match command {
+            Command::Operate(command) => Box::pin(command.run()).await,
             Command::Demo => demo::run().await,
             Command::Bench { seconds } => bench::run(Duration::from_secs(seconds)).await,
             Command::Validator(validator) => validator.run().await,
@@ -52,7 +57,7 @@ async fn main() -> ExitCode {
     // Dropping the future on a signal stops the children and removes their data.
     let outcome = tokio::select! {
         outcome = running => outcome,
-        () = mosaik::shutdown_signal() => Err("interrupted".into()),
+        () = mosaik::shutdown_signal() => if is_service { Ok(()) } else { Err("interrupted".into()) },
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,0 +1,277 @@
+//! The commands that create, run, use and change a group.
+
+use {
+    crate::{
+        Failure,
+        ledger::{self, Ledger},
+    },
+    core::time::Duration,
+    mosaik::{
+        Digest, Network, PeerId,
+        network::{NetworkBuilder, Preset},
+    },
+    mosaik_bft::{Charter, Client, Group, Problem, Receipt, Seal},
+    mosaik_toolkit::{eprintln, network::parse_peer_id},
+    std::{
+        fs,
+        io::{Read, Write},
+        mem::discriminant,
+        path::{Path, PathBuf},
+        time::UNIX_EPOCH,
+    },
+    tokio::time::sleep,
+};
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// Long enough for a client to hear from every validator, and not only from f + 1.
+const INQUIRY: Duration = Duration::from_millis(1_500);
+/// An envelope and its results take half of this at most.
+const MAX_RECEIPT_BYTES: u64 = 256 << 10;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Target {
+    /// The network's name. `MOSAIK_PRESET`, `MOSAIK_PEERS` and the library's other variables apply
+    network: String,
+    /// The file with the group's charter
+    charter: PathBuf,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Prints the id of the node with this data directory, and creates the directory if necessary
+    Id {
+        /// The network's name
+        network: String,
+        /// The node's data directory
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
+    /// Prints the charter of a new group
+    Create {
+        /// The group's name
+        name: String,
+        /// The ids of the 4 to 16 founding validators
+        #[arg(required = true, value_name = "ID", value_parser = parse_peer_id)]
+        founders: Vec<PeerId>,
+        /// The state machine's signature, as `mosaik::id!` takes it [default: the ledger's]
+        #[arg(long, value_name = "TEXT")]
+        signature: Option<String>,
+    },
+    /// Runs a ledger: as a validator while the group lists this node, and otherwise as an observer
+    Run {
+        #[command(flatten)]
+        target: Target,
+        /// The node's data directory
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+        /// Serve Prometheus metrics at this address
+        #[arg(long, value_name = "IP:PORT")]
+        metrics: Option<std::net::SocketAddr>,
+    },
+    /// Adds an entry to a ledger
+    Submit {
+        #[command(flatten)]
+        target: Target,
+        /// The entry
+        text: String,
+        /// Encrypt the entry until its position is final
+        #[arg(long)]
+        sealed: bool,
+        /// Save the receipt in this new file
+        #[arg(long, value_name = "FILE")]
+        receipt: Option<PathBuf>,
+    },
+    /// Checks a ledger's receipt, without a network
+    Verify {
+        /// A charter to which `update` has added the group's key
+        charter: PathBuf,
+        /// The file that `submit --receipt` has written
+        receipt: PathBuf,
+    },
+    /// Adds the group's key and its current validators to a charter's file. Works for any group
+    Update(Target),
+    /// Has a running validator vote for a list of validators. Works for any group
+    Vote {
+        /// The file with the group's charter
+        charter: PathBuf,
+        /// The ids of all the next validators
+        #[arg(required = true, value_name = "ID", value_parser = parse_peer_id)]
+        validators: Vec<PeerId>,
+        /// The running validator's data directory
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
+}
+
+fn say(line: impl core::fmt::Display) -> Result<(), Failure> {
+    Ok(writeln!(std::io::stdout(), "{line}")?)
+}
+
+fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
+
+fn ledger_charter(path: &Path) -> Result<Charter, Failure> {
+    let charter = Charter::read(path)?;
+    if charter.signature() != ledger::SIGNATURE {
+        let path = path.display();
+        return Err(
+            format!("{path} is for another state machine than this program's ledger").into(),
+        );
+    }
+    Ok(charter)
+}
+
+fn describe(receipt: &Receipt<(u64, Digest)>) -> Result<String, Failure> {
+    let (position, _) = receipt.result().ok_or("the receipt has no ledger entry")?;
+    let (sender, height) = (receipt.sender(), receipt.height());
+    let time = receipt.time().duration_since(UNIX_EPOCH)?.as_millis();
+    Ok(format!(
+        "entry {position}, from {sender}, in block {height} at Unix time {time} ms"
+    ))
+}
+
+impl Target {
+    fn builder(&self) -> Result<NetworkBuilder, Failure> {
+        Ok(NetworkBuilder::from_env(self.network.as_str())?)
+    }
+
+    async fn client(&self, charter: &Charter) -> Result<(Network, Client<Ledger>), Failure> {
+        let network = self.builder()?.build().await?;
+        let client = Client::connect(&network, charter).await?;
+        Ok((network, client))
+    }
+}
+
+impl Command {
+    /// Returns whether a signal is the normal way for the command to end.
+    pub(crate) const fn is_service(&self) -> bool {
+        matches!(self, Self::Run { .. })
+    }
+
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        match self {
+            Self::Id { network, data_dir } => {
+                let builder = Network::builder(network.as_str()).with_preset(Preset::Isolated);
+                let network = builder.with_data_dir(data_dir).build().await?;
+                say(network.local().id())?;
+                network.close().await;
+            }
+            Self::Create {
+                name,
+                founders,
+                signature,
+            } => {
+                let signature = signature.as_deref().map_or(ledger::SIGNATURE, Into::into);
+                say(Charter::new(&name, founders, signature)?)?;
+            }
+            Self::Run {
+                target,
+                data_dir,
+                metrics,
+            } => {
+                let charter = ledger_charter(&target.charter)?;
+                let builder = target.builder()?.with_prometheus_addr(metrics);
+                let network = builder.with_data_dir(data_dir).build().await?;
+                let group = mosaik_bft::join(&network, &charter, Ledger::default()).await?;
+                return tokio::select! {
+                    halt = group.halted() => Err(halt.into()),
+                    never = report(&group) => never,
+                };
+            }
+            Self::Submit {
+                target,
+                text,
+                sealed,
+                receipt: path,
+            } => {
+                let charter = ledger_charter(&target.charter)?;
+                if let Some(path) = path.as_ref().filter(|path| path.exists()) {
+                    return Err(format!("{} exists already", path.display()).into());
+                }
+                let (network, client) = target.client(&charter).await?;
+                let seal = if sealed {
+                    Seal::UntilOrdered
+                } else {
+                    Seal::None
+                };
+                let receipt = client.execute_sealed(text.into(), seal).await?;
+                say(describe(&receipt)?)?;
+                if let Some(path) = path {
+                    fs::write(&path, receipt.to_bytes()).map_err(at(&path))?;
+                }
+                network.close().await;
+            }
+            Self::Verify { charter, receipt } => {
+                let key = ledger_charter(&charter)?.key();
+                let key = key.ok_or("the charter has no key; `mosaik-bft update` adds it")?;
+                let (file, mut bytes) =
+                    (fs::File::open(&receipt).map_err(at(&receipt))?, Vec::new());
+                (file.take(MAX_RECEIPT_BYTES).read_to_end(&mut bytes)).map_err(at(&receipt))?;
+                say(describe(&Receipt::verify(&bytes, &key)?)?)?;
+            }
+            Self::Update(target) => {
+                let path = fs::canonicalize(&target.charter).map_err(at(&target.charter))?;
+                let (network, client) = target.client(&Charter::read(&path)?).await?;
+                sleep(INQUIRY).await;
+                let (charter, draft) = (client.charter(), path.with_added_extension("new"));
+                fs::write(&draft, format!("{charter}\n")).map_err(at(&draft))?;
+                fs::rename(draft, &path).map_err(at(&path))?;
+                charter.validators().iter().try_for_each(say)?;
+                network.close().await;
+            }
+            Self::Vote {
+                charter,
+                validators,
+                data_dir,
+            } => {
+                mosaik_bft::request_vote(&data_dir, &Charter::read(charter)?, validators).await?;
+                say("the vote counts")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Prints the node's role, the votes and the problems whenever they change.
+async fn report(group: &Group<Ledger>) -> Result<(), Failure> {
+    let mut shown = None;
+    loop {
+        sleep(REPORT_INTERVAL).await;
+        let status = group.status();
+        // The text of a problem can change every second.
+        let kinds: Vec<_> = status
+            .problems
+            .iter()
+            .map(discriminant::<Problem>)
+            .collect();
+        let now = Some((
+            status.is_validator,
+            status.epoch,
+            status.votes.clone(),
+            kinds,
+        ));
+        if core::mem::replace(&mut shown, now) == shown {
+            continue;
+        }
+        let role = if status.is_validator {
+            "validator"
+        } else {
+            "observer"
+        };
+        let health = if status.problems.is_empty() {
+            "healthy"
+        } else {
+            "not healthy"
+        };
+        let (epoch, count) = (status.epoch, status.validators.len());
+        eprintln!("{role} in epoch {epoch}, which has {count} validators: {health}");
+        for problem in &status.problems {
+            eprintln!("  {problem}");
+        }
+        for (voter, list) in &status.votes {
+            let list: Vec<_> = list.iter().map(|id| id.fmt_short().to_string()).collect();
+            eprintln!("  {} has voted for {}", voter.fmt_short(), list.join(", "));
+        }
+    }
+}
