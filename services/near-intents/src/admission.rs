@@ -124,7 +124,7 @@ async fn want(council: &Council, needs: Needs, is_optional: bool) -> Result<(), 
         REQUIRED_TIMEOUT
     };
     let (id, begun) = (Hash(*UniqueId::random().as_bytes()), Instant::now());
-    let mut answer = council.waiters.register(id);
+    let mut answer = council.waiters.register(council.answer_id(id));
     let command = Command::Chain(ChainCommand::Want { id, needs });
     while let Some(left) = timeout.checked_sub(begun.elapsed()) {
         council.execute(command.clone(), left).await?;

@@ -15,6 +15,7 @@ use {
         meter,
         node::Node,
         quota::Streams,
+        relayer::Funding,
     },
     mosaik::{
         Group, Weak,
@@ -43,6 +44,18 @@ const IDLE_PERIOD: Duration = Duration::from_millis(500);
 const RELAYER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of messages processed concurrently. Receiving pauses at this limit.
 const MAX_MESSAGES: usize = 10_000;
+
+/// The options of an auctioneer that is also a relayer, as in a market with a `charter`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "In a market with a `charter`")]
+#[group(id = "auctioneer")]
+pub(crate) struct Settings {
+    #[command(flatten)]
+    pub(crate) funding: Funding,
+    /// Censor and equivocate, for tests
+    #[arg(long, hide = true)]
+    pub(crate) corrupt: bool,
+}
 
 /// An output line with an auctioneer's log position and state digest, for comparing replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,8 +97,15 @@ enum Purpose {
 }
 
 /// Serves until the network closes.
-pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
+pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure> {
     let market = node.market()?;
+    #[cfg(feature = "byzantine")]
+    if market.charter.is_some() {
+        return Box::pin(crate::byzantine::run_auctioneer(node, market, settings)).await;
+    }
+    if !settings.funding.credentials.is_empty() || settings.corrupt {
+        return Err("an auctioneer takes --credentials only in a market with a `charter`".into());
+    }
     let network = node.join(&market, "auctioneer").await?;
     let (council, notices) = node.council(&network, &market, Seat::Auctioneer).await?;
     let validators = Arc::new(market.tickets.load(&network)?);
@@ -99,7 +119,7 @@ pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
     )?;
     let mut served = deployment::serve(&network, &market, &validators)?;
     let node = Auctioneer {
-        group: council.group.clone(),
+        group: council.raft()?.clone(),
         council,
         quotas,
         opened: served.opened.clone(),

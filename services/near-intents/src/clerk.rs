@@ -40,6 +40,7 @@ pub(crate) struct Clerk<'c> {
 impl Clerk<'_> {
     /// Returns the offers when the window closes, or once there are some and `min_wait` has passed.
     pub(crate) async fn ask(&self, request: Request, min_wait: Duration) -> Verdict<Vec<Offer>> {
+        let request = self.council.own_request(request);
         let id = request.id();
         let mut waiter = self.council.waiters.register(id);
         if let Err(why) = self
@@ -99,6 +100,8 @@ impl Clerk<'_> {
         let proposed = self.propose(proposal, Read::IfRefused);
         let verdict = proposed.await?;
         match verdict {
+            // A sealed quote is judged as its window closes, and is gone at once if it has lost.
+            Ok(()) if self.council.is_byzantine() => Ok(Ok(())),
             // A repeated quote is not an error, even if its window has closed since.
             Ok(()) | Err(Refusal::WindowClosed | Refusal::NotOpen) if knows().await? => Ok(Ok(())),
             // The quote passed the local check, but the auction did not store it. Assume that the
@@ -122,10 +125,7 @@ impl Clerk<'_> {
             Payer::Client(quota) => quota.take_gas(&proposal, &assessment)?,
             Payer::Signer(quotas) => quotas.take(&proposal, &assessment)?,
         }
-        self.council
-            .execute(proposal.into(), COMMAND_TIMEOUT)
-            .await
-            .map(Ok)
+        self.council.propose(proposal, COMMAND_TIMEOUT).await
     }
 
     async fn assess(&self, proposal: &Proposal, read: Read) -> Result<Assessment, Failure> {

@@ -41,11 +41,16 @@ enum Role {
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         kill_leader_every: Option<Duration>,
     },
-    /// Run one of the three auctioneers that order and match intents
+    /// Run one of the auctioneers that order and match intents
     Auctioneer {
         #[command(flatten)]
         node: Node,
+        #[command(flatten)]
+        auctioneer: auctioneer::Settings,
     },
+    #[cfg(feature = "byzantine")]
+    #[command(flatten)]
+    Founding(crate::byzantine::Founding),
     /// Print the line for the market's file that keeps orders and quotes from other nodes
     AuctioneerKey {
         /// A file containing the secret of the auction's group
@@ -111,7 +116,9 @@ pub async fn main() -> ExitCode {
                 plan,
                 kill_leader_every,
             } => load::run(&plan, kill_leader_every),
-            Role::Auctioneer { node } => auctioneer::run(&node).await,
+            Role::Auctioneer { node, auctioneer } => auctioneer::run(&node, &auctioneer).await,
+            #[cfg(feature = "byzantine")]
+            Role::Founding(command) => command.run().await,
             Role::AuctioneerKey { group_secret } => {
                 let key = AuctioneerKey::of(&node::read_secret(&group_secret)?);
                 Ok(writeln!(std::io::stdout(), "{key}")?)

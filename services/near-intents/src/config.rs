@@ -5,7 +5,7 @@ use {
         Failure,
         auctioneer_key::AuctioneerKey,
         file,
-        market::{ASSETS, Asset, Market},
+        market::{ASSETS, Asset, Market, SLOT_MS},
         near::Endpoints,
         simulated, tickets,
     },
@@ -14,7 +14,12 @@ use {
         auction::{ChainConfig, Config, Penalties},
     },
     serde::Deserialize,
-    std::{fmt::Display, ops::RangeInclusive, path::Path, time::Duration},
+    std::{
+        fmt::Display,
+        ops::RangeInclusive,
+        path::{Path, PathBuf},
+        time::Duration,
+    },
 };
 
 #[derive(Deserialize)]
@@ -23,6 +28,7 @@ struct File {
     name: String,
     chain_id: String,
     contract: AccountId,
+    charter: Option<PathBuf>,
     #[serde(default)]
     rpc: Vec<String>,
     rpc_timeout_ms: Option<u64>,
@@ -57,6 +63,8 @@ struct Token {
 }
 
 const MAX_NAME_BYTES: usize = 64;
+/// A request and its quotes each need a block, and the group's clock lags by several.
+const MIN_SEALED_MS: u64 = 1000;
 const DAY_MS: u64 = 86_400_000;
 
 pub(crate) fn read(path: &Path) -> Result<Market, Failure> {
@@ -64,10 +72,11 @@ pub(crate) fn read(path: &Path) -> Result<Market, Failure> {
     let mut market =
         parse(&text).map_err(|why| format!("the configuration in {}: {why}", path.display()))?;
     market.tickets.directory = path.with_file_name("");
+    market.charter = market.charter.map(|it| path.with_file_name("").join(it));
     Ok(market)
 }
 
-fn parse(text: &str) -> Result<Market, String> {
+pub(crate) fn parse(text: &str) -> Result<Market, String> {
     let file: File = toml::from_str(text).map_err(|why| describe(&why, text))?;
     let (name, chain_id) = (file.name.trim(), file.chain_id.trim().to_lowercase());
     for (key, value) in [("name", name), ("chain_id", &chain_id)] {
@@ -93,8 +102,9 @@ fn parse(text: &str) -> Result<Market, String> {
         |tokens| tokens.into_iter().map(asset).collect(),
     )?;
     let timeout_ms = within("rpc_timeout_ms", file.rpc_timeout_ms, 3000, 50..=60_000)?;
-    Ok(Market {
+    let mut market = Market {
         name: Some(name.to_owned()),
+        charter: file.charter,
         is_simulated: chain_id == simulated::CHAIN_ID,
         rpc: Endpoints::parse(&file.rpc, chain_id, Duration::from_millis(timeout_ms))?,
         gas_tgas: within("gas_tgas", file.gas_tgas, 1000, 1..=1000)?,
@@ -110,7 +120,36 @@ fn parse(text: &str) -> Result<Market, String> {
         rules,
         chain,
         assets,
-    })
+    };
+    if market.charter.is_some() {
+        make_byzantine(&mut market)?;
+    } else if market.tickets.gateways.is_some() {
+        return Err("`tickets.gateways` applies only to a market with a `charter`".into());
+    }
+    Ok(market)
+}
+
+/// Refuses the settings that would suggest a protection which such a market lacks.
+fn make_byzantine(market: &mut Market) -> Result<(), String> {
+    if market.auctioneer_key.is_some() || market.tickets.requires_any() {
+        return Err(
+            "a market with a `charter` has no `auctioneer_key`, `tickets.users` or \
+                    `tickets.solvers`: anybody may use it"
+                .into(),
+        );
+    }
+    if !market.rules.window_ms.is_multiple_of(SLOT_MS) || market.rules.window_ms < MIN_SEALED_MS {
+        return Err(format!(
+            "with a `charter`, `window_ms` must be a multiple of {SLOT_MS}, and at least {MIN_SEALED_MS}"
+        ));
+    }
+    market.chain.fixed_windows = true;
+    // What the auction keeps for good must leave room in the group's checkpoints.
+    (
+        market.rules.limits.settlements,
+        market.rules.limits.decisions,
+    ) = (1000, 100_000);
+    Ok(())
 }
 
 /// Names the line without quoting it, because an RPC address may contain an API key.
@@ -169,7 +208,12 @@ mod tests {
             .replace('\n', "\r\n\r\n")
             .replace("mainnet", " Mainnet ");
         assert_eq!(id(&saved), id(LEAST));
-        for shared in ["window_ms = 500", "margin_ms = 1", "suspension.faults = 9"] {
+        for shared in [
+            "window_ms = 500",
+            "margin_ms = 1",
+            "suspension.faults = 9",
+            "charter = 'a'",
+        ] {
             assert_ne!(with(shared), id(LEAST), "{shared}");
         }
         for (from, to) in [("'main'", "'b'"), ("mainnet", "testnet"), ("intents", "b")] {
@@ -187,6 +231,15 @@ mod tests {
             ),
             ("tickets.user.keys = 'a'", "unknown field `user`"),
             ("[tickets.users]", "missing field `keys`"),
+            (
+                "tickets.gateways.keys = 'a'",
+                "only to a market with a `charter`",
+            ),
+            (
+                "charter = 'a'\ntickets.users.keys = 'a'",
+                "anybody may use it",
+            ),
+            ("charter = 'a'\nwindow_ms = 1050", "a multiple of 100"),
             ("gas_tgas = 0", "`gas_tgas` must be 1 to 1000"),
             ("rpc = ['ftp://a.example/SECRET']", "address 1 in `rpc`"),
             ("rpc = ['a.example/SECRET']", "address 1 in `rpc`"),

@@ -1,5 +1,7 @@
 //! [`Council`]: typed queries and commands for the auction's group.
 
+#[cfg(feature = "byzantine")]
+use crate::byzantine;
 use {
     crate::{
         Failure,
@@ -8,11 +10,16 @@ use {
         node::FOLLOWS_CHAIN,
         waiters::Waiters,
     },
-    mosaik::{Consistency, Group, Strong, Weak, discovery::Discovery, groups::CommandError},
+    mosaik::{
+        Consistency, Group, PeerId, Strong, Weak,
+        discovery::Discovery,
+        groups::{CommandError, Standing},
+    },
     near_intents_core::{
-        AccountId, Hash, Ledger, Salt, Verified,
+        AccountId, Hash, Ledger, Refusal, Salt, Verified,
         auction::{
-            Command, Needs, Offer, Open, Parameters, Reputation, Settlement, Status, Submission,
+            Command, Needs, Offer, Open, Parameters, Reputation, Request, Settlement, Status,
+            Submission,
         },
     },
     std::{
@@ -29,11 +36,27 @@ const PAGE_SIZE: usize = 100;
 /// A member's access to the auction. Queries read the local replica, unless they say otherwise.
 #[derive(Clone)]
 pub(crate) struct Council {
-    pub(crate) group: Group<Machine>,
+    pub(crate) backend: Backend,
     pub(crate) market: Arc<Market>,
     pub(crate) discovery: Discovery,
     /// Woken when a reading is answered, a request gets a quote or closes, or a message's status changes.
     pub(crate) waiters: Waiters,
+}
+
+#[derive(Clone)]
+pub(crate) enum Backend {
+    Raft(Group<Machine>),
+    #[cfg(feature = "byzantine")]
+    Byzantine(Arc<byzantine::Member>),
+}
+
+/// The group, as the status page shows it.
+pub(crate) struct Members {
+    pub(crate) leader: Option<PeerId>,
+    /// Commands, or the blocks of a Byzantine group.
+    pub(crate) committed: u64,
+    pub(crate) can_lose: Option<usize>,
+    pub(crate) standings: Vec<(PeerId, Standing)>,
 }
 
 /// Defines a method that asks one question and unwraps its reply.
@@ -103,13 +126,104 @@ impl Council {
         fn adds_up() -> bool = Weak Question::AddsUp => Reply::Is(adds_up) => adds_up;
     }
 
+    pub(crate) fn is_byzantine(&self) -> bool {
+        self.market.charter.is_some()
+    }
+
+    pub(crate) fn raft(&self) -> Result<&Group<Machine>, Failure> {
+        match &self.backend {
+            Backend::Raft(group) => Ok(group),
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(_) => {
+                Err("this role does not exist in a market with a `charter`".into())
+            }
+        }
+    }
+
+    pub(crate) async fn online(&self) -> Result<(), Failure> {
+        match &self.backend {
+            Backend::Raft(group) => group.when().online().await,
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(member) => member.group.reached(0).await?,
+        }
+        Ok(())
+    }
+
+    /// Waits until the replica has stopped for good.
+    pub(crate) async fn ended(&self) -> Failure {
+        let stopped = "the auction's group stopped on this node";
+        match &self.backend {
+            Backend::Raft(group) => {
+                group.ended().await;
+                stopped.into()
+            }
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(member) => {
+                format!("{stopped}: {}", member.group.halted().await).into()
+            }
+        }
+    }
+
+    pub(crate) fn members(&self) -> Members {
+        match &self.backend {
+            Backend::Raft(group) => {
+                let status = group.status();
+                Members {
+                    leader: status.leader,
+                    committed: status.committed.into(),
+                    can_lose: status.can_lose.map(|it| it as usize),
+                    standings: status
+                        .members
+                        .iter()
+                        .map(|it| (it.peer, it.standing))
+                        .collect(),
+                }
+            }
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(member) => member.members(),
+        }
+    }
+
+    /// Returns the request as this node has to submit it.
+    pub(crate) fn own_request(&self, request: Request) -> Request {
+        match &self.backend {
+            Backend::Raft(_) => request,
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(member) => member.own_request(request),
+        }
+    }
+
+    /// Returns the id under which the reading is answered that this node wants under `id`.
+    pub(crate) fn answer_id(&self, id: Hash) -> Hash {
+        match &self.backend {
+            Backend::Raft(_) => id,
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(member) => byzantine::answer_id(&member.own, id),
+        }
+    }
+
+    /// Returns whether this relayer may record a transaction for the settlement now.
+    pub(crate) fn may_record(&self, settlement: &Settlement) -> bool {
+        match (&self.backend, settlement) {
+            (Backend::Raft(_), _) => true,
+            #[cfg(feature = "byzantine")]
+            (Backend::Byzantine(member), settlement) => member.has_turn(settlement),
+        }
+    }
+
     /// Waits until this replica has everything that was committed before the call.
     pub(crate) async fn catch_up(&self) -> Result<(), Failure> {
         let caught_up = async {
-            let answer = self.group.query(Question::NextTick, Strong).await;
-            let position = answer.map_err(|why| why.to_string())?.at_position;
-            self.group.when().committed().reaches(position).await;
-            Ok(())
+            match &self.backend {
+                Backend::Raft(group) => {
+                    let answer = group.query(Question::NextTick, Strong).await;
+                    let position = answer.map_err(|why| why.to_string())?.at_position;
+                    group.when().committed().reaches(position).await;
+                    Ok(())
+                }
+                #[cfg(feature = "byzantine")]
+                Backend::Byzantine(member) => member.catch_up().await,
+            }
         };
         let timed = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
         timed.map_err(|_| "the auctioneers have no leader, or this one lags behind")?
@@ -126,19 +240,45 @@ impl Council {
     }
 
     async fn ask(&self, question: Question, how: Consistency) -> Result<Reply, Failure> {
-        let answer = self.group.query(question, how).await;
-        answer
-            .map(mosaik::groups::QueryResultAt::into)
-            .map_err(|why| why.to_string().into())
+        match &self.backend {
+            Backend::Raft(group) => match group.query(question, how).await {
+                Ok(answer) => Ok(answer.into()),
+                Err(why) => Err(why.to_string().into()),
+            },
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(member) => {
+                if how == Strong {
+                    member.catch_up().await?;
+                }
+                Ok(member.group.read(|machine| machine.answer(question))?)
+            }
+        }
+    }
+
+    /// Commits a client's proposal. Only a Byzantine group returns the auction's verdict.
+    pub(crate) async fn propose(
+        &self,
+        proposal: Proposal,
+        timeout: Duration,
+    ) -> Result<Result<(), Refusal>, Failure> {
+        match &self.backend {
+            Backend::Raft(_) => self.execute(proposal.into(), timeout).await.map(Ok),
+            #[cfg(feature = "byzantine")]
+            Backend::Byzantine(member) => member.propose(proposal, timeout).await,
+        }
     }
 
     /// Executes a command, retrying transient errors such as a missing leader until `timeout` passes.
     ///
     /// Auction commands are safe to retry even if the outcome of an earlier attempt is unknown.
     pub(crate) async fn execute(&self, command: Command, timeout: Duration) -> Result<(), Failure> {
-        let begun = Instant::now();
+        #[cfg(feature = "byzantine")]
+        if let Backend::Byzantine(member) = &self.backend {
+            return member.execute(command, timeout).await;
+        }
+        let (group, begun) = (self.raft()?, Instant::now());
         loop {
-            let Err(why) = self.group.execute(command.clone()).await else {
+            let Err(why) = group.execute(command.clone()).await else {
                 return Ok(());
             };
             let is_transient = matches!(

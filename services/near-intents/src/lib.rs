@@ -33,6 +33,8 @@ mod admission;
 mod auctioneer;
 mod auctioneer_key;
 mod bucket;
+#[cfg(feature = "byzantine")]
+mod byzantine;
 mod calls;
 mod clerk;
 mod client;

@@ -199,9 +199,9 @@ pub(crate) enum Reply {
 const NOTICE_CAPACITY: usize = 10_000;
 
 pub(crate) struct Machine {
-    market: Arc<Market>,
+    pub(crate) market: Arc<Market>,
     waiters: Waiters,
-    auction: Auction,
+    pub(crate) auction: Auction,
     seat: Seat,
     notices: broadcast::Sender<Notice>,
     meter: Meter,
@@ -233,7 +233,7 @@ impl Machine {
         })
     }
 
-    fn assess(&self, proposal: &Proposal) -> Assessment {
+    pub(crate) fn assess(&self, proposal: &Proposal) -> Assessment {
         let (auction, messages) = (&self.auction, proposal.messages());
         let verdict = match proposal {
             Proposal::Ask(request) => auction.check_request(request),
@@ -261,6 +261,20 @@ impl Machine {
     fn may_be_quote(&self, member: &Verified) -> bool {
         let signer = &member.payload().signer_id;
         market::sells(member) || self.auction.solvers().any(|(solver, _)| solver == signer)
+    }
+
+    /// Applies a command, and tells this node's tasks about it. `watch` sees each event first.
+    pub(crate) fn apply_at(
+        &mut self,
+        time_ms: u64,
+        command: Command,
+        mut watch: impl FnMut(&Event),
+    ) {
+        for event in self.auction.apply(time_ms, command) {
+            watch(&event);
+            self.meter.count(&event, &self.auction);
+            self.notify(event);
+        }
     }
 
     fn notify(&self, event: Event) {
@@ -319,6 +333,11 @@ impl Machine {
     }
 }
 
+pub(crate) fn committed_ms(ctx: &dyn ApplyContext) -> u64 {
+    let time = ctx.committed_time().duration_since(SystemTime::UNIX_EPOCH);
+    time.map_or(0, |time| time.as_millis() as u64)
+}
+
 impl StateMachine for Machine {
     type Command = Command;
     type Query = Question;
@@ -330,12 +349,7 @@ impl StateMachine for Machine {
     }
 
     fn apply(&mut self, command: Command, ctx: &dyn ApplyContext) {
-        let time = ctx.committed_time().duration_since(SystemTime::UNIX_EPOCH);
-        let time_ms = time.map_or(0, |time| time.as_millis() as u64);
-        for event in self.auction.apply(time_ms, command) {
-            self.meter.count(&event, &self.auction);
-            self.notify(event);
-        }
+        self.apply_at(committed_ms(ctx), command, |_| {});
     }
 
     fn query(&self, question: Question) -> Reply {

@@ -18,7 +18,7 @@ use {
     std::{
         borrow::Cow,
         fmt,
-        path::Path,
+        path::{Path, PathBuf},
         time::{Duration, SystemTime},
     },
 };
@@ -28,6 +28,8 @@ use {
 pub struct Market {
     /// `None` for the built-in market, which has no configuration file.
     pub(crate) name: Option<String>,
+    /// The file with the charter, if the market runs on a Byzantine group.
+    pub(crate) charter: Option<PathBuf>,
     pub(crate) rules: Config,
     pub(crate) chain: ChainConfig,
     pub(crate) is_simulated: bool,
@@ -99,6 +101,8 @@ pub(crate) const ASSETS: &[Asset; 4] = &[
 /// The names of the demo's user and its two solvers.
 pub(crate) const ACCOUNTS: [&str; 3] = ["user", "north", "south"];
 pub(crate) const AUCTIONEERS: u32 = 3;
+/// A Byzantine group unseals commands at multiples of this, so its quote windows close only then.
+pub(crate) const SLOT_MS: u64 = 100;
 
 impl Asset {
     pub(crate) fn token(&self) -> TokenId {
@@ -153,6 +157,7 @@ impl Market {
     pub fn built_in() -> Self {
         Self {
             name: None,
+            charter: None,
             rules: rules(),
             chain: ChainConfig::default(),
             is_simulated: true,
@@ -183,7 +188,12 @@ impl Market {
     /// Identifies the state machine. It includes the rules, because members with different rules
     /// would diverge.
     pub(crate) fn signature(&self) -> UniqueId {
-        let auction = UniqueId::from("near-intents.auction.1");
+        let auction = match self.charter {
+            // The group enforces this quota, so its members must agree on it.
+            Some(_) => UniqueId::from("near-intents.byzantine.1")
+                .derive(self.client_tgas_per_hour.to_be_bytes()),
+            None => UniqueId::from("near-intents.auction.1"),
+        };
         match Identity::of(self) {
             Some(identity) => auction.derive(Service::deployment_id(&identity).to_string()),
             // Stored groups are found by this text, so `Config`'s `Debug` output must not change.

@@ -5,7 +5,7 @@ use {
         Failure,
         auctioneer_key::AuctioneerKey,
         config,
-        council::Council,
+        council::{Backend, Council},
         deployment, file,
         machine::{Machine, Notice, Seat},
         market::{self, Market},
@@ -79,7 +79,18 @@ const DIGEST_INTERVAL: NonZero<u64> = NonZero::new(10_000).expect("not zero");
 impl Node {
     pub(crate) fn market(&self) -> Result<Arc<Market>, Failure> {
         let configured = self.config.as_deref().map(config::read).transpose()?;
-        Ok(Arc::new(configured.unwrap_or_else(Market::built_in)))
+        let market = configured.unwrap_or_else(Market::built_in);
+        if market.charter.is_some() && !cfg!(feature = "byzantine") {
+            return Err(
+                "a market with a `charter` needs a build with `--features byzantine`".into(),
+            );
+        }
+        if market.charter.is_some() && self.group_secret.is_some() {
+            return Err(
+                "a market with a `charter` has no group secret: anybody may observe it".into(),
+            );
+        }
+        Ok(Arc::new(market))
     }
 
     /// Returns the market for a role whose key anybody can derive from the network's name.
@@ -95,6 +106,16 @@ impl Node {
 
     /// Joins the network, and advertises the node's `role`.
     pub(crate) async fn join(&self, market: &Market, role: &str) -> Result<Network, Failure> {
+        self.join_with(market, role, None).await
+    }
+
+    /// Like [`Node::join`], and presents the ticket in a file.
+    pub(crate) async fn join_with(
+        &self,
+        market: &Market,
+        role: &str,
+        ticket: Option<&Path>,
+    ) -> Result<Network, Failure> {
         let preset = network::preset(self.preset, Preset::Local)
             .unwrap_or_else(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n").exit());
         let peers = self.peers.clone();
@@ -110,6 +131,9 @@ impl Node {
         .with_prometheus_addr(self.metrics);
         if let Some(directory) = &self.data_dir {
             builder = builder.with_data_dir(directory);
+        }
+        if let Some(path) = ticket {
+            builder = builder.with_ticket_file(path)?;
         }
         // This future is large, so box it to keep the futures of all callers small.
         let network = Box::pin(builder.build()).await?;
@@ -132,6 +156,10 @@ impl Node {
         market: &Arc<Market>,
         seat: Seat,
     ) -> Result<(Council, Receiver<Notice>), Failure> {
+        #[cfg(feature = "byzantine")]
+        if market.charter.is_some() {
+            return Box::pin(crate::byzantine::join(network, market, false)).await;
+        }
         let key = self.key(market)?;
         if market
             .auctioneer_key
@@ -156,19 +184,17 @@ impl Node {
             .build()?;
         let builder = network.groups().with_key(key);
         let builder = builder.with_consensus_config(consensus);
+        let group = builder.with_state_machine(machine).join();
+        tokio::spawn(explain_waiting(group.clone()));
+        if let Some(directory) = &self.data_dir {
+            tokio::spawn(warn_of_other_markets(directory.clone(), *group.id()));
+        }
         let council = Council {
-            group: builder.with_state_machine(machine).join(),
+            backend: Backend::Raft(group),
             market: Arc::clone(market),
             discovery: network.discovery().clone(),
             waiters,
         };
-        tokio::spawn(explain_waiting(council.group.clone()));
-        if let Some(directory) = &self.data_dir {
-            tokio::spawn(warn_of_other_markets(
-                directory.clone(),
-                *council.group.id(),
-            ));
-        }
         Ok((council, notices))
     }
 

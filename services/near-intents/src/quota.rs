@@ -42,7 +42,9 @@ const STREAM_READINGS: usize = 8;
 const ACCOUNT_RATE: f64 = 1000.0;
 const MAX_ACCOUNTS: usize = 10_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize,
+)]
 pub(crate) enum Exceeded {
     #[error("too many signed messages from this client")]
     Messages,
@@ -56,6 +58,8 @@ pub(crate) enum Exceeded {
     Unfunded,
     #[error("the auction is crowded: name a quote, or set a deadline within 10 minutes")]
     Crowded,
+    #[error("the auction has no room for more messages from this client")]
+    Full,
 }
 
 impl Exceeded {

@@ -20,6 +20,8 @@ const MAX_TICKETS: usize = 8;
 pub(crate) struct Rules {
     users: Option<Rule>,
     solvers: Option<Rule>,
+    /// In a Byzantine market, these holders have quotas of their own. Nobody needs a ticket.
+    pub(crate) gateways: Option<Rule>,
     /// The base of relative paths.
     #[serde(skip)]
     pub(crate) directory: PathBuf,
@@ -27,7 +29,7 @@ pub(crate) struct Rules {
 
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Rule {
+pub(crate) struct Rule {
     keys: PathBuf,
     issuer: Option<String>,
     audience: Option<String>,
@@ -40,6 +42,10 @@ pub(crate) struct Validators {
 }
 
 impl Rules {
+    pub(crate) const fn requires_any(&self) -> bool {
+        self.users.is_some() || self.solvers.is_some()
+    }
+
     pub(crate) fn load(&self, network: &Network) -> Result<Validators, Failure> {
         let load = |rule: &Rule| rule.load(network, &self.directory);
         Ok(Validators {
@@ -50,7 +56,7 @@ impl Rules {
 }
 
 impl Rule {
-    fn load(&self, network: &Network, directory: &Path) -> Result<Jwt, Failure> {
+    pub(crate) fn load(&self, network: &Network, directory: &Path) -> Result<Jwt, Failure> {
         let path = directory.join(&self.keys);
         let keys = KeySet::new("market", &file::read("the ticket keys", &path)?);
         let mut validator = Jwt::with_jwks(

@@ -21,7 +21,7 @@ pub(crate) async fn prepare(
         _ if proposal.messages().iter().any(Verified::needs_upgrade) => "this form of message",
         _ => return Ok(Ok(())),
     };
-    if !council.is_upgraded().await? && all_members_can_follow(council) {
+    if !council.is_upgraded().await? && all_members_can_follow(council)? {
         council.execute(Command::Upgrade, TIMEOUT).await?;
     }
     if council.is_upgraded().await? {
@@ -32,14 +32,17 @@ pub(crate) async fn prepare(
     ))))
 }
 
-fn all_members_can_follow(council: &Council) -> bool {
-    let (members, catalog) = (council.group.status().members, council.discovery.catalog());
-    !members.is_empty()
+fn all_members_can_follow(council: &Council) -> Result<bool, Failure> {
+    let (members, catalog) = (
+        council.raft()?.status().members,
+        council.discovery.catalog(),
+    );
+    Ok(!members.is_empty()
         && members.iter().all(|member| {
             match catalog.iter().find(|peer| *peer.id() == member.peer) {
                 Some(peer) => peer.tags().contains(&Tag::from(TAG)),
                 // A stopped auctioneer may return with its old version, and be needed for a majority.
                 None => member.standing == Standing::Observer,
             }
-        })
+        }))
 }

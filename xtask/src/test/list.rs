@@ -62,9 +62,10 @@ pub(crate) fn workspace(root: &Path, verb: &str) -> Command {
         .args([verb, "--workspace", "--locked"])
         .args(["--features", "mosaik-cli/attest"])
         .current_dir(root);
-    if bft::support(root).is_err() {
-        command.args(["--exclude", bft::PACKAGE]);
-    }
+    match bft::support(root) {
+        Ok(()) => command.args(["--features", "near-intents/byzantine"]),
+        Err(_) => command.args(["--exclude", bft::PACKAGE]),
+    };
     command
 }
 

@@ -132,6 +132,10 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                 None if to == "mosaik-toolkit" => {
                     !["mosaik-bft", "mosaik-cli", "near-intents", "zipnet"].contains(&name)
                 }
+                // Only behind a feature, because it needs a newer compiler.
+                None if to == "mosaik-bft" => {
+                    name != "near-intents" || dependency["optional"] != true
+                }
                 None if name == "mosaik-cli" => {
                     internal && !["mosaik", "mosaik-relay"].contains(&to)
                 }

@@ -79,6 +79,12 @@ impl Connection {
         market: &Market,
         party: Party,
     ) -> Result<Arc<Self>, Error> {
+        if market.charter.is_some() {
+            // An auctioneer would read the quotes.
+            return Err(Error::config(
+                "a market with a `charter` is used through a gateway, which seals quotes and intents",
+            ));
+        }
         let validator = market.auctioneer_key.map(AuctioneerKey::validator);
         let mut caller = network
             .functions()

@@ -48,6 +48,9 @@ pub(crate) struct Settings {
     /// The maximum number of requests per second for each client
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
+    /// A file with the ticket that gives this gateway its own quotas, in a market with a `charter`
+    #[arg(long, value_name = "FILE", requires = "config")]
+    ticket: Option<PathBuf>,
 }
 
 /// Serves until the network closes.
@@ -70,19 +73,19 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     let listener = TcpListener::bind(settings.listen)
         .await
         .map_err(|why| format!("{}: {why}", settings.listen))?;
-    let network = node.join(&market, "gateway").await?;
+    let ticket = settings.ticket.as_deref();
+    let network = node.join_with(&market, "gateway", ticket).await?;
     let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
-    let group = council.group.clone();
     let desk = Desk::new(council.clone(), notices, &guard.clients(), settings.rate);
-    group.when().online().await;
+    council.online().await?;
     println!("serves http://{}", listener.local_addr()?);
     let server = http::Server::new(
         desk,
         guard,
-        page::Page::new(network.discovery().clone(), council),
+        page::Page::new(network.discovery().clone(), council.clone()),
     );
     tokio::select! {
         () = server.serve(listener) => Ok(()),
-        () = group.ended() => Err("the auction's group stopped on this node".into()),
+        why = council.ended() => Err(why),
     }
 }

@@ -123,17 +123,17 @@ impl Page {
     }
 
     fn members(&self) -> Value {
-        let status = self.council.group.status();
+        let status = self.council.members();
         json!({
             "leader": status.leader.map(name),
-            "commands": u64::from(status.committed),
-            "voters": status.voters().count(),
+            "commands": status.committed,
+            "voters": status.standings.iter().filter(|it| it.1 == Standing::Voter).count(),
             "can_lose": status.can_lose,
         })
     }
 
     fn nodes(&self) -> Vec<Value> {
-        let status = self.council.group.status();
+        let status = self.council.members();
         let catalog = self.discovery.catalog();
         let (market, tag) = (&self.council.market, self.council.market.tag());
         let is_ours = |peer: &&PeerEntry| market.name.is_none() || peer.tags().contains(&tag);
@@ -142,11 +142,8 @@ impl Page {
             .map(|peer| {
                 let has = |role: &&&str| peer.tags().contains(&Tag::from(**role));
                 let role = ROLES.iter().find(has).copied().unwrap_or("other");
-                let member = status
-                    .members
-                    .iter()
-                    .find(|member| member.peer == *peer.id());
-                let part = match member.map(|member| member.standing) {
+                let member = status.standings.iter().find(|it| it.0 == *peer.id());
+                let part = match member.map(|it| it.1) {
                     _ if status.leader == Some(*peer.id()) => "leads",
                     Some(Standing::Voter) => "votes",
                     Some(Standing::Learner) => "catches up",

@@ -45,7 +45,7 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let auditor = async || {
         let network = node.join(&market, "auditor").await?;
         let (council, _) = node.council(&network, &market, Seat::Relayer).await?;
-        council.group.when().online().await;
+        council.online().await?;
         Ok::<_, Failure>((network, council))
     };
     let (network, council) = auditor().await?;

@@ -105,7 +105,7 @@ pub(super) async fn is_funded(council: &Council, accounts: &[AccountId]) -> Resu
 pub(super) async fn wait_for_upgrades(council: &Council, network: &Network) -> Result<(), Failure> {
     let (begun, mut logged) = (Instant::now(), 0);
     while council.overview(0).await?.chain.is_none() {
-        let (status, catalog) = (council.group.status(), network.discovery().catalog());
+        let (status, catalog) = (council.raft()?.status(), network.discovery().catalog());
         let may_be_old = status.members.iter().filter(|member| {
             match catalog.iter().find(|peer| *peer.id() == member.peer) {
                 Some(peer) => !peer.tags().contains(&Tag::from(FOLLOWS_CHAIN)),

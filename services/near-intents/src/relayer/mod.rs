@@ -10,6 +10,7 @@
 //! | `keys` | the access keys, and whose turn it is to use one |
 //! | `budget` | the limit on gas per hour |
 //! | `built_in` | the simulated chain of a market without a configuration file |
+//! | `shared` | an auctioneer's relayer in a Byzantine market, where all relayers work at once |
 //! | `audit` | comparing the auction's ledger with the chain |
 //!
 //! Only the relayer that took the lease last answers requests for readings and submits. The lease
@@ -24,6 +25,8 @@ mod keys;
 mod link;
 mod queue;
 mod settle;
+#[cfg(feature = "byzantine")]
+pub(crate) mod shared;
 mod watch;
 
 use {
@@ -32,7 +35,8 @@ use {
         council::Council,
         credentials::Credentials,
         machine::{Notice, Overview, Seat},
-        market::ACCOUNTS,
+        market::{ACCOUNTS, Market},
+        near::Contract,
         node::Node,
     },
     budget::Budget,
@@ -69,11 +73,18 @@ pub(crate) struct Settings {
     /// Give this account a balance of every token on the built-in simulated chain. Can be repeated
     #[arg(long, value_name = "ACCOUNT", conflicts_with = "config")]
     fund: Vec<AccountId>,
+    #[command(flatten)]
+    funding: Funding,
+}
+
+/// The options for paying gas.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Funding {
     /// A credential file of NEAR's command-line tool, with the key that signs transactions.
     /// Required with --config. Give each relayer its own keys. Can be repeated: each key sends at
     /// most one transaction per block
     #[arg(long, value_name = "FILE", requires = "config")]
-    credentials: Vec<PathBuf>,
+    pub(crate) credentials: Vec<PathBuf>,
     /// The account that the keys belong to, if the credential files do not name it
     #[arg(long, requires = "credentials")]
     account: Option<AccountId>,
@@ -87,6 +98,23 @@ pub(crate) struct Settings {
     )]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     gas_budget: u64,
+}
+
+impl Funding {
+    /// Reads the keys, and checks them on the chain.
+    async fn connect(&self, market: &Market) -> Result<(Contract, Keys), Failure> {
+        if self.credentials.is_empty() {
+            return Err("a relayer with --config needs --credentials".into());
+        }
+        let read = |path: &PathBuf| Credentials::load(path, self.account.as_ref());
+        let keys = Keys::new(
+            self.credentials
+                .iter()
+                .map(read)
+                .collect::<Result<_, _>>()?,
+        );
+        Ok((link::connect(market, &keys).await?, keys))
+    }
 }
 
 /// The longest time between two looks at the auction.
@@ -108,18 +136,16 @@ const WANT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Relays until the network closes, or until the given number of settlements have executed.
 pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure> {
     let market = node.market()?;
-    let external = match (&market.name, &settings.credentials[..]) {
-        (None, _) => None,
-        (Some(_), []) => return Err("a relayer with --config needs --credentials".into()),
-        (Some(_), paths) => {
-            let read = |path: &PathBuf| Credentials::load(path, settings.account.as_ref());
-            let keys = Keys::new(paths.iter().map(read).collect::<Result<_, _>>()?);
-            Some((link::connect(&market, &keys).await?, keys))
-        }
+    if market.charter.is_some() {
+        return Err("in a market with a `charter`, the auctioneers are the relayers".into());
+    }
+    let external = match market.name {
+        None => None,
+        Some(_) => Some(settings.funding.connect(&market).await?),
     };
     let network = node.join(&market, "relayer").await?;
     let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
-    council.group.when().online().await;
+    council.online().await?;
     let demo = ACCOUNTS.map(|who| crate::market::wallet(&node.network, who).account().clone());
     let accounts = [&demo[..], &settings.fund].concat();
     let mut relayer = Relayer {
@@ -146,7 +172,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         let first = keys.iter().next().expect("checked above");
         let (account, key) = first.credentials.access_key();
         relayer.me = Hash(*blake3::hash(format!("{account} {key}").as_bytes()).as_bytes());
-        let budget = Budget::new(settings.gas_budget);
+        let budget = Budget::new(settings.funding.gas_budget);
         let link = Link::new(relayer.me, council.clone(), contract, keys, budget);
         watching.spawn(Watch::start(Arc::clone(&link)).await?.run());
         println!("relays as {account}");

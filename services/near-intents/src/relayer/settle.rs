@@ -10,6 +10,10 @@
 //! The contract's nonces keep a settlement from executing twice, so a replacement is always safe.
 //! A conclusion is not. Success needs a transaction's outcome, because a cancellation uses a nonce
 //! too. Failure needs evidence that no recorded transaction can execute the settlement any more.
+//!
+//! In a Byzantine market, every auctioneer does this at once, and its conclusion is only a report. A
+//! corrupt one can record transactions that are meant to hang or fail. So each follows all recorded
+//! transactions, but waits for and gives up on only its own, which it records in its turns.
 
 use {
     super::{
@@ -60,6 +64,9 @@ const UNKNOWN_PERIOD: Duration = Duration::from_secs(5);
 /// transaction did execute. The outcome is then reported as unknown.
 const UNKNOWN_PERIOD_IF_USED: Duration = Duration::from_mins(1);
 
+/// How long a relayer in a Byzantine market waits for another's transaction to start.
+const COURTESY: Duration = Duration::from_secs(3);
+
 /// Works on a settlement until it is final, and returns its id. `in_flight` is released early if
 /// the settlement has to wait, so that it does not hold up others.
 pub(super) async fn settle(
@@ -80,6 +87,8 @@ pub(super) async fn settle(
     };
     let (mut delay, begun) = (MIN_RETRY_DELAY, Instant::now());
     while let Some((settlement, submission)) = link.council.submission(id).await? {
+        let is_shared = link.council.is_byzantine();
+        let mut news = link.council.waiters.register(settlement.members[0].hash());
         match task.step(&settlement, &submission).await {
             Ok(Step::Continue) => continue,
             Ok(Step::Conclude(conclusion)) => {
@@ -95,6 +104,8 @@ pub(super) async fn settle(
                     break;
                 }
             }
+            // A longer delay could miss this relayer's turn.
+            Ok(Step::Wait) if is_shared => delay = delay.min(RETRY_DELAY),
             Ok(Step::Wait) => {}
             Ok(Step::Park) => task.in_flight = None,
             Err(why) => {
@@ -103,7 +114,10 @@ pub(super) async fn settle(
                 link.note_failure(&format!("settlement {}: {why}", settlement.index));
             }
         }
-        tokio::time::sleep(delay).await;
+        tokio::select! {
+            () = tokio::time::sleep(delay) => {}
+            () = news.woken(), if is_shared => delay = MIN_RETRY_DELAY,
+        }
         delay = (delay * 2).min((begun.elapsed() / 30).clamp(RETRY_DELAY, MAX_RETRY_DELAY));
     }
     Ok(id)
@@ -158,7 +172,10 @@ impl<'l> Task<'l> {
                 }));
             }
         }
-        if self.attempts.last().is_some_and(Attempt::is_on_its_way) {
+        let is_recent = |it: &Attempt<'_>| it.age() < COURTESY && it.is_on_its_way();
+        if self.own().next_back().is_some_and(Attempt::is_on_its_way)
+            || self.attempts.last().is_some_and(is_recent)
+        {
             return Ok(Step::Wait);
         }
         if self.in_doubt().any(Attempt::is_overdue) {
@@ -170,9 +187,18 @@ impl<'l> Task<'l> {
         };
         match self.simulate(settlement).await? {
             None => self.fail(settlement, known, None).await,
-            Some(block) if self.may_replace() => self.submit(settlement, known, block, tgas).await,
-            Some(_) => Ok(Step::Park),
+            Some(_) if !self.may_replace() && !self.link.council.is_byzantine() => Ok(Step::Park),
+            Some(block) if self.may_replace() && self.link.council.may_record(settlement) => {
+                self.submit(settlement, known, block, tgas).await
+            }
+            Some(_) => Ok(Step::Wait),
         }
+    }
+
+    /// Returns the transactions that are known to be meant well.
+    fn own(&self) -> impl DoubleEndedIterator<Item = &Attempt<'l>> {
+        let trusts_all = !self.link.council.is_byzantine();
+        (self.attempts.iter()).filter(move |one| trusts_all || one.is_mine())
     }
 
     /// Returns the transactions that have no final outcome.
@@ -199,7 +225,7 @@ impl<'l> Task<'l> {
             MAX_FAILED
         };
         let mut tgas = (needed + needed / 4).div_ceil(TGAS);
-        for ((_, why), count) in self.attempts.iter().filter_map(Attempt::failure).zip(1..) {
+        for ((_, why), count) in self.own().filter_map(Attempt::failure).zip(1..) {
             match why {
                 CallError::OutOfGas if count < max_failed && tgas < most => tgas *= GAS_FACTOR,
                 CallError::Other(_) if count < max_failed => {}
@@ -214,14 +240,15 @@ impl<'l> Task<'l> {
 
     /// Returns whether a new transaction has a better chance than the recorded ones.
     fn may_replace(&self) -> bool {
-        let Some(latest) = self.attempts.last() else {
+        if self.in_doubt().any(|one| one.sighting >= Sighting::Started) {
+            return false;
+        }
+        let Some(latest) = self.own().next_back() else {
             return true;
         };
-        let is_running = |one: &Attempt<'_>| one.sighting >= Sighting::Started;
         // A server repeats this outcome, even after the account has been topped up.
         let is_invalid = matches!(latest.sighting, Sighting::Invalid(_));
         match latest.rejection {
-            _ if self.in_doubt().any(is_running) => false,
             _ if latest.failure().is_some() => true,
             Some(Rejection::Sender(_)) => {
                 let is_worthwhile =
@@ -230,7 +257,10 @@ impl<'l> Task<'l> {
             }
             Some(Rejection::Nonce(_)) => true,
             // On a slow chain all of them may arrive and burn gas, so each gets more time.
-            _ => latest.age() >= INCLUSION_TIMEOUT * self.in_doubt().count() as u32,
+            _ => {
+                let in_doubt = self.own().filter(|one| one.failure().is_none());
+                latest.age() >= INCLUSION_TIMEOUT * in_doubt.count() as u32
+            }
         }
     }
 
@@ -270,6 +300,10 @@ impl<'l> Task<'l> {
         meter::gas(tgas, spent.is_ok());
         if let Err(why) = spent {
             drop(turn);
+            // The next relayer has a budget of its own.
+            if link.council.is_byzantine() {
+                return Err(why.into());
+            }
             return self.fail(settlement, known, Some(why)).await;
         }
         let command = ChainCommand::Record {
@@ -309,6 +343,8 @@ impl<'l> Task<'l> {
         let height = self.failed_in.map_or(0, |block| block.height);
         let block = contract.final_block(height.max(known.height)).await?;
         // The first simulation may have run on a server that lags behind a deposit.
+        // The relayers of a Byzantine market must give the same reason, whichever of them has tried.
+        let failed = failed.filter(|_| !self.link.council.is_byzantine());
         let mut why = match why.or_else(|| failed.map(|(_, why)| why.to_string())) {
             Some(why) => why,
             None => match (contract.simulate(&settlement.to_arguments(), Some(block))).await {

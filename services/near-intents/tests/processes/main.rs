@@ -9,6 +9,8 @@ mod nodes;
 mod proxy;
 
 mod answers;
+#[cfg(feature = "byzantine")]
+mod byzantine;
 mod changes;
 mod costs;
 mod gateway;

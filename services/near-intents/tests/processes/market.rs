@@ -63,15 +63,21 @@ impl Market {
         self.shared.push(option);
     }
 
+    /// Writes a node's configuration, if the market has one, and returns the option that names it.
+    pub(crate) fn write_config(&self, name: &str, rpc: &str) -> Option<String> {
+        let (config, file) = (
+            self.config.as_ref()?,
+            self.directory.file(format!("{name}.toml")),
+        );
+        let urls: Vec<_> = rpc.split(' ').map(|it| format!("http://{it}")).collect();
+        fs::write(&file, format!("{config}rpc = {urls:?}\n")).unwrap();
+        Some(format!("--config={}", file.display()))
+    }
+
     /// Starts a node. Only a relayer uses `rpc`, which lists addresses separated by spaces.
     pub(crate) fn start(&mut self, name: &str, role: &str, rpc: &str, options: &[String]) {
         let mut arguments = vec![role.to_owned(), self.network.clone()];
-        if let Some(config) = &self.config {
-            let file = self.directory.file(format!("{name}.toml"));
-            let urls: Vec<_> = rpc.split(' ').map(|it| format!("http://{it}")).collect();
-            fs::write(&file, format!("{config}rpc = {urls:?}\n")).unwrap();
-            arguments.push(format!("--config={}", file.display()));
-        }
+        arguments.extend(self.write_config(name, rpc));
         arguments.extend_from_slice(options);
         arguments.extend_from_slice(&self.shared);
         self.nodes.start(name, &arguments);

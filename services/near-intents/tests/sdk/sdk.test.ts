@@ -128,8 +128,9 @@ describe("the SDK", { concurrency: true, timeout: 3 * TIMEOUT_MS }, () => {
     const intentHash = await alice.accept(quote);
     const hash = await settled(alice, intentHash);
 
-    const lookUp = { tx_hash: hash, sender_account_id: service.relayer, wait_until: "FINAL" };
-    const outcome = await eventually(() => chain.call<Outcome>("tx", lookUp));
+    const lookUp = (sender: string): Promise<Outcome> =>
+      chain.call("tx", { tx_hash: hash, sender_account_id: sender, wait_until: "FINAL" });
+    const outcome = await eventually(() => Promise.any(service.relayers.map(lookUp)));
     assert.deepEqual(outcome.status, { SuccessValue: "" });
     assert.equal(outcome.transaction.receiver_id, CONTRACT);
     const logs = outcome.receipts_outcome.flatMap((receipt) => receipt.outcome.logs);

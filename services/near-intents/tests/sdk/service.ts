@@ -1,8 +1,8 @@
 // Runs the simulated chain and the service, with one process per node.
 
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -12,12 +12,16 @@ import { seconds } from "./wait.js";
 
 // npm runs scripts in the package's directory.
 const BINARY = process.env.NEAR_INTENTS_BIN ?? "../../../../target/debug/near-intents";
+const IS_BYZANTINE = process.argv.includes("--byzantine");
 const FAULTS = ["--timeouts", "3", "--failures", "2", "--lag", "1"];
 const RPC_TIMEOUT_MS = seconds(1);
 
 export const SALT = "5a17c0de";
-/** A solver's first quote waits for a reading of the chain, so this allows for calls that hang. */
-export const WINDOW_MS = 4 * RPC_TIMEOUT_MS;
+/**
+ * A solver's first quote waits for a reading of the chain, so this allows for calls that hang. In a
+ * Byzantine market, the request, the reading and the quote also wait for blocks.
+ */
+export const WINDOW_MS = Math.ceil(((IS_BYZANTINE ? 8 : 4) * RPC_TIMEOUT_MS) / 100) * 100;
 
 export class Service {
   chain!: Chain;
@@ -25,8 +29,8 @@ export class Service {
   rpc!: string;
   /** The gateway's URL. */
   gateway!: string;
-  /** The account that signs the transactions. */
-  relayer!: string;
+  /** The accounts that sign the transactions. */
+  relayers!: string[];
   /** Everything that the processes have printed. */
   readonly output: string[] = [];
   readonly #directory = mkdtempSync(join(tmpdir(), "near-intents-sdk-"));
@@ -34,17 +38,19 @@ export class Service {
 
   /** Starts every process. `keys` maps accounts to the public keys that may sign for them. */
   async start(keys: Record<string, string>): Promise<void> {
-    const credentials = join(this.#directory, "relayer.json");
+    const file = (name: string): string => join(this.#directory, name);
+    const payers = (IS_BYZANTINE ? [1, 2, 3, 4] : [1]).map((at) => file(`relayer-${at}.json`));
     const listen = ["--listen", `${HOST}:0`];
     const chain = [
-      ...["chain", ...listen, "--block-ms", "100", "--credentials", credentials],
+      ...["chain", ...listen, "--block-ms", "100"],
+      ...payers.flatMap((payer) => ["--credentials", payer]),
       ...["--salt", SALT, "--fee", `${FEE_PIPS}`, ...FAULTS],
       ...Object.entries(keys).flatMap(([account, key]) => ["--key", `${account}=${key}`]),
     ];
     this.chain = new Chain(await this.#run(chain, "serves "));
     this.rpc = await this.chain.proxy();
 
-    const config = join(this.#directory, "market.toml");
+    const config = file("market.toml");
     const settings = {
       name: "sdk",
       chain_id: "simulated",
@@ -52,16 +58,29 @@ export class Service {
       rpc: [this.chain.url],
       rpc_timeout_ms: RPC_TIMEOUT_MS,
       window_ms: WINDOW_MS,
+      ...(IS_BYZANTINE && { charter: "charter.json" }),
     };
     const lines = Object.entries(settings).map(([key, is]) => `${key} = ${JSON.stringify(is)}\n`);
     writeFileSync(config, lines.join(""));
 
-    const node = [`near-intents-sdk-${process.pid}`, "--preset", "local", "--config", config];
-    await Promise.race([1, 2, 3].map(() => this.#run(["auctioneer", ...node], "leads")));
-    [this.gateway, this.relayer] = await Promise.all([
-      this.#run(["gateway", ...node, ...listen, "--rate", "1000"], "serves "),
-      this.#run(["relayer", ...node, "--credentials", credentials], "relays as "),
-    ]);
+    const network = `near-intents-sdk-${process.pid}`;
+    const node = [network, "--preset", "local", "--config", config];
+    const gateway = ["gateway", ...node, ...listen, "--rate", "1000"];
+    const relayers = payers.map((payer) => [...node, "--credentials", payer]);
+    if (IS_BYZANTINE) {
+      const output = (...args: string[]): string => `${execFileSync(BINARY, args)}`;
+      const data = (at: number): string => `--data-dir=${file(`data-${at}`)}`;
+      const ids = payers.map((_, at) => output("id", network, data(at)));
+      writeFileSync(file("charter.json"), output("charter", "--config", config, ...ids));
+      await Promise.all(
+        relayers.map((args, at) => this.#run(["auctioneer", ...args, data(at)], "validates")),
+      );
+    } else {
+      await Promise.race([1, 2, 3].map(() => this.#run(["auctioneer", ...node], "leads")));
+      await Promise.all(relayers.map((args) => this.#run(["relayer", ...args], "relays as ")));
+    }
+    this.gateway = await this.#run(gateway, "serves ");
+    this.relayers = payers.map((payer) => JSON.parse(readFileSync(payer, "utf8")).account_id);
   }
 
   /** Starts a process, waits for a line that starts with `ready`, and returns the rest of it. */

@@ -156,7 +156,7 @@ impl Auction {
 
     fn pass_time(&mut self, time_ms: u64) {
         let silence_ms = time_ms.saturating_sub(self.state.now_ms);
-        if silence_ms > MAX_SILENCE_MS {
+        if silence_ms > MAX_SILENCE_MS && !self.chain_config.fixed_windows {
             self.prolong_windows(silence_ms.min(MAX_GRACE_MS));
         }
         self.state.now_ms += silence_ms;

@@ -83,6 +83,13 @@ impl Auction {
         asked.map(|asked| (&asked.request, !asked.closed))
     }
 
+    /// Returns when the open quote window of a request or a pending intent closes.
+    pub fn closes_ms(&self, subject: &Hash) -> Option<u64> {
+        let asked = self.state.requests.get(subject).filter(|it| !it.closed);
+        let pending = || self.state.pending.get(subject).map(|it| &it.window);
+        Some(asked.map(|it| &it.window).or_else(pending)?.closes_ms)
+    }
+
     /// Returns the quotes received for a request so far, best first.
     pub fn offers(&self, request: &Hash) -> Vec<Offer> {
         let asked = self.state.requests.get(request);

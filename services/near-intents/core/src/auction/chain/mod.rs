@@ -84,6 +84,9 @@ pub struct ChainConfig {
     /// Whether the ledger forgets accounts that have been idle for an hour. Leave this off if a
     /// simulated chain starts from the ledger.
     pub forgets_idle: bool,
+    /// Whether quote windows keep their end after an outage. Set this if quotes are sealed until
+    /// then, or bidding would go on after they have become readable.
+    pub fixed_windows: bool,
 }
 
 /// The state of the connection to the chain.

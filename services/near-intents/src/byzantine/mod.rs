@@ -1,0 +1,26 @@
+//! A market on a Byzantine group, whose auctioneers need not trust each other.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `machine` | the auction, behind checks of who may send what |
+//! | `quotas` | what each sender may cost the auctioneers |
+//! | `member` | a node's replica and client, which seals quotes and publications |
+//! | `auctioneer` | the role that validates, reads the chain and relays |
+//! | `founding` | the commands that print ids and the charter |
+//!
+//! The gateway is the same as in other markets, and `relayer::shared` has the work on the chain.
+
+mod auctioneer;
+mod founding;
+mod machine;
+mod member;
+mod quotas;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use {
+    auctioneer::run as run_auctioneer,
+    founding::Founding,
+    machine::{Want, answer_id},
+    member::{Member, join},
+};
