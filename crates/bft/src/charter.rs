@@ -110,9 +110,9 @@ impl Charter {
     }
 
     /// Returns this charter with the group's key, and with `roster` unless that is older.
-    pub(crate) fn updated(&self, key: GroupKey, roster: &Roster) -> Self {
+    pub(crate) fn updated(&self, key: &GroupKey, roster: &Roster) -> Self {
         let mut updated = self.clone();
-        updated.key = Some(key);
+        updated.key = Some(*key);
         if roster.epoch > self.roster.epoch {
             updated.roster = roster.clone();
         }
@@ -182,7 +182,7 @@ impl FromStr for Charter {
         if epoch == 0 && validators != charter.founders {
             return Err(malformed(&"the validators of epoch 0 must be the founders"));
         }
-        Ok(charter.updated(key, &Roster { epoch, validators }))
+        Ok(charter.updated(&key, &Roster { epoch, validators }))
     }
 }
 

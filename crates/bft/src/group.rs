@@ -258,7 +258,7 @@ impl<M: Machine> Group<M> {
         let status = self.status.borrow();
         let (epoch, validators) = (status.epoch, Validators::new(status.validators.clone()));
         match status.key.zip(validators.ok()) {
-            Some((key, validators)) => self.charter.updated(key, &Roster { epoch, validators }),
+            Some((key, validators)) => self.charter.updated(&key, &Roster { epoch, validators }),
             None => self.charter.clone(),
         }
     }

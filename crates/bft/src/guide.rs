@@ -65,15 +65,22 @@ impl Guide {
             self.confirmed = Some(address);
             self.key = (self.key).or_else(|| GroupKey::from_bytes(&introduction.key).ok());
         }
+        if !self.forgers.contains(&from) && !self.read_roster(introduction) {
+            self.forgers.insert(from);
+            return false;
+        }
+        true
+    }
+
+    /// Takes a later roster from anybody. Returns `false` if it is forged.
+    pub(crate) fn read_roster(&mut self, introduction: &Introduction) -> bool {
         if let (Some(key), Some((roster, certificate))) = (&self.key, &introduction.roster)
             && roster.epoch > self.roster.epoch
-            && key.address() == address
-            && !self.forgers.contains(&from)
+            && key.to_bytes() == introduction.key
         {
             let is_genuine =
                 certificate.header.roster == roster.digest() && certificate.is_signed_by(key);
             if !is_genuine && !planted(Plant::TrustsRosters) {
-                self.forgers.insert(from);
                 return false;
             }
             self.adopt(roster);

@@ -241,6 +241,9 @@ impl<M: Machine> Node<M> {
                     validator.advance(replica, now)?;
                 }
             }
+            (Peer::Guest(_), Input::Message(Introduction(introduction)), _) => {
+                self.follower.hear_guest(&introduction, &replica.audit);
+            }
             (Peer::Validator(from), Input::Block(block), Some(validator)) => {
                 validator.offer(from, block);
             }

@@ -131,7 +131,7 @@ impl<M: Machine> Client<M> {
     /// Returns the charter with the group's key and its current validators. A client learns of a
     /// change within about a second.
     pub fn charter(&self) -> Charter {
-        (self.charter).updated(self.key, &self.session.lock().guide.roster)
+        (self.charter).updated(&self.key, &self.session.lock().guide.roster)
     }
 
     /// Returns the key that verifies the group's receipts.

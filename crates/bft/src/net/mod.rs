@@ -140,8 +140,9 @@ pub(crate) enum Input {
 /// Passes messages to the engine that runs now. Each message starts with the number of its epoch,
 /// because an engine takes another epoch's votes for forgeries.
 #[derive(Clone, Default)]
-pub(crate) struct Route(Arc<RwLock<Option<(u64, [Queue; 3])>>>);
+pub(crate) struct Route(Arc<RwLock<Option<(u64, Queues)>>>);
 
+type Queues = [Queue; 3];
 type Queue = mpsc::Sender<(PeerId, Bytes)>;
 
 impl Route {

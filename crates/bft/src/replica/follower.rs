@@ -8,13 +8,13 @@ use {
         block::Block,
         certificate::{self, Certificate},
         charter::Charter,
-        guide::Guide,
+        guide::{Guide, Introduction},
         limits::{CHUNK_BYTES, Millis, RETRY, STATE_BYTES, has_passed},
         machine::Machine,
         message::{Message, Record},
         net::{Out, Peer},
         planted::{Plant, planted},
-        status::{Halt, Rejected},
+        status::{Audit, Halt, Rejected},
     },
     mosaik::{Digest, PeerId},
     std::collections::{BTreeMap, BTreeSet},
@@ -38,6 +38,8 @@ pub(crate) struct Follower {
     /// When the last request was sent, or the replica last got further by itself.
     active_at: Millis,
     certified: u64,
+    /// Whether a guest may introduce other validators now. Checking that takes a pairing.
+    hears_guests: bool,
     download: Option<Download>,
     /// The peer whose checkpoint was last downloaded in vain.
     failed: Option<PeerId>,
@@ -62,6 +64,7 @@ impl Follower {
             asked: BTreeMap::new(),
             active_at: 0,
             certified: 0,
+            hears_guests: false,
             download: None,
             failed: None,
         }
@@ -104,11 +107,19 @@ impl Follower {
         if !has_passed(RETRY, self.active_at, now) {
             return;
         }
-        self.active_at = now;
+        (self.active_at, self.hears_guests) = (now, true);
         // The validators may have changed, or founded the group anew.
         out.broadcast(&self.peers, &Message::WantIntroduction);
         if self.guide.key.is_some() && self.download.is_none() {
             self.ask(replica, out, now);
+        }
+    }
+
+    /// A replica that has missed a change takes the new validators for guests, and the ones that it
+    /// knows may be gone.
+    pub(crate) fn hear_guest(&mut self, introduction: &Introduction, audit: &Audit) {
+        if core::mem::take(&mut self.hears_guests) && !self.guide.read_roster(introduction) {
+            audit.count(Rejected::ForgedRoster);
         }
     }
 

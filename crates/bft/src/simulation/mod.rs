@@ -53,7 +53,7 @@ macro_rules! behaviours {
             let report = run(Behaviour::$behaviour, $seed);
             let expected: &[&str] = &$rejected;
             for reason in expected {
-                assert!(report.rejected.contains(reason), "{reason} in {:?}", report.rejected);
+                assert!(report.rejected.contains(reason), "{reason} in {:?}: {}", report.rejected, report.detail);
             }
         }
     )*};
@@ -82,6 +82,7 @@ behaviours! {
     garbage_and_others_votes_are_ignored: Garbage, 21, ["invalid_vote", "malformed_message"];
     a_lone_vote_changes_nothing: VoteAlone, 23, [];
     a_validator_that_missed_a_change_gets_its_share: MissChange, 24, [];
+    a_validator_that_knows_none_of_the_running_ones_is_told_of_them: MissChange, 74, [];
     a_flood_of_bad_envelopes_stops_nothing: Flood, 22, [
         "forged_envelope", "expired_envelope", "early_envelope", "oversized_envelope",
         "malformed_envelope", "invalid_command", "panic", "anonymous_busy",

@@ -246,7 +246,16 @@ impl World {
     }
 
     fn start(&mut self, at: usize) {
-        let (node, charter) = (&mut self.nodes[at], &self.charter);
+        // A node that does not know the key cannot follow a change, so its operator updates its charter.
+        let guide = &self.clients[0].session.guide;
+        let has_checkpoint = self.nodes[at].disk.0.lock().keys().any(|key| key[0] == 4);
+        let is_needed = !has_checkpoint && self.change.as_ref().is_some_and(|it| it.is_complete);
+        let updated = guide.key.filter(|_| is_needed);
+        let updated = updated.map(|key| self.charter.updated(&key, &guide.roster));
+        let (node, charter) = (
+            &mut self.nodes[at],
+            updated.as_ref().unwrap_or(&self.charter),
+        );
         let (own, signer) = (node.key.public(), keys::signer(&node.key));
         let port = Port::new(node.peer, &self.links, charter.validators());
         let mut wire: Arc<dyn Wire> = port.clone();
@@ -357,7 +366,7 @@ impl World {
     pub(super) fn happen(&mut self, event: Event) {
         match event {
             Event::Start(at) if self.nodes[at].life.is_none() && !self.nodes[at].is_retired => {
-                self.start(at)
+                self.start(at);
             }
             Event::Start(_) => {}
             Event::Crash(at) => {

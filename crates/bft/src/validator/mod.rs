@@ -49,6 +49,9 @@ use {
     store::Store,
 };
 
+/// How often a validator names the current validators to the others, in case one has missed the change.
+const INTRODUCTION_INTERVAL: Millis = 1_000;
+
 pub(crate) struct Validator {
     own: PeerId,
     pub(crate) signer: PrivateKey,
@@ -77,6 +80,7 @@ pub(crate) struct Validator {
     followers: BTreeMap<Peer, u64>,
     /// When a block was last certified, or the shares were last repeated.
     active_at: Millis,
+    introduced_at: Millis,
 }
 
 impl Validator {
@@ -121,6 +125,7 @@ impl Validator {
             waiters: BTreeMap::new(),
             followers: BTreeMap::new(),
             active_at: 0,
+            introduced_at: 0,
         };
         validator.enter(replica)?;
         Ok(validator)
@@ -217,6 +222,14 @@ impl Validator {
             for shares in self.shares.own() {
                 self.out.broadcast(replica.validators().iter(), &shares);
             }
+        }
+        if has_passed(INTRODUCTION_INTERVAL, self.introduced_at, now)
+            && replica.validators().contains(&self.own)
+            && let Some(introduction) = self.introduction(replica)
+        {
+            self.introduced_at = now;
+            self.out
+                .broadcast(replica.validators().iter(), &introduction);
         }
         let ballot = self.ballot.take();
         self.ballot = ballot.and_then(|it| it.review(&self.own, &replica.membership));

@@ -92,6 +92,15 @@ impl Validator {
         }
     }
 
+    /// Each epoch starts with a checkpoint, so the newest one names the serving validators.
+    pub(super) fn introduction<M: Machine>(&self, replica: &Replica<M>) -> Option<Message> {
+        let newest = self.store.checkpoints().last().cloned();
+        Some(Message::Introduction(Box::new(Introduction {
+            key: replica.key()?.to_bytes(),
+            roster: newest.map(|it| (replica.serving.roster.clone(), it)),
+        })))
+    }
+
     /// Answers a request for an introduction, records, a chunk or a block.
     pub(super) fn serve<M: Machine>(
         &mut self,
@@ -104,14 +113,7 @@ impl Validator {
             return Ok(());
         }
         let answer = match *request {
-            // Each epoch starts with a checkpoint, so the newest one names the serving validators.
-            Message::WantIntroduction => replica.key().map(|key| {
-                let newest = self.store.checkpoints().last().cloned();
-                Message::Introduction(Box::new(Introduction {
-                    key: key.to_bytes(),
-                    roster: newest.map(|it| (replica.serving.roster.clone(), it)),
-                }))
-            }),
+            Message::WantIntroduction => self.introduction(replica),
             Message::WantRecords(height) if height > replica.certified.0 => {
                 self.followers.insert(from, height);
                 None
