@@ -66,6 +66,16 @@ pub(crate) async fn serve(folder: PathBuf, inbox: Inbox, own: PeerId) {
     }
 }
 
+/// Withdraws a request when its command ends, or a validator that starts later would cast it.
+struct Request(PathBuf);
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        // The validator has usually taken the file.
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
 /// Has the validator that runs with this data directory vote, for `mosaik-bft vote`.
 #[doc(hidden)]
 pub async fn request_vote(data_dir: &Path, charter: &Charter, next: Vec<PeerId>) -> io::Result<()> {
@@ -78,6 +88,7 @@ pub async fn request_vote(data_dir: &Path, charter: &Charter, next: Vec<PeerId>)
     directory::prepare(data_dir, charter).map_err(io::Error::other)?;
     take(&folder.join(OUTCOME))?;
     directory::replace(&folder.join(REQUEST), &serde_json::to_vec(&next)?)?;
+    let _request = Request(folder.join(REQUEST));
     let outcome = async {
         loop {
             sleep(POLL_INTERVAL).await;
@@ -89,7 +100,7 @@ pub async fn request_vote(data_dir: &Path, charter: &Charter, next: Vec<PeerId>)
     let reason = match timeout(TIMEOUT, outcome).await {
         Ok(reason) => reason?,
         Err(_) if take(&folder.join(REQUEST))?.is_some() => {
-            format!("no validator runs with {shown}, so no vote was cast")
+            format!("no validator is running with the data directory {shown}, so no vote was cast")
         }
         Err(_) => {
             "the group did not order the vote within 30 s; it may or may not count".to_owned()

@@ -286,7 +286,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Reserves half of this validator's pool and connections for the clients and observers whose
-    /// nodes are validators, or hold a ticket that `validator` accepts. All others share the rest. Keys cost nothing,
+    /// nodes hold a ticket that `validator` accepts. All others share the rest. Keys cost nothing,
     /// so without this, anybody can fill the pool. Call it on every validator.
     pub fn reserve_for(&self, validator: impl TicketValidator) {
         self.reserve.set(Arc::new(validator));

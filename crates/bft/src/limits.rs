@@ -22,6 +22,8 @@ pub(crate) const BLOCK_WEIGHT: usize = 512 << 10;
 /// A full pool holds the group's clock back by as many blocks.
 pub(crate) const POOL_WEIGHT: usize = 16 * BLOCK_WEIGHT;
 pub(crate) const SENDER_WEIGHT: usize = POOL_WEIGHT / 4;
+/// This much of each validator's own envelopes, such as its reports, needs no ticket.
+pub(crate) const OWN_WEIGHT: usize = POOL_WEIGHT / 4 / *VALIDATORS.end();
 /// The envelopes that one validator has proposed, and that wait for their time.
 pub(crate) const WAITING_WEIGHT: usize = 8 * BLOCK_WEIGHT;
 pub(crate) const DEALER_LOG_BYTES: usize = 8 << 10;

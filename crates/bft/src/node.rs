@@ -310,7 +310,7 @@ impl<M: Machine> Node<M> {
                     .then_some(Problem::Misbehaved(peer)),
             );
         }
-        if is_validator && absent > validators.max_faulty() {
+        if absent > validators.max_faulty() {
             problems.push(Problem::NoQuorum { quorum });
         }
         let votes = membership.votes.iter();

@@ -72,13 +72,13 @@ pub enum Problem {
     },
     /// The group's clock, as this replica knows it, differs from this machine's by this much. The
     /// group has stalled, the replica is catching up, or a clock is wrong.
-    #[error("the replica's clock is {} s off; the group has stalled, this node lags, or its clock is wrong", .0.as_secs())]
+    #[error("the replica's clock is {} s off; the group has stalled, this node is still catching up, or its clock is wrong", .0.as_secs())]
     Stale(Duration),
     /// The group has other validators than this replica's state says, and the replica is catching up.
     #[error("the group's validators have changed, and this replica has not caught up with that")]
     PastEpoch,
-    /// This validator reaches too few others for the group to make progress with it.
-    #[error("this validator reaches too few others; the group needs {quorum} connected validators")]
+    /// This node reaches too few validators. If they cannot reach each other either, the group stalls.
+    #[error("this node reaches too few validators; the group needs {quorum} connected validators")]
     #[non_exhaustive]
     NoQuorum {
         /// How many validators must run.
@@ -92,7 +92,9 @@ pub enum Problem {
     Misbehaved(PeerId),
     /// This validator has lost its share of the group's key with its data. It still votes, but
     /// counts as faulty until the next [change](crate::Group::vote_for_validators).
-    #[error("this validator has no share of the group's key, because its data was lost")]
+    #[error(
+        "this validator has no share of the group's key, because its data was lost; a vote for the current validators renews the shares"
+    )]
     NoShare,
     /// This node has been voted in as a validator, but its network has no data directory.
     #[error("this node is a validator, but cannot serve without a data directory")]

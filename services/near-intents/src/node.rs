@@ -59,7 +59,7 @@ pub(crate) struct Node {
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
     /// A file containing the secret of the auction's group. Without it, anybody who knows the
-    /// network's name can join the group.
+    /// network's name can join the group. A market with a `charter` has none.
     #[arg(long, value_name = "FILE")]
     group_secret: Option<PathBuf>,
     /// Serve Prometheus metrics at this address.
@@ -96,6 +96,11 @@ impl Node {
     /// Returns the market for a role whose key anybody can derive from the network's name.
     pub(crate) fn demo_market(&self) -> Result<Arc<Market>, Failure> {
         let market = self.market()?;
+        if market.charter.is_some() {
+            return Err(
+                "in a market with a `charter`, users and solvers connect to a gateway".into(),
+            );
+        }
         if !market.is_simulated {
             return Err(
                 "anybody can derive this demo role's secret key, so it runs only on a simulated chain".into(),

@@ -125,11 +125,14 @@ fn run_all<'t>(tests: &[&'t Test], processors: usize, pace: &Pace) -> Vec<(&'t T
     let max = processors * pace.max_per_processor;
     thread::scope(|scope| {
         let mut threads: Vec<thread::ScopedJoinHandle<'_, _>> = Vec::new();
+        // Indices into `threads`. Polling all of those would take seconds of the processors.
+        let mut unfinished: Vec<usize> = Vec::new();
         for &test in tests {
             let mut idle: usize = 0;
             let since = Instant::now();
             loop {
-                let running = threads.iter().filter(|one| !one.is_finished()).count();
+                unfinished.retain(|at| !threads[*at].is_finished());
+                let running = unfinished.len();
                 let was_quick = since.elapsed() < QUICK_TEST
                     && threads
                         .last()
@@ -145,6 +148,7 @@ fn run_all<'t>(tests: &[&'t Test], processors: usize, pace: &Pace) -> Vec<(&'t T
                     idle + 1
                 };
             }
+            unfinished.push(threads.len());
             threads.push(scope.spawn(move || (test, run_one(test))));
         }
         let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 pub enum ConnectError {
     /// Too few validators answered. The text says what each one did.
     #[error(
-        "no f + 1 validators confirmed the group's key within 30 s; if they have been replaced, get a current charter ({0})"
+        "too few validators answered within 30 s; check the network's name, and get a current charter if they have been replaced ({0})"
     )]
     Timeout(String),
     /// The validators have another key than the charter.

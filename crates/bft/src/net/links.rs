@@ -5,7 +5,7 @@
 //! different times, so the receiver decides whether a replica is a validator or a guest.
 
 use {
-    super::{Absence, Class, Inbox, Lane, Peer, Wire, queue::Queue, reserve::Reserve},
+    super::{Absence, Inbox, Lane, Peer, Wire, queue::Queue, reserve::Reserve},
     crate::{
         charter::Charter,
         limits::{MESSAGE_BYTES, SMALL_MESSAGE_BYTES},
@@ -205,15 +205,7 @@ impl Links {
         state.last_guest += 1;
         let number = state.last_guest;
         let (link, task) = Link::new(move |queue| async move {
-            let class = || {
-                let is_validator = links.state.lock().validators.contains(&peer);
-                if is_validator {
-                    Class::Preferred
-                } else {
-                    standing.class()
-                }
-            };
-            let deliver = |bytes| inbox.of_guest(number, class(), bytes);
+            let deliver = |bytes| inbox.of_guest(number, standing.class(), bytes);
             let end = exchange(channel, &queue, SMALL_MESSAGE_BYTES, deliver).await;
             if matches!(end, ChannelError::TooLarge { .. }) {
                 inbox.count(Rejected::OversizedEnvelope);

@@ -3,7 +3,7 @@
 use {
     crate::{
         envelope::{Envelope, Key},
-        limits::{BLOCK_WEIGHT, Millis, POOL_WEIGHT, SENDER_WEIGHT, WAITING_WEIGHT},
+        limits::{BLOCK_WEIGHT, Millis, OWN_WEIGHT, POOL_WEIGHT, SENDER_WEIGHT, WAITING_WEIGHT},
         net::Class,
         planted::{Plant, planted},
     },
@@ -24,6 +24,18 @@ pub(super) struct Pool {
 }
 
 impl Pool {
+    /// Returns the class of an envelope that a validator has signed. The preference is small, or a
+    /// faulty validator could take the room of the ticket holders.
+    pub(super) fn class_of_own(&self, envelope: &Envelope, otherwise: Class) -> Class {
+        let weight =
+            self.sender_weights.get(&envelope.head.sender).unwrap_or(&0) + envelope.weight();
+        if weight <= OWN_WEIGHT && !envelope.is_timed() {
+            Class::Preferred
+        } else {
+            otherwise
+        }
+    }
+
     /// Adds an authentic envelope, and returns `false` if there is no room.
     ///
     /// `waiting` is the spent part of this validator's budget for timed envelopes. The pool takes
@@ -102,9 +114,10 @@ mod tests {
     };
 
     /// Admits envelopes of 64 KiB from `senders` until each is refused, and returns their weight.
+    /// Without a class, the senders are validators.
     fn fill(
         pool: &mut Pool,
-        class: Class,
+        class: Option<Class>,
         sealing: Sealing,
         senders: core::ops::Range<u8>,
     ) -> usize {
@@ -119,9 +132,21 @@ mod tests {
                 sealing,
             });
             let mut envelopes = heads.map(|head| head.sign(&vec![0; 65_382], &signer).unwrap());
-            assert!(envelopes.any(|envelope| !pool.admit(envelope, class, 0, 0)));
+            assert!(envelopes.any(|envelope| {
+                let class = class.unwrap_or_else(|| pool.class_of_own(&envelope, Class::Anonymous));
+                !pool.admit(envelope, class, 0, 0)
+            }));
         }
         pool.weight - before
+    }
+
+    #[test]
+    fn validators_get_past_a_flood_but_leave_room_for_ticket_holders() {
+        for (sealing, room) in [(Sealing::Plain, POOL_WEIGHT / 4), (Sealing::UntilExpiry, 0)] {
+            let mut pool = Pool::default();
+            fill(&mut pool, Some(Class::Anonymous), sealing, 0..8);
+            assert_eq!(fill(&mut pool, None, sealing, 8..24), room);
+        }
     }
 
     #[test]
@@ -132,15 +157,15 @@ mod tests {
         ] {
             let mut pool = Pool::default();
             assert_eq!(
-                fill(&mut pool, Class::Anonymous, sealing, 0..8),
+                fill(&mut pool, Some(Class::Anonymous), sealing, 0..8),
                 capacity / 2
             );
             assert_eq!(
-                fill(&mut pool, Class::Preferred, sealing, 8..9),
+                fill(&mut pool, Some(Class::Preferred), sealing, 8..9),
                 SENDER_WEIGHT
             );
             assert_eq!(
-                fill(&mut pool, Class::Preferred, sealing, 9..16),
+                fill(&mut pool, Some(Class::Preferred), sealing, 9..16),
                 capacity / 2 - SENDER_WEIGHT
             );
             pool.retain(|_| false);

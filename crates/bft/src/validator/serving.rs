@@ -35,6 +35,11 @@ impl Validator {
                 .out
                 .send(from, &Message::Refused(key.1, Refusal::OtherKey));
         }
+        let class = if replica.validators().contains(&envelope.head.sender) {
+            self.pool.class_of_own(&envelope, class)
+        } else {
+            class
+        };
         let standing = replica.sequencer.standing(&key);
         let waiting = replica.sequencer.waiting_weight(&self.own);
         // A block without a key would not execute the envelope, although later ones leave it out.

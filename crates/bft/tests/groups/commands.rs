@@ -169,6 +169,10 @@ async fn without_a_quorum_no_replica_looks_healthy_and_a_waiting_command_is_appl
         )
         .await;
         reports(group, "the stall", |it| matches!(it, Problem::Stale(_))).await;
+        reports(group, "the lost quorum", |it| {
+            matches!(it, Problem::NoQuorum { .. })
+        })
+        .await;
         assert!(matches!(group.query(0), Err(Problem::Stale(_))));
     }
     let report = validators.nodes[0].inspect();

@@ -92,6 +92,16 @@ async fn a_validator_that_has_lost_its_data_catches_up_and_says_that_it_has_no_s
     let mut validators = Validators::start("notes", None).await;
     let client = validators.client(&validators.nodes[0]).await;
     let receipt = client.execute(note("before")).await.unwrap();
+    // A copy would have the share, and could contradict the validator's later votes.
+    let (data_dir, backups) = (
+        validators.nodes[0].data_dir().unwrap(),
+        testkit::TempDir::new("backup"),
+    );
+    let copy = backups.file("copy");
+    mosaik::network::control::back_up(data_dir, &copy, || true)
+        .await
+        .unwrap();
+    assert!(data_dir.join("bft").exists() && copy.exists() && !copy.join("bft").exists());
     // The first validator was not late for the key generation, so the logs do not reveal its share.
     validators.groups.remove(0).close().await;
     let own = &validators.nodes[0];

@@ -129,5 +129,14 @@ fn the_commands_create_run_and_change_a_group() {
     let second = run("submit NET c again --sealed").unwrap();
     assert!(second.starts_with("entry 2,"), "{second}");
     assert_eq!(run("verify c r"), Ok(first));
+    let renamed = std::fs::read_to_string(directory.file("c"))
+        .unwrap()
+        .replace("ledger", "other");
+    std::fs::write(directory.file("renamed"), renamed).unwrap();
+    assert!(
+        run("verify renamed r")
+            .unwrap_err()
+            .contains("another name")
+    );
     assert!(run("verify c c").unwrap_err().contains("malformed receipt"));
 }

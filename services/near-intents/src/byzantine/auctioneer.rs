@@ -2,7 +2,7 @@
 
 use {
     super::{
-        machine::{Fact, Input},
+        input::{Fact, Input},
         member::{self, Member},
         quotas::PERIOD_MS,
     },
@@ -49,7 +49,7 @@ pub(crate) async fn run(
         ));
     }
     tokio::select! {
-        never = shared::run(council.clone(), member, chain, notices) => match never {},
+        never = shared::run(&network, council.clone(), member, chain, notices) => match never {},
         why = council.ended() => Err(why),
     }
 }

@@ -1,7 +1,11 @@
 //! [`Member`]: a node's replica of the market, and its client, which seals what must stay secret.
 
 use {
-    super::machine::{Denial, Fact, Guarded, Input},
+    super::{
+        health::{self, Inspected},
+        input::{Denial, Fact, Input},
+        machine::Guarded,
+    },
     crate::{
         Failure,
         council::{Backend, Council, Members},
@@ -18,17 +22,12 @@ use {
         },
     },
     std::{
-        mem::discriminant,
-        sync::{Arc, Weak},
+        sync::Arc,
         time::{Duration, UNIX_EPOCH},
     },
-    tokio::{
-        sync::broadcast::Receiver,
-        time::{sleep, timeout},
-    },
+    tokio::{sync::broadcast::Receiver, time::timeout},
 };
 
-const LOG_INTERVAL: Duration = Duration::from_secs(2);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Member {
@@ -36,6 +35,7 @@ pub(crate) struct Member {
     pub(crate) group: Arc<Group<Guarded>>,
     pub(super) client: Client<Guarded>,
     window: Duration,
+    _inspected: Inspected,
 }
 
 /// Joins the market's group, as a validator if that lists this node, and waits until it has a key.
@@ -64,7 +64,7 @@ pub(crate) async fn join(
     } else {
         mosaik_bft::join(network, &charter, Guarded::new(machine)).await?
     });
-    tokio::spawn(log_changes(Arc::downgrade(&group), network.local().id()));
+    let inspected = health::watch(network, &group);
     // The stored state may know later validators than the file.
     group.reached(0).await?;
     let client = loop {
@@ -78,6 +78,7 @@ pub(crate) async fn join(
         group,
         client,
         window: Duration::from_millis(market.rules.window_ms),
+        _inspected: inspected,
     };
     let council = Council {
         backend: Backend::Byzantine(Arc::new(member)),
@@ -87,42 +88,6 @@ pub(crate) async fn join(
     };
     // The notices so far are about the past.
     Ok((council, notices.resubscribe()))
-}
-
-/// Logs the group's problems, and whether the auctioneers vouch for this node's ticket.
-async fn log_changes(group: Weak<Group<Guarded>>, own: PeerId) {
-    let (mut logged, mut was_holder) = (Vec::new(), false);
-    loop {
-        sleep(LOG_INTERVAL).await;
-        let Some(group) = group.upgrade() else {
-            return;
-        };
-        let is_holder = group.read(|it| it.vouched_until_ms(&own) > 0);
-        let is_holder = is_holder.unwrap_or(was_holder);
-        match (core::mem::replace(&mut was_holder, is_holder), is_holder) {
-            (false, true) => eprintln!("this node's ticket counts, so it has quotas of its own"),
-            (true, false) => eprintln!("warning: this node's ticket no longer counts"),
-            _ => {}
-        }
-        let status = group.status();
-        // The text of a problem can change every second.
-        let kinds: Vec<_> = status
-            .problems
-            .iter()
-            .map(discriminant::<Problem>)
-            .collect();
-        if core::mem::replace(&mut logged, kinds) != logged {
-            for problem in &status.problems {
-                eprintln!("warning: {problem}");
-            }
-            if logged.is_empty() {
-                eprintln!(
-                    "the auctioneers' group is healthy, in epoch {}",
-                    status.epoch
-                );
-            }
-        }
-    }
 }
 
 impl Member {

@@ -2,16 +2,20 @@
 //!
 //! | module | responsibility |
 //! |---|---|
+//! | `input` | the group's commands |
 //! | `machine` | the auction, behind checks of who may send what |
 //! | `quotas` | what each sender may cost the auctioneers |
 //! | `member` | a node's replica and client, which seals quotes and publications |
 //! | `auctioneer` | the role that validates, reads the chain and relays |
+//! | `health` | a node's problems, for its log and `mosaik inspect` |
 //! | `founding` | the commands that print ids and the charter |
 //!
 //! The gateway is the same as in other markets, and `relayer::shared` has the work on the chain.
 
 mod auctioneer;
 mod founding;
+mod health;
+mod input;
 mod machine;
 mod member;
 mod quotas;
@@ -21,6 +25,8 @@ mod tests;
 pub(crate) use {
     auctioneer::run as run_auctioneer,
     founding::Founding,
-    machine::{Want, answer_id},
+    health::problem,
+    input::answer_id,
+    machine::Want,
     member::{Member, join},
 };

@@ -1,7 +1,10 @@
 //! What one corrupt auctioneer, or anybody else, can make the state machine do.
 
 use {
-    super::machine::{Denial, Fact, Guarded, Input, answer_id},
+    super::{
+        input::{Denial, Fact, Input, answer_id},
+        machine::Guarded,
+    },
     crate::{
         config,
         machine::{Machine, Proposal, Question, Reply, Seat},

@@ -49,7 +49,7 @@ pub(crate) struct Settings {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// A file with the ticket that gives this gateway its own quotas, in a market with a `charter`
-    #[arg(long, value_name = "FILE", requires = "config")]
+    #[arg(long, value_name = "FILE", requires_all = ["config", "data_dir"])]
     ticket: Option<PathBuf>,
 }
 

@@ -93,7 +93,7 @@ impl Link {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn trouble(&self) -> Option<String> {
+    pub(super) fn trouble(&self) -> Option<String> {
         let state = self.state();
         match (&state.unreadable, &state.unsent) {
             (Some(why), _) => Some(why.clone()),

@@ -10,13 +10,14 @@ use {
     },
     crate::{
         Failure,
-        byzantine::{Member, Want},
+        byzantine::{self, Member, Want},
         council::Council,
         machine::Notice,
         market::Market,
         meter,
         near::Contract,
     },
+    mosaik::Network,
     near_intents_core::{
         Hash,
         auction::{ChainCommand, Command},
@@ -39,6 +40,7 @@ const ROUND: Duration = Duration::from_secs(3);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(40);
 const KEY_INTERVAL: Duration = Duration::from_mins(5);
 
 pub(crate) struct Chain(Contract, Keys, Budget);
@@ -60,6 +62,7 @@ struct Relayer {
 }
 
 pub(crate) async fn run(
+    network: &Network,
     council: Council,
     member: Arc<Member>,
     Chain(contract, keys, budget): Chain,
@@ -76,6 +79,17 @@ pub(crate) async fn run(
     };
     let mut health = JoinSet::new();
     health.spawn(watch_health(Arc::clone(&relayer.link)));
+    let (link, group) = (Arc::clone(&relayer.link), Arc::clone(&relayer.member.group));
+    let _inspected = network.extend_reports(move |report| {
+        let kind = (
+            "idle relayer",
+            "Check this auctioneer's RPC servers, and its keys' balances.",
+        );
+        let problem = link
+            .trouble()
+            .map(|why| byzantine::problem(&group, kind, why));
+        report.problems.extend(problem);
+    });
     let mut was_validator = None;
     loop {
         let is_validator = relayer.member.group.status().is_validator;
@@ -157,7 +171,6 @@ async fn answer(link: Arc<Link>, member: Arc<Member>, id: Hash) -> Hash {
     while wanted().is_some() {
         let round = timeout(READ_TIMEOUT, read_round(&link, id, &wanted)).await;
         if let Err(why) = round.unwrap_or_else(|_| Err("a reading timed out".into())) {
-            link.state().unreadable = Some(why.to_string());
             link.note_failure(&why);
             sleep(RETRY_DELAY).await;
         }
@@ -181,7 +194,6 @@ async fn read_round(
         if let Some(block) = next.take() {
             read.insert(block.height);
             let reading = contract.read(&want.needs, block).await?;
-            link.state().unreadable = None;
             link.commit(Some(id), reading).await?;
             continue;
         }
@@ -215,9 +227,19 @@ async fn read_round(
 
 /// Checks the keys, and tells the operator and the group when the chain cannot be read.
 async fn watch_health(link: Arc<Link>) {
-    let (mut was_readable, mut keys_checked) = (true, Instant::now());
+    let (mut probed, mut keys_checked) = (Instant::now(), Instant::now());
     loop {
         sleep(HEALTH_INTERVAL).await;
+        let (was_readable, failed) = {
+            let state = link.state();
+            (state.unreadable.is_none(), state.failed)
+        };
+        // A failed reading is only a cause to look, because a client can ask for one that fails.
+        if !was_readable || failed > Some(probed) || probed.elapsed() >= PROBE_INTERVAL {
+            probed = Instant::now();
+            let probe = link.contract.probe().await;
+            link.state().unreadable = probe.err().map(|why| why.to_string());
+        }
         meter::chain_usable(link.is_healthy());
         let unreadable = link.state().unreadable.clone();
         match (was_readable, &unreadable) {
@@ -225,7 +247,6 @@ async fn watch_health(link: Arc<Link>) {
             (false, None) => eprintln!("the chain can be read again"),
             _ => {}
         }
-        was_readable = unreadable.is_none();
         if let Some(why) = unreadable {
             let command = Command::Chain(ChainCommand::Trouble(why));
             if let Err(why) = link.council.execute(command, READ_TIMEOUT).await {

@@ -19,6 +19,7 @@ use {
     },
     serde_json::{Value, json},
     std::{
+        collections::BTreeSet,
         fs,
         path::Path,
         process::Command,
@@ -188,4 +189,36 @@ async fn a_corrupt_auctioneer_invents_no_balance_blocks_no_user_and_reads_no_quo
         matches!(&status, Status::Failed(why) if why.contains("balance")),
         "{status:?}"
     );
+
+    assert!(!problems(&market).await.contains("unreadable chain"));
+    real.set_conditions(&json!({ "down": true }));
+    let is_named = || {
+        let answer = client.publish_once(&sign(mallory, transfer(alice, USDC, 1)));
+        answer["error"]["message"]
+            .to_string()
+            .contains("cannot read the chain")
+    };
+    testkit::until("the gateway to name the outage", is_named);
+    testkit::until("the outage in the market's state", || {
+        client.get("/state")["chain"]["trouble"].is_string()
+    });
+    let problems = problems(&market).await;
+    assert!(
+        problems.contains("unreadable chain") && problems.contains("idle relayer"),
+        "{problems:?}"
+    );
+}
+
+/// Returns the kinds of problems that the market's running nodes report.
+async fn problems(market: &Market) -> BTreeSet<String> {
+    let (network, mut kinds) = (market.network.as_str().into(), BTreeSet::new());
+    for node in mosaik::inspect::local_nodes() {
+        // The killed nodes do not answer.
+        if node.is_in(&network) == Some(true)
+            && let Ok(report) = node.report().await
+        {
+            kinds.extend(report.problems.into_iter().map(|it| it.kind));
+        }
+    }
+    kinds
 }

@@ -173,6 +173,7 @@ impl Command {
                 let charter = ledger_charter(&target.charter)?;
                 let builder = target.builder()?.with_prometheus_addr(metrics);
                 let network = builder.with_data_dir(data_dir).build().await?;
+                eprintln!("node {}", network.local().id());
                 let group = mosaik_bft::join(&network, &charter, Ledger::default()).await?;
                 return tokio::select! {
                     halt = group.halted() => Err(halt.into()),
@@ -203,12 +204,21 @@ impl Command {
                 network.close().await;
             }
             Self::Verify { charter, receipt } => {
-                let key = ledger_charter(&charter)?.key();
-                let key = key.ok_or("the charter has no key; `mosaik-bft update` adds it")?;
+                let charter = ledger_charter(&charter)?;
+                let key = charter
+                    .key()
+                    .ok_or("the charter has no key; `mosaik-bft update` adds it")?;
                 let (file, mut bytes) =
                     (fs::File::open(&receipt).map_err(at(&receipt))?, Vec::new());
                 (file.take(MAX_RECEIPT_BYTES).read_to_end(&mut bytes)).map_err(at(&receipt))?;
-                say(describe(&Receipt::verify(&bytes, &key)?)?)?;
+                let receipt = Receipt::verify(&bytes, &key)?;
+                if receipt.group() != charter.id() {
+                    return Err(
+                        "the charter has this receipt's key, but another name or other founders"
+                            .into(),
+                    );
+                }
+                say(describe(&receipt)?)?;
             }
             Self::Update(target) => {
                 let path = fs::canonicalize(&target.charter).map_err(at(&target.charter))?;
