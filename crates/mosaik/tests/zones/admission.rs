@@ -237,6 +237,13 @@ async fn an_expired_manifest_stops_the_zone_until_a_new_one_arrives() {
             .all(|it| it.discovery().catalog().peers_count() == 0)
     })
     .await;
+    // A member rechecks its catalog, its connections and its own ticket independently.
+    within("the map stops", async {
+        while notes[0].get_strong(&0).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
     assert!(notes[0].insert(1, "refused".to_owned()).await.is_err());
 
     let renewed = world.sign(&zone, 3, images(&[7]));
