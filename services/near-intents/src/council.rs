@@ -130,6 +130,7 @@ impl Council {
         self.market.charter.is_some()
     }
 
+    #[cfg_attr(not(feature = "byzantine"), expect(clippy::unnecessary_wraps))]
     pub(crate) fn raft(&self) -> Result<&Group<Machine>, Failure> {
         match &self.backend {
             Backend::Raft(group) => Ok(group),

@@ -319,6 +319,72 @@ fn one_auctioneer_concludes_nothing_and_relays_only_this_settlement_in_its_turns
     );
 }
 
+/// The corrupt auctioneer and a stranger send anything, in any order, while time passes.
+#[test]
+fn no_sequence_of_lies_funds_an_account_or_keeps_a_settlement_from_executing() {
+    for seed in 0..20_u64 {
+        let (mut world, mut state) = (World::new(), Digest::hash(&seed.to_be_bytes()));
+        let mut draw = |count: u8| {
+            state = state.derive("next");
+            state.as_bytes()[0] % count
+        };
+        (world.publish(GATEWAY, &world.transfer("alice"), Terms::default())).unwrap();
+        let (settlement, arguments) = (world.latest().id, world.latest().to_arguments());
+        let (mut latest, height) = (None, 8);
+        for nonce in 0..40 {
+            let liar = [CORRUPT, STRANGER][usize::from(draw(2))];
+            let (transaction, why) = (latest.unwrap_or_default(), "no".to_owned());
+            match draw(6) {
+                0 => world.wait(u64::from(draw(40)) * 100),
+                1 => latest = world.record(liar, nonce, &arguments).or(latest),
+                2 => world.report(
+                    &[liar],
+                    &Fact::Executed {
+                        settlement,
+                        transaction,
+                        height,
+                    },
+                ),
+                3 => world.report(
+                    &[liar],
+                    &Fact::Failed {
+                        settlement,
+                        latest,
+                        why,
+                    },
+                ),
+                4 => world.send(liar, Input::Trouble(why)).unwrap(),
+                _ => {
+                    let id = world.want([GATEWAY, liar][usize::from(draw(2))], 9 + draw(2));
+                    world.report(&[liar], &balances(id, "mallory", 1000));
+                }
+            }
+            assert!(!world.latest().progress.is_final(), "seed {seed}");
+        }
+        let theft = world.publish(GATEWAY, &world.transfer("mallory"), Terms::default());
+        assert!(matches!(theft, Err(Denial::Refused(_))), "seed {seed}");
+        // Any honest auctioneer's turn comes within one rotation.
+        let honest = 1 + usize::from(draw(3));
+        let transaction = (0..4).find_map(|_| {
+            world.wait(6000);
+            world.record(honest, 99, &arguments)
+        });
+        let transaction = transaction.unwrap_or_else(|| panic!("seed {seed}: no turn"));
+        world.report(
+            &[2, 3],
+            &Fact::Executed {
+                settlement,
+                transaction,
+                height,
+            },
+        );
+        assert_eq!(
+            world.latest().progress,
+            Progress::Settled(transaction.to_string())
+        );
+    }
+}
+
 #[test]
 fn a_failure_needs_agreement_on_its_reason_and_then_on_a_reading() {
     let mut world = World::new();

@@ -118,11 +118,10 @@ async fn quote_in_secret(market: &Market, client: &Client, solver: &Account) -> 
         // The corrupt auctioneer stores each block as it arrives, and can execute what any replica can.
         loop {
             let (is_stored, open) = (contains(&store, MEMO), open());
-            assert!(!is_stored);
             if now_ms() >= closes_ms {
                 break;
             }
-            assert_eq!(open["quoted"], 0);
+            assert_eq!((is_stored, &open["quoted"]), (false, &json!(0)));
             thread::sleep(Duration::from_millis(500));
         }
         assert!(contains(&store, USDC), "the request is not sealed");
@@ -153,15 +152,13 @@ async fn a_corrupt_auctioneer_invents_no_balance_blocks_no_user_and_reads_no_quo
             .publish(&sign(who, transfer(mallory, NEAR, amount)))
             .unwrap()
     };
-    let intents = [(alice, 1), (solver, 2), (alice, 3), (solver, 4)]
-        .map(|(who, amount)| publish(who, amount));
-    for intent in intents {
-        assert_eq!(client.settled(intent), real.executed()[&intent]);
-    }
-    assert!(
-        !fake.executed().is_empty(),
-        "the corrupt auctioneer has had its turn"
-    );
+    testkit::until("the corrupt auctioneer to have used a turn", || {
+        let intents = [alice, solver, alice, solver].map(|who| publish(who, 1));
+        for intent in intents {
+            assert_eq!(client.settled(intent), real.executed()[&intent]);
+        }
+        !fake.executed().is_empty()
+    });
 
     let quote = quote_in_secret(&market, &client, solver).await;
     assert_eq!(quote["amount_out"], "4000");
