@@ -42,7 +42,7 @@ use {
 pub(super) const START: Millis = 1_800_000_000_000;
 const STEP: Millis = 4;
 const STORM: Millis = 5_000;
-const DEADLINE: Millis = 60_000;
+const DEADLINE: Millis = 45_000;
 const CLIENTS: usize = 2;
 
 pub(super) struct Report {
