@@ -33,8 +33,7 @@ jobs:
       matrix:
         steps:
           - fmt tidy manual receipts
-          - clippy rustdoc
-          - python outside test demo examples sdk
+          - features python outside test demo examples sdk
           - simulator
     steps:
       - uses: actions/checkout@v4

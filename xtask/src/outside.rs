@@ -82,6 +82,7 @@ pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
         let mut command = cargo::fresh();
         command.args(["check", "--bins", "--keep-going", features]);
         command.env("CARGO_TARGET_DIR", root.join("target"));
+        command.env_remove(cargo::WRAPPER);
         compile(command.current_dir(&outside))
     };
     check("--no-default-features")?;

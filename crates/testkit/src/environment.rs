@@ -4,6 +4,8 @@ use std::{
     env,
     fmt::Display,
     io::{self, Write},
+    num::NonZero,
+    sync::LazyLock,
     thread,
     time::Duration,
 };
@@ -37,9 +39,12 @@ fn parse_log_filter(text: &str) -> Option<&str> {
 /// Returns the number of runnable threads per processor, not counting the calling thread.
 /// Returns `None` if `/proc/loadavg` is unavailable.
 pub fn load() -> Option<f64> {
+    // Counting them reads several files, and callers sample the load a hundred times a second.
+    static PROCESSORS: LazyLock<Option<NonZero<usize>>> =
+        LazyLock::new(|| thread::available_parallelism().ok());
     let text = std::fs::read_to_string("/proc/loadavg").ok()?;
     let runnable: f64 = text.split([' ', '/']).nth(3)?.parse().ok()?;
-    Some((runnable - 1.0) / thread::available_parallelism().ok()?.get() as f64)
+    Some((runnable - 1.0) / (*PROCESSORS)?.get() as f64)
 }
 
 /// Returns the last release's build of `program` if `MOSAIK_RELEASED` names a directory with such

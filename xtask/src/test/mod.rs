@@ -9,7 +9,7 @@ mod list;
 pub(crate) use list::{artifacts, cargo_test, messages, workspace};
 
 use {
-    crate::bft,
+    crate::{bft, cargo},
     list::Test,
     std::{
         fs::{self, File},
@@ -160,7 +160,9 @@ fn run_all<'t>(tests: &[&'t Test], processors: usize, pace: &Pace) -> Vec<(&'t T
 
 fn run_one(test: &Test) -> Outcome {
     let started = Instant::now();
-    let outcome = execute(&mut test.command(), testkit::seconds(TIMEOUT_SECONDS));
+    let mut command = test.command();
+    command.env_remove(cargo::WRAPPER);
+    let outcome = execute(&mut command, testkit::seconds(TIMEOUT_SECONDS));
     let outcome = outcome.unwrap_or_else(|error| Outcome {
         failure: Some(error.to_string()),
         output: String::new(),
@@ -183,7 +185,13 @@ fn execute(command: &mut Command, timeout: Duration) -> Result<Outcome> {
         .stdin(Stdio::null())
         .stdout(file.try_clone()?)
         .stderr(file);
-    let failure = match ChildGuard::spawn(command).wait_timeout(timeout) {
+    let mut child = ChildGuard::spawn(command);
+    // Polling a long test as often as a quick one would take CPU time from the others.
+    let status = child.wait_timeout(QUICK_TEST.min(timeout)).or_else(|| {
+        let rest = timeout.saturating_sub(QUICK_TEST);
+        testkit::poll(rest, 50, || child.wait_timeout(Duration::ZERO))
+    });
+    let failure = match status {
         Some(status) => (!status.success()).then(|| status.to_string()),
         None => Some(format!("timed out after {timeout:?}")),
     };

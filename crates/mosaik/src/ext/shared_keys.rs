@@ -21,6 +21,7 @@ use {
     core::time::Duration,
     futures::future::BoxFuture,
     mosaik_primitives::backoff::Backoff,
+    std::sync::Arc,
 };
 
 /// How often a handler that waits for another handler to execute the same request checks
@@ -40,19 +41,24 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     /// repeated and the caller gets [`CallError::Unknown`](crate::functions::CallError::Unknown).
     /// By default, each handler deduplicates only its own calls.
     pub fn share_keys(mut self, calls: ClaimedCalls, keep: Duration) -> Self {
-        self.keys = Some(Box::new(MapKeys { map: calls, keep }));
+        self.keys = Some(Box::new(MapKeys {
+            map: Arc::new(calls),
+            keep,
+        }));
         self
     }
 }
 
+#[derive(Clone)]
 struct MapKeys {
-    map: ClaimedCalls,
+    map: Arc<ClaimedCalls>,
     /// How long requests are remembered.
     keep: Duration,
 }
 
-struct MapClaim<'k> {
-    keys: &'k MapKeys,
+/// Owns its map: with a lifetime here, the compiler takes seconds to prove that the futures are `Send`.
+struct MapClaim {
+    keys: MapKeys,
     key: UniqueId,
     claim: ClaimedCall,
 }
@@ -64,7 +70,7 @@ impl MapKeys {
         context: &CallContext,
         key: &UniqueId,
         request: &[u8],
-    ) -> Claiming<'_> {
+    ) -> Claiming {
         // Mix in the caller's id, so that different callers can use the same idempotency key.
         let key = key.derive(context.caller().id().as_bytes());
         let me = discovery.catalog().local_id();
@@ -129,14 +135,14 @@ impl MapKeys {
             }
         }
         Claiming::Mine(Box::new(MapClaim {
-            keys: self,
+            keys: self.clone(),
             key,
             claim,
         }))
     }
 }
 
-impl MapClaim<'_> {
+impl MapClaim {
     async fn write_outcome(self, outcome: &Outcome) {
         let was_cancelled = matches!(outcome, Outcome::Failure(Cancelled::REASON));
         let claim = ClaimedCall {
@@ -169,22 +175,19 @@ impl MapClaim<'_> {
 }
 
 impl SharedKeys for MapKeys {
-    fn claim<'k: 'a, 'a>(
-        &'k self,
+    fn claim<'a>(
+        &'a self,
         discovery: &'a Discovery,
         context: &'a CallContext,
         key: &'a UniqueId,
         request: &'a [u8],
-    ) -> BoxFuture<'a, Claiming<'k>> {
+    ) -> BoxFuture<'a, Claiming> {
         Box::pin(self.claim_in_map(discovery, context, key, request))
     }
 }
 
-impl SharedClaim for MapClaim<'_> {
-    fn settle<'a>(self: Box<Self>, outcome: &'a Outcome) -> BoxFuture<'a, ()>
-    where
-        Self: 'a,
-    {
+impl SharedClaim for MapClaim {
+    fn settle(self: Box<Self>, outcome: &Outcome) -> BoxFuture<'_, ()> {
         Box::pin(self.write_outcome(outcome))
     }
 }

@@ -51,9 +51,9 @@ impl From<Kept> for Outcome {
     }
 }
 
-pub(crate) enum Claiming<'k> {
+pub(crate) enum Claiming {
     /// This handler claimed the idempotency key, so it is the one to execute the request.
-    Mine(Box<dyn SharedClaim + 'k>),
+    Mine(Box<dyn SharedClaim>),
     /// The outcome of an earlier execution.
     Known(Outcome),
     /// The idempotency key was already used for a different request.
@@ -66,21 +66,19 @@ pub(crate) enum Claiming<'k> {
 pub(crate) trait SharedKeys: Send + Sync {
     /// Claims a request, or waits until the handler that holds the claim finishes or disappears.
     /// The wait ends at the call's deadline.
-    fn claim<'k: 'a, 'a>(
-        &'k self,
+    fn claim<'a>(
+        &'a self,
         discovery: &'a Discovery,
         context: &'a CallContext,
         key: &'a UniqueId,
         request: &'a [u8],
-    ) -> BoxFuture<'a, Claiming<'k>>;
+    ) -> BoxFuture<'a, Claiming>;
 }
 
 /// The exclusive right to execute a request.
 pub(crate) trait SharedClaim: Send + Sync {
     /// Records the outcome, and resolves once other handlers can see it.
-    fn settle<'a>(self: Box<Self>, outcome: &'a Outcome) -> BoxFuture<'a, ()>
-    where
-        Self: 'a;
+    fn settle(self: Box<Self>, outcome: &Outcome) -> BoxFuture<'_, ()>;
 }
 
 crate::util::pinned::shapes!("idempotency keys": ClaimedCall, Kept);

@@ -245,20 +245,20 @@ enum Skip {
 /// A call's claims on its idempotency key: one in this handler's cache, and one in the
 /// store that handlers share, if there is such a store.
 #[derive(Default)]
-struct Claims<'s> {
+struct Claims {
     own: Option<Claim>,
-    shared: Option<Box<dyn SharedClaim + 's>>,
+    shared: Option<Box<dyn SharedClaim>>,
 }
 
 /// Claims the call's idempotency key, if any, and acquires a concurrency permit. Returns
 /// `Err` if the request is a duplicate or is refused, and so must not be executed.
-async fn begin<'s>(
+async fn begin(
     functions: &Functions,
-    serving: &'s Arc<Serving>,
+    serving: &Arc<Serving>,
     ask: &Ask,
     context: &CallContext,
     request: &[u8],
-) -> Result<(CallPermit, Claims<'s>), Skip> {
+) -> Result<(CallPermit, Claims), Skip> {
     let refuse = |reason| Err(Skip::Refuse(reason));
     let mut claims = Claims::default();
     let caller = context.caller().id();

@@ -53,7 +53,7 @@ impl<'f> RunningCall<'f> {
     pub(super) async fn one(
         mut self,
         mut work: BoxFuture<'static, Outcome>,
-        claims: Claims<'_>,
+        claims: Claims,
         responder: Responder<'_>,
     ) -> Option<Begun> {
         let mut is_wanted = true;
