@@ -14,7 +14,7 @@ use {
 };
 
 const MARKER: &str = "group";
-const FORMAT: &str = "mosaik-bft 2";
+const FORMAT: &str = "mosaik-bft 3";
 
 pub(crate) fn of(data_dir: &Path, charter: &Charter) -> PathBuf {
     let name = hex::encode(&Digest::hash(charter.name().as_bytes()).as_bytes()[..16]);

@@ -136,7 +136,7 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
             None,
             "Start the new validators with data directories, or vote for another list.",
         ),
-        Problem::Halted(Halt::Diverged(_) | Halt::Machine(_)) => (
+        Problem::Halted(Halt::Diverged(_) | Halt::Machine(_) | Halt::OtherTypes(_)) => (
             "halted group",
             None,
             "Fix the state machine, and restart the node.",

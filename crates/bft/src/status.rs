@@ -117,7 +117,7 @@ pub enum Halt {
     Closed,
     /// At this height, the replica computed other results or another state than the group.
     #[error(
-        "block {0} gave another result here than in the group: the state machine is not deterministic, or differs between nodes"
+        "block {0} gave another result here than in the group: the state machine is not deterministic, or differs between nodes or versions"
     )]
     Diverged(u64),
     /// The other validators have lost their data, and founded a new group with the same charter.
@@ -126,6 +126,11 @@ pub enum Halt {
     /// The state machine could not be saved or restored.
     #[error("the state machine cannot be replicated: {0}")]
     Machine(String),
+    /// The machine's types differ from the founders', so it would misread the group's commands.
+    #[error(
+        "the state machine's types differ from those that the group was founded with ({0}). Go back to the previous program, or found a new group"
+    )]
+    OtherTypes(String),
     /// The disk failed or is full, or the stored data is damaged.
     #[error("storage failed: {0}")]
     Storage(String),

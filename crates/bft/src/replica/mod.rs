@@ -10,6 +10,7 @@
 pub(crate) mod follower;
 pub(crate) mod membership;
 pub(crate) mod sequencer;
+mod types;
 
 use {
     crate::{
@@ -32,6 +33,7 @@ use {
     parking_lot::RwLock,
     sequencer::{Plan, Sequencer},
     std::{collections::VecDeque, sync::Arc},
+    types::Types,
 };
 
 pub(crate) struct Replica<M> {
@@ -40,6 +42,8 @@ pub(crate) struct Replica<M> {
     pub(crate) rng: Rng,
     network: NetworkId,
     live: Arc<RwLock<M>>,
+    /// The founders' types, which are this program's until it has restored a checkpoint.
+    types: Types,
     pub(crate) sequencer: Sequencer,
     /// As of the last planned block.
     pub(crate) membership: Membership,
@@ -91,6 +95,7 @@ impl<M: Machine> Replica<M> {
             audit,
             network,
             live,
+            types: Types::of::<M>(),
             sequencer: Sequencer::new(charter),
             serving: membership.epoch.clone(),
             membership,
@@ -291,7 +296,12 @@ impl<M: Machine> Replica<M> {
     }
 
     fn save(&self) -> Result<Bytes, Halt> {
-        let ours = message::encode(&(&self.sequencer, &self.membership, self.commands));
+        let ours = message::encode(&(
+            &self.types,
+            &self.sequencer,
+            &self.membership,
+            self.commands,
+        ));
         let mut state = Vec::from(ours);
         machine::save(&*self.live.read(), &mut state)?;
         Ok(state.into())
@@ -300,11 +310,13 @@ impl<M: Machine> Replica<M> {
     /// Replaces the state with that of a later checkpoint, whose certificate and hash are genuine.
     pub(crate) fn restore(&mut self, certificate: Certificate, state: Bytes) -> Result<(), Halt> {
         let Header { height, time, .. } = certificate.header;
-        let ((sequencer, membership, commands), rest) =
-            postcard::take_from_bytes(&state).map_err(|error| {
+        let ((types, sequencer, membership, commands), rest) = postcard::take_from_bytes(&state)
+            .map_err(|error| {
                 Halt::Storage(format!("checkpoint {height} has another format: {error}"))
             })?;
+        Types::of::<M>().check(&types)?;
         machine::restore(&mut *self.live.write(), rest)?;
+        self.types = types;
         (self.sequencer, self.membership, self.commands) = (sequencer, membership, commands);
         // Within an epoch, the blocks after the checkpoint stay final, and are executed again.
         let is_same_epoch = !self.is_epoch_ending();
