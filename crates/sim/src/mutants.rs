@@ -14,9 +14,8 @@ use {
     mosaik_protocol::consensus::mutants::MUTANTS,
 };
 
-/// The seed ranges for [`hunt`], which first tries the seeds `0..SEEDS[0]`, then the
-/// scripted scenarios, and finally the seeds `SEEDS[0]..SEEDS[1]`.
-const SEEDS: [u64; 2] = [24, 600];
+/// How many seeds [`hunt`] tries.
+const SEEDS: u64 = 600;
 
 /// Whether this build includes mutants.
 pub const AVAILABLE: bool = cfg!(feature = "mutants");
@@ -85,15 +84,12 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
             let noticed = run(&options).err().filter(|_| run(&sound).is_ok());
             noticed.map(|failure| format!("--{flag} {seed}: {failure}"))
         };
-        return (0..SEEDS[1]).find_map(notices).ok_or_else(survived);
+        return (0..SEEDS).find_map(notices).ok_or_else(survived);
     }
-    (0..SEEDS[0])
-        .find_map(seed_notices)
-        .or_else(|| {
-            scenario::ALL
-                .iter()
-                .find_map(|(name, _)| scenario_notices(name))
-        })
-        .or_else(|| (SEEDS[0]..SEEDS[1]).find_map(seed_notices))
+    // All scenarios together take as long as a few seeds.
+    scenario::ALL
+        .iter()
+        .find_map(|(name, _)| scenario_notices(name))
+        .or_else(|| (0..SEEDS).find_map(seed_notices))
         .ok_or_else(survived)
 }
