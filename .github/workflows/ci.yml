@@ -33,7 +33,7 @@ jobs:
       matrix:
         steps:
           - fmt tidy manual receipts
-          - features python outside test demo examples sdk
+          - python outside test demo examples sdk
           - simulator
     steps:
       - uses: actions/checkout@v4

@@ -2,9 +2,6 @@
 
 use std::{io, path::Path, process::Command};
 
-/// The variable through which CI lints our crates. Builds of other workspaces must not inherit it.
-pub(crate) const WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
-
 /// Runs Cargo in `root` and returns its standard output.
 pub(crate) fn run(root: &Path, args: &[&str]) -> Result<String, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());

@@ -55,10 +55,10 @@ tokio = { version = "1", features = ["full"] }
 tracing-subscriber = "0.3"
 "#;
 
-/// Packages the crates, and compiles the documentation's code with and without features.
+/// Packages the crates, and compiles the documentation's code against them, with and without features.
 ///
-/// Each set of features needs its own build of most dependencies. Unless `is_full`, the code that
-/// needs features is therefore compiled against the workspace's build, which the tests need anyway.
+/// Each set of features needs its own build of most dependencies. Unless `is_full`, the code is
+/// therefore compiled against the workspace's build, which the tests need anyway.
 pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
     let mut pack = vec!["package", "--no-verify", "--allow-dirty", "--locked"];
     for package in PACKAGES.iter().chain(&TOOL) {
@@ -82,15 +82,17 @@ pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
         let mut command = cargo::fresh();
         command.args(["check", "--bins", "--keep-going", features]);
         command.env("CARGO_TARGET_DIR", root.join("target"));
-        command.env_remove(cargo::WRAPPER);
         compile(command.current_dir(&outside))
     };
-    check("--no-default-features")?;
     if is_full {
+        check("--no-default-features")?;
         return check("--all-features");
     }
-    let mut rustc = Command::new("rustc");
-    rustc.args(["--edition=2024", "--emit=metadata", "fragments/main.rs"]);
+    check_against_workspace(root, &source)
+}
+
+fn check_against_workspace(root: &Path, source: &Path) -> Result<(), String> {
+    let mut options = vec!["--edition=2024".to_owned(), "--emit=metadata".to_owned()];
     for artifact in test::artifacts(root, &[]).map_err(|error| error.to_string())? {
         if let Some(name) = artifact["target"]["name"].as_str()
             && let Some(file) = artifact["filenames"][0].as_str()
@@ -99,11 +101,26 @@ pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
             // Only the builds for procedural macros are unoptimised, apart from our own crates.
             && (name.starts_with("mosaik") || artifact["profile"]["opt_level"] != "0")
         {
-            rustc.arg(format!("--extern={name}={file}"));
-            rustc.arg("-L").arg(Path::new(file).with_file_name(""));
+            options.push(format!("--extern={name}={file}"));
+            options.push(format!(
+                "-L{}",
+                Path::new(file).with_file_name("").display()
+            ));
         }
     }
-    compile(rustc.current_dir(source))
+    let rustc = || {
+        let mut rustc = Command::new("rustc");
+        rustc.args(&options).current_dir(source);
+        rustc
+    };
+    compile(rustc().args(["--crate-type=lib", "--crate-name=weather", "../lib.rs"]))?;
+    compile(rustc().arg("fragments/main.rs"))?;
+    for (program, _) in files::read_all(source, "rs")? {
+        if !program.starts_with("fragments") {
+            compile(rustc().args(["--extern=weather=libweather.rmeta", &program]))?;
+        }
+    }
+    Ok(())
 }
 
 fn compile(command: &mut Command) -> Result<(), String> {

@@ -42,12 +42,13 @@ const LIBRARIES: [&str; 11] = [
 
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 9] = [
+const CHECKS: [(&str, Check); 10] = [
     ("semver", semver),
     ("mixed", crate::mixed::run),
     ("packages", |root| {
         crate::outside::check(root, true).map_err(Error::other)
     }),
+    ("docs", docs),
     ("python", crate::python::wheel),
     ("deny", deny),
     ("targets", targets),
@@ -105,6 +106,17 @@ fn semver(root: &Path) -> Result<()> {
         // Otherwise the dependencies are built again for each version of each library.
         .env("CARGO_BUILD_BUILD_DIR", root.join("target/semver-build"));
     call(&mut command)
+}
+
+/// Builds the API documentation, with warnings as errors.
+fn docs(root: &Path) -> Result<()> {
+    // The binaries `mosaik`, `mosaik-sim`, `near-intents` and `zipnet` would overwrite the docs of their libraries.
+    call(
+        crate::test::workspace(root, "doc")
+            .args(["--no-deps", "--lib", "--examples"])
+            .args(["--bin", "[!mnz]*", "--bin", "mosaik-bench"])
+            .env("RUSTDOCFLAGS", "-D warnings"),
+    )
 }
 
 /// Checks the dependencies for security advisories, and against the rules in `deny.toml`.

@@ -1,4 +1,4 @@
-//! CI has no separate run of clippy or rustdoc, so `.ci/rustc` must reject what they reject.
+//! CI has no separate run of clippy, so `.ci/rustc` must reject what clippy rejects.
 
 #![cfg(unix)]
 
@@ -15,6 +15,7 @@ fn compile(kind: &[&str], source: &str) -> Result<(), String> {
     let output = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/rustc"))
         .args(["rustc", "--edition=2024", "--emit=metadata", "--out-dir"])
         .args([directory.path(), &file])
+        .args(["--cfg", "feature=\"on\""])
         .args(kind)
         .envs([("CARGO_PKG_NAME", "mosaik"), ("CARGO_CRATE_NAME", "sample")])
         .output()
@@ -26,7 +27,7 @@ fn compile(kind: &[&str], source: &str) -> Result<(), String> {
 }
 
 #[test]
-fn a_warning_of_rustc_clippy_or_rustdoc_fails_the_build() {
+fn a_warning_of_rustc_or_clippy_fails_the_build() {
     let clippy = Command::new("clippy-driver").arg("--version").output();
     let clippy = clippy
         .map_err(|error| error.to_string())
@@ -43,7 +44,8 @@ fn a_warning_of_rustc_clippy_or_rustdoc_fails_the_build() {
         ("fn unused() {}", "dead_code"),
         ("pub fn one() -> u8 { return 1; }", "needless_return"),
         ("#[cfg(fuzzing)] fn unused() {}", "dead_code"),
-        ("/// [`Missing`]\npub fn f() {}", "broken_intra_doc_links"),
+        ("#[cfg(feature = \"on\")] fn unused() {}", "dead_code"),
+        ("#[cfg(not(feature = \"on\"))] fn unused() {}", "dead_code"),
     ];
     let kinds: [&[&str]; 3] = [
         &["--crate-type", "lib"],
@@ -51,10 +53,10 @@ fn a_warning_of_rustc_clippy_or_rustdoc_fails_the_build() {
         &["--test"],
     ];
     for kind in kinds {
-        let is_test = kind == ["--test"];
+        let is_program = !kind.contains(&"lib");
         assert_eq!(compile(kind, main), Ok(()));
-        // Tests have no documentation.
-        for (fault, lint) in &faults[..faults.len() - usize::from(is_test)] {
+        // Only libraries are also checked without their features.
+        for (fault, lint) in &faults[..faults.len() - usize::from(is_program)] {
             let errors = compile(kind, &format!("{main}\n{fault}")).unwrap_err();
             assert!(errors.contains(lint), "{kind:?}: {errors}");
         }

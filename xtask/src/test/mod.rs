@@ -9,7 +9,7 @@ mod list;
 pub(crate) use list::{artifacts, cargo_test, messages, workspace};
 
 use {
-    crate::{bft, cargo},
+    crate::bft,
     list::Test,
     std::{
         fs::{self, File},
@@ -39,9 +39,9 @@ struct Pace {
 }
 
 const ORDINARY: Pace = Pace {
-    max_per_processor: 5,
+    max_per_processor: 8,
     idle_load: 1.0,
-    idle_samples: 8,
+    idle_samples: 5,
 };
 const TIMED: Pace = Pace {
     max_per_processor: 3,
@@ -161,7 +161,8 @@ fn run_all<'t>(tests: &[&'t Test], processors: usize, pace: &Pace) -> Vec<(&'t T
 fn run_one(test: &Test) -> Outcome {
     let started = Instant::now();
     let mut command = test.command();
-    command.env_remove(cargo::WRAPPER);
+    // CI lints our crates through this variable, and some tests build crates of their own.
+    command.env_remove("RUSTC_WORKSPACE_WRAPPER");
     let outcome = execute(&mut command, testkit::seconds(TIMEOUT_SECONDS));
     let outcome = outcome.unwrap_or_else(|error| Outcome {
         failure: Some(error.to_string()),
