@@ -57,7 +57,10 @@ pub use {
 /// Fails to compile if one of these enums gains a variant outside the feature `chain`.
 #[cfg(not(feature = "chain"))]
 const fn released_variants(signed: &Signed, command: &auction::Command) {
-    use {Signed::*, auction::Command::*};
+    use {
+        Signed::{Erc191, Nep413, RawEd25519, Sep53, Tip191},
+        auction::Command::{Ask, Lease, Observe, Publish, Quote, Report, Tick},
+    };
     let (Nep413 { .. } | Erc191 { .. } | Tip191 { .. } | RawEd25519 { .. } | Sep53 { .. }) = signed;
     let (Tick
     | Ask(_)
