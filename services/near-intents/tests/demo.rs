@@ -21,8 +21,17 @@ fn every_swap_is_settled_and_the_balances_add_up() {
 
 #[test]
 fn no_intent_is_lost_or_settled_twice_while_leaders_are_killed() {
+    load("load 200 --rate 50 --kill-leader-every 2s");
+}
+
+#[test]
+fn the_market_keeps_trading_if_an_election_takes_longer_than_the_interval_of_kills() {
+    load("load 10 --rate 10 --kill-leader-every 100ms");
+}
+
+fn load(arguments: &str) {
     let load = Command::new(env!("CARGO_BIN_EXE_near-intents"))
-        .args("load 200 --rate 50 --kill-leader-every 2s".split(' '))
+        .args(arguments.split(' '))
         .stdin(Stdio::null())
         .output()
         .unwrap();

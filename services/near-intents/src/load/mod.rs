@@ -124,13 +124,18 @@ impl Cluster {
         let mut killed = 0;
         let mut next_kill: Option<Instant> = None;
         let mut heard = Instant::now();
+        // An election can take longer than the interval. Killing each leader at once would then
+        // stop the market, so a successor must first settle an intent.
+        let mut has_recovered = true;
         loop {
             if let Some(every) = kill_every
+                && has_recovered
                 && next_kill.is_some_and(|next| next <= Instant::now())
                 && let Some(leader) = self.leader.take()
             {
                 self.replace(leader)?;
                 killed += 1;
+                has_recovered = false;
                 next_kill = Some(Instant::now() + every);
             }
             let (node, line) = match output.recv_timeout(Duration::from_millis(50)) {
@@ -141,7 +146,7 @@ impl Cluster {
             heard = Instant::now();
             match line {
                 // The relayer prints a line per settlement.
-                Some(line) if line.ends_with(": settled") => {}
+                Some(line) if line.ends_with(": settled") => has_recovered = self.leader.is_some(),
                 Some(line) => {
                     println!("{:<14} {line}", self.nodes.title(node));
                     if node == traders && line == traders::BEGIN {
