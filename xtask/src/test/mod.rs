@@ -41,7 +41,7 @@ struct Pace {
 const ORDINARY: Pace = Pace {
     max_per_processor: 8,
     idle_load: 1.0,
-    idle_samples: 5,
+    idle_samples: 8,
 };
 const TIMED: Pace = Pace {
     max_per_processor: 3,
