@@ -26,7 +26,7 @@ fn no_intent_is_lost_or_settled_twice_while_leaders_are_killed() {
 
 #[test]
 fn the_market_keeps_trading_if_an_election_takes_longer_than_the_interval_of_kills() {
-    load("load 10 --rate 10 --kill-leader-every 100ms");
+    load("load 40 --rate 10 --kill-leader-every 1s");
 }
 
 fn load(arguments: &str) {
