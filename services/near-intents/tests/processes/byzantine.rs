@@ -113,7 +113,7 @@ async fn quote_in_secret(market: &Market, client: &Client, solver: &Account) -> 
 
     let (gateway, store) = (client.clone(), market.directory.file("corrupt").join("bft"));
     let spy = thread::spawn(move || {
-        let open = || gateway.get("/state")["open"][0].take();
+        let open = || gateway.get("/state")["open"][0].clone();
         let closes_ms = until("the request", || open()["closes_ms"].as_u64());
         // The corrupt auctioneer stores each block as it arrives, and can execute what any replica can.
         loop {

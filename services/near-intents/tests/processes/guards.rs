@@ -121,7 +121,7 @@ async fn the_auctioneer_key_hides_open_quotes_on_the_status_page() {
     let mut socket = client.connect().await;
     socket.send(Message::text(request)).await.unwrap();
     let open = until("the quote", || {
-        Some(client.get("/state")["open"][0].take()).filter(|open| open["quoted"] == 1)
+        Some(client.get("/state")["open"][0].clone()).filter(|open| open["quoted"] == 1)
     });
     assert_eq!(open["quotes"], json!([]));
 }
