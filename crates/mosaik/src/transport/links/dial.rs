@@ -19,7 +19,10 @@ use {
     },
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
-    tokio::{sync::oneshot, time::Instant},
+    tokio::{
+        sync::{OnceCell, oneshot},
+        time::Instant,
+    },
 };
 
 const MAX_HANDSHAKES: usize = 3;
@@ -33,6 +36,8 @@ const STEP: Duration = Duration::from_millis(50);
 
 /// How long a dial waits for the right node after another one has answered.
 const ADDRESSEE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the first dials through a relay wait for the node to learn its public address.
+const PUBLIC_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Outcome = Result<Arc<Conn>, LinkError>;
 
@@ -40,6 +45,7 @@ type Outcome = Result<Arc<Conn>, LinkError>;
 pub(super) struct Dials {
     to: Mutex<HashMap<PeerId, Shared<oneshot::Receiver<Outcome>>>>,
     handshake_time: Mutex<Duration>,
+    address_awaited: OnceCell<()>,
 }
 
 impl Dials {
@@ -52,6 +58,16 @@ impl Dials {
         } else {
             time.min(*handshake_time * 2)
         };
+    }
+
+    /// Waits until the node has joined a relay, and so knows its public address. iroh 1.4.1 can miss
+    /// an address that it learns while a connection begins. That connection then stays on the relay.
+    async fn await_public_address(&self, endpoint: &Endpoint) {
+        let waiting = || async {
+            // The peer's relay may work although ours do not, so the dial goes ahead anyway.
+            let _ = tokio::time::timeout(PUBLIC_ADDRESS_TIMEOUT, endpoint.online()).await;
+        };
+        self.address_awaited.get_or_init(waiting).await;
     }
 
     /// Sleeps until the next parallel handshake is due.
@@ -108,6 +124,10 @@ impl Links {
         // Add all custom relays to the address now. Otherwise iroh would try the other relays only
         // after the given address has failed.
         let addr = relay::everywhere(self.relays()).fold(addr, EndpointAddr::with_relay_url);
+        let needs_relay = addr.ip_addrs().next().is_none() && addr.relay_urls().next().is_some();
+        if needs_relay && !self.relays().is_empty() {
+            self.0.dials.await_public_address(&endpoint).await;
+        }
         let connecting = connect(&self.0.dials, &endpoint, addr);
         let outcome = tokio::time::timeout(self.0.limits.handshake_timeout, connecting).await;
         // If the peer has dialled us meanwhile, use that link, even if our dial failed.
