@@ -13,6 +13,8 @@ use {
 };
 
 const CHILD: &str = "MOSAIK_TEST_QUIET_CHILD";
+/// The name of the peer's threads. A real crash would log nothing, but stopping their runtime can.
+const CRASHING: &str = "crashing-peer";
 
 #[derive(Clone, Copy, Debug)]
 enum Ending {
@@ -31,7 +33,11 @@ enum Ending {
 /// addresses of both.
 fn program(runtime: Runtime, ending: Ending) -> Vec<SocketAddr> {
     let id = network_id();
-    let crashing = Runtime::new().expect("a runtime");
+    let crashing = Builder::new_multi_thread()
+        .thread_name(CRASHING)
+        .enable_all()
+        .build()
+        .expect("a runtime");
     let peer = crashing.block_on(node(id));
     let mut sockets = peer.local().endpoint().bound_sockets();
     let kept: Option<Network> = runtime.block_on(async {
@@ -69,12 +75,14 @@ fn no_ending_logs_an_error_or_keeps_the_socket() {
         child.succeed(seconds(240));
         assert!(child.lines().concat().contains("1 passed"));
         let said = child.said().join("\n");
-        assert!(!said.contains("ERROR"), "{said}");
+        let is_error = |line: &str| line.contains("ERROR") && !line.contains(CRASHING);
+        assert!(!said.lines().any(is_error), "{said}");
         return;
     }
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
         .with_ansi(false)
+        .with_thread_names(true)
         .with_writer(std::io::stderr)
         .init();
     for mut flavour in [Builder::new_current_thread(), Builder::new_multi_thread()] {
