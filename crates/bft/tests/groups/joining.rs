@@ -1,15 +1,10 @@
 //! A validator's data directory: changed charters, lost data and full disks.
 
 use {
-    crate::support::{Note, Notes, SIGNATURE, Validators, node, note, reports},
-    mosaik::{
-        Digest, SecretKey, UniqueId,
-        groups::{ApplyContext, LogReplaySync, StateMachine},
-    },
-    mosaik_bft::{
-        Charter, ExecuteError, Halt, InvalidValidators, JoinError, Machine, Problem, join,
-    },
-    std::{env, fs, io},
+    crate::support::{Notes, SIGNATURE, Validators, node, note, reports},
+    mosaik::{Digest, SecretKey},
+    mosaik_bft::{Charter, ExecuteError, Halt, InvalidValidators, JoinError, Problem, join},
+    std::{env, fs},
     testkit::{future::within, small_disk},
 };
 
@@ -90,67 +85,6 @@ async fn a_join_that_would_start_empty_or_run_twice_is_refused() {
     within("rejoining", validators.join(own).await.reached(0))
         .await
         .unwrap();
-}
-
-/// [`Notes`] after a deploy that has changed the type of its commands, but not its signature.
-#[derive(Debug, Default)]
-struct Retyped(Notes);
-
-impl StateMachine for Retyped {
-    type Command = i64;
-    type Query = usize;
-    type QueryResult = Option<Note>;
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        SIGNATURE
-    }
-
-    fn apply(&mut self, _: i64, _: &dyn ApplyContext) {}
-
-    fn query(&self, index: usize) -> Option<Note> {
-        self.0.query(index)
-    }
-
-    fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
-        self.0.save(out)
-    }
-
-    fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
-        self.0.restore(from)
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-}
-
-impl Machine for Retyped {}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_with_other_types_halts_and_the_previous_program_still_works() {
-    let mut validators = Validators::start("notes", None).await;
-    let client = validators.client(&validators.nodes[0]).await;
-    let receipt = client.execute(note("before")).await.unwrap();
-    validators.groups.pop().unwrap().close().await;
-    let (own, charter) = (&validators.nodes[3], &validators.charter);
-
-    let refusal = join(own, charter, Retyped::default()).await.unwrap_err();
-    assert!(
-        matches!(refusal, JoinError::Halted(Halt::OtherTypes(_))),
-        "{refusal}"
-    );
-    // A new replica learns the types from the others.
-    let guest = validators.guest().await;
-    let observer = join(&guest, charter, Retyped::default()).await.unwrap();
-    let halt = within("the halt", observer.halted()).await;
-    assert!(halt.to_string().contains("`Command`"), "{halt}");
-
-    let group = validators.join(own).await;
-    within("catching up", group.reached(receipt.height()))
-        .await
-        .unwrap();
-    assert_eq!(group.query(0).unwrap().unwrap().text, "before");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,6 +2,7 @@
 
 mod changes;
 mod commands;
+mod deploys;
 mod joining;
 #[path = "../../src/bin/mosaik-bft/ledger.rs"]
 mod ledger;
