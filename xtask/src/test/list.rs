@@ -33,6 +33,10 @@ impl Test {
         self.name.split("::").any(|part| part.starts_with("timed_"))
     }
 
+    pub(super) fn shares_target(&self, other: &Self) -> bool {
+        (&self.package, &self.target) == (&other.package, &other.target)
+    }
+
     pub(super) fn command(&self) -> Command {
         let mut command = match &self.runner {
             Runner::Binary(binary) => cargo::without_package(Command::new(binary)),

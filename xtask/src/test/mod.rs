@@ -1,7 +1,7 @@
 //! `cargo xtask test`: runs every test in its own process, with a timeout.
 //!
 //! Most tests mainly wait for other nodes, so several run per processor as long as there is spare
-//! CPU capacity. Tests named `timed_*` assert time limits, so they run last, and share a
+//! CPU capacity. Tests named `timed_*` assert time limits, so they run first, and share a
 //! processor only while it is idle. cargo-nextest could do most of this, but needs to be installed.
 
 mod list;
@@ -85,14 +85,15 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     }
     let processors = thread::available_parallelism()?.get();
     let (timed, others): (Vec<_>, Vec<_>) = tests.iter().partition(|test| test.is_timed());
+    let mut results = run_all(&timed, processors, &TIMED);
     let mut doctests = cargo_test(root);
     let doctests = arguments.is_empty().then(|| doctests.arg("--doc").spawn());
-    let mut results = run_all(&others, processors, &ORDINARY);
+    let others = interleave(&others, |a, b| a.shares_target(b));
+    results.extend(run_all(&others, processors, &ORDINARY));
     let doctests_pass = match doctests {
         Some(child) => child?.wait()?.success(),
         None => true,
     };
-    results.extend(run_all(&timed, processors, &TIMED));
 
     let mut failed = Vec::new();
     let total = results.len() + skipped;
@@ -118,6 +119,18 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     } else {
         Err(Error::other(format!("failed:\n  {}", failed.join("\n  "))))
     }
+}
+
+/// Spreads each run of similar items evenly over the whole list. The tests of some binaries
+/// compute and those of others wait, and only a mix of both keeps the processors busy.
+fn interleave<T: Copy>(items: &[T], is_similar: impl FnMut(&T, &T) -> bool) -> Vec<T> {
+    let mut placed = Vec::new();
+    for run in items.chunk_by(is_similar) {
+        let place = |(at, item): (usize, &T)| (at * items.len() / run.len(), *item);
+        placed.extend(run.iter().enumerate().map(place));
+    }
+    placed.sort_by_key(|(place, _)| *place);
+    placed.into_iter().map(|(_, item)| item).collect()
 }
 
 /// Keeps one test per processor running, and more while the processors have spare capacity.
@@ -211,6 +224,12 @@ impl Outcome {
 #[cfg(all(test, unix))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn interleaving_spreads_each_run_and_keeps_every_item() {
+        let mixed = interleave(&[10, 11, 12, 13, 20, 30, 31], |a, b| a / 10 == b / 10);
+        assert_eq!(mixed, [10, 20, 30, 11, 12, 31, 13]);
+    }
 
     #[test]
     fn failures_timeouts_and_skips_are_told_apart() {
