@@ -24,7 +24,7 @@ const TARGETS: [&str; 3] = [
 ];
 
 /// The last release. Without it, cargo-semver-checks would download an unrelated crate.
-pub(crate) const BASELINE: &str = "e3556a92";
+pub(crate) const BASELINE: &str = "95a27974";
 /// Named, because `--workspace` leaves out the services, which are not published.
 const LIBRARIES: [&str; 11] = [
     "mosaik",
