@@ -90,7 +90,7 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
     let firewall = format!(
         "table ip t {{ chain c {{ type filter hook input priority 0; tcp dport != {PORT} drop; }}; }}"
     );
-    link.namespace(0).run(&["nft", "-f", "-"], &firewall)?;
+    link.namespace(0).nft(&firewall)?;
     let mut processes = Vec::new();
     let mut start = |flow: &str, end: usize, role: &str| -> Result<Receiver<String>> {
         let options = format!(

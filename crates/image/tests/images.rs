@@ -268,7 +268,7 @@ fn assert_downloads<R: mosaik_image::Root>(builder: fn() -> ImageBuilder<R>) {
 
 #[test]
 fn root_archives_are_downloaded_once_and_checked() {
-    if or_skip("curl", Command::new("curl").arg("--version").output()).is_some() {
+    if testkit::programs::has("curl") {
         assert_downloads(alpine);
         assert_downloads(ubuntu);
     }
@@ -311,7 +311,7 @@ fn sha256(path: &Path) -> String {
 
 #[test]
 fn packages_are_downloaded_once_and_checked() {
-    if or_skip("apt", Command::new("apt-get").arg("--version").output()).is_none() {
+    if !testkit::programs::has("apt-get") {
         return;
     }
     let shop = Workshop::open("packages");
@@ -382,7 +382,7 @@ fn modules(image: &BuilderOutput) -> Vec<String> {
 
 #[test]
 fn packages_laid_out_like_ubuntus_give_a_guest_that_attests_or_an_error() {
-    if or_skip("apt", Command::new("apt-get").arg("--version").output()).is_none() {
+    if !testkit::programs::has("apt-get") {
         return;
     }
     let options = b"CONFIG_INTEL_TDX_GUEST=y\nCONFIG_TSM_REPORTS=m\nCONFIG_TDX_GUEST_DRIVER=m\n";
@@ -587,7 +587,7 @@ fn a_data_disk_is_formatted_once() {
     let formatter =
         ["/sbin", "/usr/sbin", "/usr/bin"].map(|at| fs::metadata(format!("{at}/mkfs.ext4")));
     if or_skip(
-        "mkfs.ext4",
+        "mkfs.ext4, from the package e2fsprogs",
         formatter.into_iter().reduce(Result::or).unwrap(),
     )
     .is_none()

@@ -54,13 +54,42 @@ pub fn for_each_line(
     thread::spawn(move || lines.map_while(Result::ok).for_each(handle))
 }
 
+/// A child inherits ignored signals: SIGHUP under `nohup`, and SIGINT and SIGQUIT in a script's background.
+#[cfg(unix)]
+#[allow(unsafe_code)]
+fn reset_signals(command: &mut Command) {
+    use {
+        libc::{SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2},
+        std::os::unix::process::CommandExt,
+    };
+    for signal in [
+        SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGALRM, SIGUSR1, SIGUSR2,
+    ] {
+        // SAFETY: zeros are a valid `sigaction`, and without a new action, the call only fills it. The child calls
+        // only `signal`, which is async-signal-safe.
+        unsafe {
+            let mut action: libc::sigaction = core::mem::zeroed();
+            libc::sigaction(signal, core::ptr::null(), &raw mut action);
+            // A hook makes spawning slower, so add one only if necessary.
+            if action.sa_sigaction == libc::SIG_IGN {
+                command.pre_exec(move || {
+                    libc::signal(signal, libc::SIG_DFL);
+                    Ok(())
+                });
+            }
+        }
+    }
+}
+
 /// A child process that is killed on drop, so that a failing test does not leave it running.
 #[derive(Debug)]
 pub struct ChildGuard(pub(crate) Child);
 
 impl ChildGuard {
-    /// Starts the command.
+    /// Starts the command, with the default handling of signals.
     pub fn spawn(command: &mut Command) -> Self {
+        #[cfg(unix)]
+        reset_signals(command);
         match command.spawn() {
             Ok(child) => Self(child),
             Err(error) => panic!("failed to start {command:?}: {error}"),
@@ -89,9 +118,10 @@ impl ChildGuard {
 
     /// Sends the signal of this name, such as `STOP`.
     pub fn signal(&self, name: &str) {
-        let id = self.id().to_string();
-        let status = Command::new("kill").args(["-s", name, &id]).status();
-        assert!(status.expect("`kill` is installed").success());
+        // The shell has `kill` built in, while the program may be missing.
+        let kill = format!("kill -s {name} {}", self.id());
+        let status = Command::new("sh").args(["-c", &kill]).status();
+        assert!(status.expect("the shell runs").success());
     }
 
     /// Waits for the process to exit. Returns `None` on timeout.
@@ -122,4 +152,30 @@ impl Drop for ChildGuard {
         let _ = self.kill();
         let _ = self.wait();
     }
+}
+
+#[cfg(unix)]
+#[test]
+fn children_do_not_inherit_ignored_signals() {
+    const IGNORING: &str = "MOSAIK_TEST_IGNORING";
+    if let Ok(signals) = env::var(IGNORING) {
+        for signal in signals.split(' ') {
+            let mut child = ChildGuard::spawn(Command::new("sleep").arg("600"));
+            child.signal(signal);
+            assert!(child.wait_timeout(crate::seconds(30)).is_some(), "{signal}");
+        }
+        return;
+    }
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("trap '' ${IGNORING}; exec \"$@\""), "sh"]);
+    let mut test = test_command(
+        Some(shell),
+        "child::children_do_not_inherit_ignored_signals",
+    );
+    assert!(
+        test.env(IGNORING, "HUP INT TERM USR1")
+            .status()
+            .unwrap()
+            .success()
+    );
 }

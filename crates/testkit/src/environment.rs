@@ -11,7 +11,7 @@ use std::{
 };
 
 /// If this environment variable is set, a test fails instead of skipping.
-const NO_SKIP: &str = "MOSAIK_TEST_NO_SKIP";
+pub const NO_SKIP: &str = "MOSAIK_TEST_NO_SKIP";
 
 /// Returns a timeout of `count` seconds, multiplied by the environment variable `TIME_FACTOR`.
 ///

@@ -3,6 +3,8 @@
 //! This crate depends on no other crate of the workspace, so any of them can use it. Helpers that
 //! start a `Network` are in `crates/mosaik/tests/support`.
 
+#[cfg(target_os = "linux")]
+pub mod bad_disk;
 mod child;
 mod directory;
 mod environment;
@@ -13,6 +15,7 @@ pub mod guest;
 mod long_link;
 mod namespace;
 mod process;
+pub mod programs;
 pub mod router;
 pub mod small_disk;
 pub mod vectors;
@@ -24,7 +27,7 @@ pub use long_link::{Bandwidth, LinkSettings, LongLink};
 pub use {
     child::{ChildGuard, for_each_line, piped, test_command, without_proxies},
     directory::TempDir,
-    environment::{load, log_filter, or_skip, released, seconds},
+    environment::{NO_SKIP, load, log_filter, or_skip, released, seconds},
     namespace::Namespace,
     process::Process,
     wait::{poll, until, until_some},

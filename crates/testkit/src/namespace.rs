@@ -4,7 +4,7 @@
 //! test leaves nothing behind.
 
 use {
-    crate::{ChildGuard, without_proxies},
+    crate::{ChildGuard, programs, without_proxies},
     std::{
         io::{BufRead, BufReader, Write},
         process::{ChildStdin, Command, Stdio},
@@ -26,6 +26,7 @@ impl Namespace {
     /// Creates a network namespace inside a new user namespace. If that fails, creates it in the
     /// caller's user namespace, which requires privileges.
     pub fn hub() -> Result<Self, String> {
+        programs::find("ip")?;
         let mut own = Command::new("unshare");
         own.args(["--user", "--map-root-user", "--net"]);
         Self::held_by(own, true).or_else(|first| {
@@ -55,7 +56,7 @@ impl Namespace {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .map_err(|error| format!("{command:?}: {error}"))?;
+            .map_err(|error| format!("{command:?}, from the package util-linux: {error}"))?;
         let input = holder.stdin.take().expect("it is piped");
         let output = holder.stdout.take().expect("it is piped");
         let mut line = String::new();
@@ -103,6 +104,12 @@ impl Namespace {
     /// Runs these `ip` commands, one per line.
     pub fn ip(&self, commands: &str) -> Result<(), String> {
         self.run(&["ip", "-batch", "-"], commands)
+    }
+
+    /// Loads these firewall rules.
+    pub fn nft(&self, rules: &str) -> Result<(), String> {
+        programs::find("nft")?;
+        self.run(&["nft", "-f", "-"], rules)
     }
 
     /// Returns a new host with a cable from its `eth0` to this namespace's `port`.

@@ -1,13 +1,16 @@
 //! A small file system in a private mount namespace, for tests that fill a disk.
 
 use {
-    crate::{TempDir, or_skip, test_command},
+    crate::{TempDir, or_skip, programs, test_command},
     std::{fs::OpenOptions, io::Write, path::Path, process::Command},
 };
 
 /// Runs `test` of the current binary in a process that has `variable` in its environment, and whose
 /// temporary directory is a file system of the given size. Skips if namespaces are unavailable.
 pub fn run_test(test: &str, mebibytes: u32, variable: (&str, &str)) {
+    if !programs::has("unshare") || !programs::has("mount") {
+        return;
+    }
     let own = TempDir::new("full");
     let script = format!("mount -t tmpfs -o size={mebibytes}m none \"$TMPDIR\" && exec \"$@\"");
     let unshare = || {

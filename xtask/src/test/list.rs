@@ -14,15 +14,17 @@ use {
     },
 };
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Test {
     package: PathBuf,
     target: String,
     name: String,
     runner: Runner,
+    /// A directory that replaces `PATH`. It is named after the program that it lacks.
+    pub(super) path: Option<PathBuf>,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Runner {
     Binary(PathBuf),
     Python(Environment),
@@ -47,6 +49,9 @@ impl Test {
             .args(["--exact", &self.name, "--nocapture"])
             .env("CARGO_MANIFEST_DIR", &self.package)
             .current_dir(&self.package);
+        if let Some(path) = &self.path {
+            command.env("PATH", path).env_remove(testkit::NO_SKIP);
+        }
         command
     }
 }
@@ -54,7 +59,11 @@ impl Test {
 impl fmt::Display for Test {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let package = self.package.file_name().unwrap_or_default().display();
-        write!(f, "{package}/{} {}", self.target, self.name)
+        write!(f, "{package}/{} {}", self.target, self.name)?;
+        let hidden = self.path.as_deref().and_then(Path::file_name);
+        hidden.map_or(Ok(()), |program| {
+            write!(f, " without {}", program.display())
+        })
     }
 }
 
@@ -104,6 +113,7 @@ pub(super) fn build(root: &Path, options: &[&str]) -> Result<Vec<Test>> {
                 package: Path::new(manifest).with_file_name(""),
                 target: target.to_owned(),
                 name: name.to_owned(),
+                path: None,
                 runner: Runner::Binary(binary.into()),
             }));
         }
@@ -124,7 +134,7 @@ pub(super) fn add_python(
         return Ok(0);
     }
     let Some(python) = testkit::or_skip(
-        "Python 3.10 or later, with venv and pip, for the package's tests",
+        "Python 3.10 or later, with venv and pip (python3-venv), for the package's tests",
         Environment::with_tools(root),
     ) else {
         return Ok(found.len());
@@ -134,6 +144,7 @@ pub(super) fn add_python(
         package: root.join("python"),
         target,
         name,
+        path: None,
         runner: Runner::Python(python.clone()),
     }));
     Ok(0)

@@ -12,6 +12,8 @@ use {
     crate::bft,
     list::Test,
     std::{
+        collections::BTreeSet,
+        env,
         fs::{self, File},
         io::{Error, Result},
         path::Path,
@@ -19,7 +21,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    testkit::{ChildGuard, TempDir},
+    testkit::{ChildGuard, TempDir, programs},
 };
 
 /// The timeout of one test, before `TIME_FACTOR` is applied.
@@ -96,10 +98,13 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     };
 
     let mut failed = Vec::new();
-    let total = results.len() + skipped;
+    if env::var_os(testkit::NO_SKIP).is_some() {
+        failed = run_without_programs(&results, processors)?;
+    }
+    let repeats = failed.len();
+    let total = results.len() + skipped + repeats;
     for (test, outcome) in &results {
-        if let Some(failure) = &outcome.failure {
-            println!("\n---- {test}: {failure}\n{}", outcome.output);
+        if outcome.failure.is_some() {
             failed.push(test.to_string());
         } else if let Some(skip) = outcome.skip() {
             println!("{skip}");
@@ -119,6 +124,30 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     } else {
         Err(Error::other(format!("failed:\n  {}", failed.join("\n  "))))
     }
+}
+
+/// Repeats each test without each program that it has asked for, and returns those that fail instead of skipping.
+/// A machine that has all programs would otherwise hide such failures.
+fn run_without_programs(results: &[(&Test, Outcome)], processors: usize) -> Result<Vec<String>> {
+    let (paths, mut repeats) = (TempDir::new("paths"), Vec::new());
+    for (test, outcome) in results.iter().filter(|it| it.1.failure.is_none()) {
+        let needed = outcome
+            .output
+            .lines()
+            .filter_map(|line| Some(line.split_once(programs::NEEDS)?.1));
+        for program in needed.collect::<BTreeSet<_>>() {
+            let mut repeat = Test::clone(test);
+            let path = repeat.path.insert(paths.file(program));
+            if !path.exists() {
+                programs::link_all_but(program, path)?;
+            }
+            repeats.push(repeat);
+        }
+    }
+    let repeated = run_all(&Vec::from_iter(&repeats), processors, &ORDINARY).into_iter();
+    Ok(repeated
+        .filter_map(|(test, outcome)| outcome.failure.map(|_| test.to_string()))
+        .collect())
 }
 
 /// Spreads each run of similar items evenly over the whole list. The tests of some binaries
@@ -186,7 +215,17 @@ fn run_one(test: &Test) -> Outcome {
         (None, Some(_)) => "skip",
         (None, None) => "pass",
     };
-    println!("{verdict} {:6.1}s {test}", started.elapsed().as_secs_f64());
+    let details = outcome.failure.as_ref().map(|why| {
+        format!(
+            "\n---- {test}: {why}\n{}\n---- end of the failure",
+            outcome.output
+        )
+    });
+    println!(
+        "{verdict} {:6.1}s {test}{}",
+        started.elapsed().as_secs_f64(),
+        details.unwrap_or_default()
+    );
     outcome
 }
 

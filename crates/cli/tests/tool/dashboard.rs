@@ -10,12 +10,16 @@ use {
         env,
         io::{Read, Write},
         net::TcpStream,
-        path::{Path, PathBuf},
+        path::Path,
         process::Command,
         thread,
         time::{Duration, Instant},
     },
-    testkit::{Process, or_skip, piped, seconds, without_proxies},
+    testkit::{
+        Process, or_skip, piped,
+        programs::{find, on_path},
+        seconds, without_proxies,
+    },
 };
 
 const ON_A_FREE_PORT: [&str; 3] = ["dashboard", "--listen", "0"];
@@ -175,14 +179,6 @@ fn idle_connections_cannot_block_the_dashboard() {
     closed.expect("the server has closed the connection");
 }
 
-/// Returns the path of the first of these programs that is installed.
-fn installed(names: &[&str]) -> Result<PathBuf, String> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let in_path = |name| env::split_paths(&path).map(move |directory| directory.join(name));
-    let found = names.iter().flat_map(in_path).find(|file| file.is_file());
-    found.ok_or_else(|| format!("{} is not on PATH", names[0]))
-}
-
 /// The checks are in `tests/page/page.test.js`.
 #[test]
 fn the_page_works_in_chromium() {
@@ -191,8 +187,13 @@ fn the_page_works_in_chromium() {
         if !directory.join("node_modules/playwright-core").is_dir() {
             return Err(format!("run `npm ci` in {}", directory.display()));
         }
-        let browser = installed(&["chromium", "chromium-browser", "google-chrome"])?;
-        Ok((installed(&["node"])?, browser))
+        let browser = find("chromium").or_else(|why| {
+            ["chromium-browser", "google-chrome"]
+                .into_iter()
+                .find_map(on_path)
+                .ok_or(why)
+        })?;
+        Ok((find("node")?, browser))
     };
     let Some((node, browser)) = or_skip("Node.js, Playwright and Chromium", programs()) else {
         return;

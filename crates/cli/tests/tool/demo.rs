@@ -176,6 +176,9 @@ fn a_restarted_beacon_keeps_its_id_and_address() {
 
 #[test]
 fn bash_completions_work() {
+    if !testkit::programs::has("bash") {
+        return;
+    }
     let place = Place::new();
     let script = place.file("script");
     let mut command = place.command(&["completions", "bash"]);

@@ -93,7 +93,9 @@ fn a_cancelled_command_ends_with_its_children() {
         if let Ok(stat) = fs::read_to_string(format!("/proc/{id}/stat")) {
             return !stat.contains(") Z ");
         }
-        let probe = Command::new("kill").args(["-0", &id.to_string()]).output();
+        let probe = Command::new("sh")
+            .args(["-c", &format!("kill -0 {id}")])
+            .output();
         probe.expect("`kill` is installed").status.success()
     };
     // A child, an orphan, and on Linux a grandchild in another process group.

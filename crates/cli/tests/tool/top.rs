@@ -23,7 +23,7 @@ struct Terminal<'p> {
 impl<'p> Terminal<'p> {
     /// Returns `None` if the test must be skipped because tmux is missing.
     fn open(place: &'p Place) -> Option<Self> {
-        or_skip("tmux", Command::new("tmux").arg("-V").output())?;
+        or_skip("a terminal", testkit::programs::find("tmux"))?;
         let socket = place.file("tmux");
         let terminal = Self { place, socket };
         terminal.tmux(&["new-session", "-d", "-x", "80", "-y", "24", "sh", "-i"]);

@@ -32,10 +32,9 @@ impl World {
     /// Creates the simulated internet. Fails if network namespaces or `nft` are unavailable.
     pub(crate) fn new() -> Result<Self, String> {
         let hub = Namespace::hub()?;
-        hub.run(&["nft", "add", "table", "ip", "filter"], "")?;
+        hub.nft("add table ip filter\n")?;
         let chain = "add chain ip filter forward { type filter hook forward priority 0 ; }\n";
-        hub.run(&["nft", "-f", "-"], chain)
-            .expect("what can be made can be filled");
+        hub.nft(chain).expect("what can be made can be filled");
         Ok(Self { hub })
     }
 
@@ -69,7 +68,7 @@ impl World {
                chain input {{ type filter hook input priority 0; iifname eth0 ct state new drop; }}
              }}\n"
         );
-        edge.run(&["nft", "-f", "-"], &rules)?;
+        edge.nft(&rules)?;
         Ok(Machine {
             host,
             router: Some(edge),
@@ -80,15 +79,13 @@ impl World {
     /// Adds a rule that drops the packets matching an `nft` expression.
     pub(crate) fn drop(&self, which: &str) {
         let rule = format!("add rule ip filter forward {which} drop\n");
-        let done = self.hub.run(&["nft", "-f", "-"], &rule);
+        let done = self.hub.nft(&rule);
         done.expect("rules can be added");
     }
 
     pub(crate) fn allow_all(&self) {
         let flush = "flush chain ip filter forward\n";
-        self.hub
-            .run(&["nft", "-f", "-"], flush)
-            .expect("rules can go");
+        self.hub.nft(flush).expect("rules can go");
     }
 
     /// Delays packets to a site with `netem`, or with a rate limit if the kernel lacks `netem`.

@@ -36,6 +36,7 @@ impl Cluster {
         if let Some(zone) = env::var_os(ZONE) {
             dns::serve(name_server, zone.as_ref());
         }
+        or_skip("containers", testkit::programs::find("mount"))?;
         let router = or_skip("network namespaces", Namespace::hub())?;
         let forward =
             "cd /proc/sys/net/ipv6/conf; echo 1 > all/forwarding; echo 0 > default/accept_dad";
