@@ -118,6 +118,11 @@ impl Core {
         stuck.copied().collect()
     }
 
+    /// Returns the lineage with which this member's history was founded. Recoveries and restores keep it.
+    pub fn origin(&self) -> Lineage {
+        self.storing.hard().history.ancestry.root_of(self.lineage())
+    }
+
     /// Returns whether this member leads.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))

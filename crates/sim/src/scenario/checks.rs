@@ -122,6 +122,10 @@ pub(super) const CHECKS: &[Check] = &[
         let has = has_told(stage, holes, |event| matches!(event, Event::Merged { .. }));
         require(has, || "no merge is reported".to_owned())
     }),
+    ("{node} has lost no merge", |stage, holes| {
+        let has = has_told(stage, holes, |event| matches!(event, Event::Merged { .. }));
+        require(!has, || "a merge is reported".to_owned())
+    }),
     ("{nodes} abstain|abstains", |stage, holes| {
         all_cores(stage, holes, |core| core.abstains_for().is_some())
     }),

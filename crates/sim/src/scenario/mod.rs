@@ -103,6 +103,7 @@ pub const ALL: &[(&str, &str)] = scripts![
     "an_old_log_does_not_win",
     "an_uncommitted_change_is_rolled_back",
     "apart_when_told_to_stay_apart",
+    "backups_of_different_terms_continue_without_a_merge",
     "compaction_at_every_step",
     "doubled_messages_change_nothing",
     "elections_use_no_public_index",

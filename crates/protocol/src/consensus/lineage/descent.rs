@@ -25,8 +25,11 @@ pub(crate) struct Kinship {
     pub(crate) descends: bool,
     /// Whether the other lineage continues this one with all of its committed entries.
     complete: bool,
-    /// Whether the other lineage continues this member's lineage and has inherited every entry
-    /// that this member's lineage committed.
+    /// Whether this member runs from a backup, and the other lineage continues from a log that is at least as
+    /// up to date. That log has every entry that this one had committed (Raft /// Whether the other lineage continues this member's lineage and has inherited every entry
+    /// that this member's lineage committed.5.4).
+    supersedes_backup: bool,
+    /// The prefix that both logs are known to share.
     pub(crate) shared: Prefix,
     /// The number of commands from before the lineages diverged. Both sides compute the same value.
     pub(crate) inherited: Index,
@@ -52,6 +55,7 @@ impl Core {
             generation: Ordering::Equal,
             descends: false,
             complete: false,
+            supersedes_backup: false,
             shared: Prefix::default(),
             inherited: Index::ZERO,
         };
@@ -74,6 +78,11 @@ impl Core {
             kinship.inherited = branch.committed.commands;
             kinship.descends = true;
             kinship.complete = branch.complete;
+            // Each backup is taken in a term of its own, so the positions alone prove little in common.
+            if self.storing.hard().history.restored_at != 0 && branch.last >= tip.last {
+                kinship.supersedes_backup = true;
+                kinship.shared = kinship.shared.max(tip.committed);
+            }
         } else if let Some(branch) = ours.branch_of(lineage) {
             // Our lineage descends from the other one. The other lineage may still replace its
             // uncommitted entries, so compare only with its committed ones.
@@ -147,7 +156,7 @@ impl Core {
         // are none, or if the other lineage inherited every committed command and has a leader
         // that can replicate them to this member again. A stranger may not resubmit them anyway.
         let has_no_more = self.log.end().commands <= kinship.shared.commands
-            || kinship.complete && is_led
+            || (kinship.complete || kinship.supersedes_backup) && is_led
             || self.is_stranger()
             || mutant!("descendant-always-wins");
         // A member started from a backup joins the other lineage only if that lineage has a leader.
