@@ -69,6 +69,7 @@ struct Timers {
     publish: Option<Instant>,
     forget_consumers: Option<Instant>,
     return_after_yielding: Option<Instant>,
+    forget_duplicate: Option<Instant>,
     who_am_i: Instant,
     /// When to stop waiting to learn whether another process uses this node's key, and join anyway.
     duplicate_check: Option<Instant>,
@@ -91,6 +92,7 @@ impl Driver {
             publish: None,
             forget_consumers: None,
             return_after_yielding: None,
+            forget_duplicate: None,
             who_am_i: Instant::now() + DUPLICATE_CHECK_INTERVAL,
             duplicate_check: None,
             rejoin: Instant::now() + REJOIN_MIN,
@@ -172,6 +174,9 @@ impl Driver {
                 Action::ForgetConsumers(after) => {
                     timers.forget_consumers = Some(Instant::now() + after);
                 }
+                Action::ForgetDuplicate(after) => {
+                    timers.forget_duplicate = Some(Instant::now() + after);
+                }
                 Action::Return(after) => {
                     timers.return_after_yielding = Some(Instant::now() + after);
                 }
@@ -245,6 +250,9 @@ impl Driver {
         if timers.return_after_yielding.is_some_and(|at| at <= now) {
             timers.return_after_yielding = None;
             self.state.return_after_yielding();
+        }
+        if timers.forget_duplicate.take_if(|at| *at <= now).is_some() {
+            self.state.forget_duplicate();
         }
         if timers.publish.is_some_and(|at| at <= now) {
             timers.publish = None;
@@ -406,6 +414,7 @@ impl Timers {
         [
             self.publish,
             self.forget_consumers,
+            self.forget_duplicate,
             self.duplicate_check,
             yielding,
             join,

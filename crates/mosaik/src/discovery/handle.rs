@@ -357,7 +357,7 @@ impl Discovery {
 
     /// Reports another process that uses this node's key at the same time, once it is noticed. The
     /// cause is a copied identity, or the same secret given to two nodes. Both nodes are told, and
-    /// each logs it once.
+    /// each logs it once. The value returns to `None` within 90 s after the other process has ended.
     ///
     /// Two nodes with the same key receive messages that are meant for the other. The one that
     /// started later does not publish its entry while the other is running, to disturb it as little
@@ -423,11 +423,35 @@ impl Discovery {
     /// Adds a signed peer entry that the application obtained outside of discovery. Returns whether
     /// it changed the catalog.
     ///
-    /// The entry is ignored if it belongs to another network or to the local peer, is older than
+    /// The entry is ignored if it belongs to another network, is older than
     /// `purge_after`, is dated in the future, or is not newer than the known entry. If discovery
     /// requires a ticket, the entry is added asynchronously, after validation.
+    ///
+    /// If the program has changed [`me`](Self::me) and signed it again, the node adopts that entry's tags and
+    /// tickets, and adds its streams, functions and groups. An entry from another process with this node's key is ignored.
     pub fn feed(&self, entry: SignedPeerEntry) -> bool {
-        self.0.state.feed(entry)
+        if *entry.id() != self.links().local_id() {
+            return self.0.state.feed(entry);
+        }
+        let (mut is_adopted, mut has_new_ticket) = (false, false);
+        self.update_local(|own| {
+            is_adopted = entry.network_id() == own.network_id()
+                && entry.life() == own.life()
+                && entry.update_version() > own.update_version();
+            has_new_ticket = entry
+                .tickets()
+                .keys()
+                .any(|id| !own.tickets().contains_key(id));
+            if is_adopted {
+                own.adopting(&entry)
+            } else {
+                own
+            }
+        });
+        if is_adopted && has_new_ticket {
+            self.0.ticket_version.advance();
+        }
+        is_adopted
     }
 
     /// Adds an entry without a signature, which only this node sees. A signed entry of the same

@@ -63,6 +63,8 @@ pub(super) enum Action {
     ForgetConsumers(Duration),
     /// After this delay, resume publishing, which was paused because another process has our key.
     Return(Duration),
+    /// After this delay, take the other process with our key to have ended, unless it shows itself again.
+    ForgetDuplicate(Duration),
     /// Contact the process at this address to find out whether it uses this node's key.
     Call(EndpointAddr),
     Discovered,

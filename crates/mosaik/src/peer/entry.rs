@@ -434,6 +434,17 @@ impl PeerEntry {
         self
     }
 
+    /// Takes over a program's changes to a copy of this entry. The copy may predate streams, functions or groups
+    /// that are open, so none is removed.
+    pub(crate) fn adopting(mut self, edited: &Self) -> Self {
+        self.tags.clone_from(&edited.tags);
+        self.tickets.clone_from(&edited.tickets);
+        self.streams.extend(&edited.streams);
+        self.functions.extend(&edited.functions);
+        self.groups.extend(&edited.groups);
+        self.succeeding(edited.version)
+    }
+
     /// Gives the entry a version that supersedes `version`.
     pub(crate) fn succeeding(self, version: PeerEntryVersion) -> Self {
         let started_ms = self.started_ms();

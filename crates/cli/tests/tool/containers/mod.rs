@@ -8,7 +8,7 @@ use {
     crate::map::says,
     cluster::{Cluster, children, stop},
     std::fs,
-    testkit::{Process, seconds, until},
+    testkit::{Process, or_skip, seconds, until},
 };
 
 fn settings(server: usize) -> String {
@@ -157,7 +157,9 @@ fn doctor_reaches_a_published_port_only_if_it_is_announced() {
         chain p { type nat hook prerouting priority -100; udp dport 5000 dnat to 10.79.1.2:4433; }
         chain f { type filter hook forward priority 0; ct status dnat accept; iif != port0 oif != port0 drop; }
     }";
-    cluster.router.run(&["nft", "-f", "-"], rules).unwrap();
+    if or_skip("a firewall", cluster.router.nft(rules)).is_none() {
+        return;
+    }
     cluster.publish(&[0]);
     let seed = cluster.start(0, "s", "PORT=4433", "beacon -n shop");
     for (name, external, wait) in [("hidden", "", 5), ("shown", "10.79.2.1:5000", 60)] {
@@ -188,6 +190,43 @@ fn doctor_reaches_a_published_port_only_if_it_is_announced() {
         );
         assert!(stop(&mut peer, "TERM"));
     }
+}
+
+#[test]
+fn a_seed_that_is_a_load_balancer_is_named_until_it_is_replaced() {
+    let Some(cluster) = Cluster::new(
+        "a_seed_that_is_a_load_balancer_is_named_until_it_is_replaced",
+        false,
+    ) else {
+        return;
+    };
+    // The node's own flow always reaches host 3, while its probes reach the others in turn.
+    let rules = "table ip t { chain p { type nat hook prerouting priority -100;
+        ip daddr 10.79.5.2 udp sport 4433 dnat to 10.79.3.2;
+        ip daddr 10.79.5.2 dnat to numgen inc mod 2 map { 0 : 10.79.1.2, 1 : 10.79.2.2 };
+    }; }";
+    if or_skip("a firewall", cluster.router.nft(rules)).is_none() {
+        return;
+    }
+    cluster.publish(&[5]);
+    let _seeds = [1, 2, 3].map(|host| {
+        cluster.start(
+            host,
+            &host.to_string(),
+            "PEERS= PORT=4433",
+            "beacon -n shop",
+        )
+    });
+    let node = cluster.start(4, "n", "PORT=4433", "beacon -n shop");
+    says(&node, "load balancer");
+    let problems = || cluster.output(4, "n", "", "inspect problems").concat();
+    until("the problem is shown", || {
+        problems().contains("unreachable seed")
+    });
+    cluster.publish(&[3]);
+    until("the problem ends", || {
+        !problems().contains("unreachable seed")
+    });
 }
 
 #[test]

@@ -5,7 +5,7 @@ use {
     crate::{
         discovery::duplicate::{
             check::{ProcessInfo, may_be_duplicate},
-            incarnations::{SharedKey, StartOrder, YIELD_PERIOD},
+            incarnations::{FORGET_AFTER, SharedKey, StartOrder, YIELD_PERIOD},
         },
         peer::{PeerEntry, SignedPeerEntry},
     },
@@ -38,6 +38,16 @@ impl State {
             *known = Some(shared);
             true
         });
+    }
+
+    pub(in crate::discovery) fn forget_duplicate(&self) {
+        self.core.lock().incarnations.forget();
+        if self
+            .shared_key
+            .send_if_modified(|known| known.take().is_some())
+        {
+            tracing::info!("the other process with this node's key seems to have ended");
+        }
     }
 
     pub(in crate::discovery) fn shared_key(&self) -> watch::Receiver<Option<SharedKey>> {
@@ -149,6 +159,8 @@ impl State {
         let was_first = shared.was_first;
         let mut core = self.core.lock();
         core.incarnations.decide(theirs.life, was_first);
+        core.actions
+            .push_back(Action::ForgetDuplicate(FORGET_AFTER));
         if was_first && !core.left {
             core.suspended = true;
             let after = StartOrder::After(shared.clone());
@@ -168,7 +180,12 @@ impl State {
 
     pub(super) fn read_other_incarnation(&self, core: &mut Core, entry: &PeerEntry) {
         let now = tokio::time::Instant::now();
+        let before = core.incarnations.latest();
         let reaction = core.incarnations.read(entry, now);
+        if reaction.shared.is_some() || core.incarnations.latest() > before {
+            core.actions
+                .push_back(Action::ForgetDuplicate(FORGET_AFTER));
+        }
         if let Some(other) = reaction.name
             && !core.left
             && core.local.update(|entry| entry.naming_incarnation(other))

@@ -212,3 +212,31 @@ async fn subscribing_before_reading_the_catalog_misses_no_peer() {
     }
     close([node]).await;
 }
+
+// Guarantees: D1
+#[tokio::test]
+async fn a_program_can_feed_its_own_entry_but_not_that_of_another_process() {
+    let node = node(fresh()).await;
+    let (discovery, key) = (node.discovery(), node.local().secret_key());
+    let before = discovery.me();
+    let _producer = node.streams().produce::<u32>();
+    let streams = discovery.me().streams().clone();
+    let tagged = before
+        .clone()
+        .into_unsigned()
+        .add_tags("night")
+        .sign(key)
+        .unwrap();
+    assert!(discovery.feed(tagged.clone()));
+    let twin = entry(*node.network_id(), key)
+        .add_tags("twin")
+        .sign(key)
+        .unwrap();
+    for ignored in [before, tagged.clone(), twin] {
+        assert!(!discovery.feed(ignored));
+    }
+    assert_eq!(
+        (discovery.me().tags(), discovery.me().streams()),
+        (tagged.tags(), &streams)
+    );
+}

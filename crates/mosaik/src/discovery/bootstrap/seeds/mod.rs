@@ -31,6 +31,10 @@ const RETRY_MAX: Duration = Duration::from_secs(4);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_CONTACTS: usize = 16;
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+/// How often an address is asked again whether it leads to another node.
+const BALANCER_PROBES: usize = 8;
+const BALANCED: &str = "several nodes answer there, as behind a load balancer, so connections reach the wrong one. \
+                        Give each node's own address, or a name that lists them all, such as a headless Service";
 
 /// What a node has found at a [`Seed`]. Both findings are empty until the first attempt has ended.
 #[derive(Clone, Debug)]
@@ -77,6 +81,17 @@ pub(in crate::discovery) fn follow(
     status
 }
 
+/// Returns whether another node than `peer` answers at `address` too. Each probe is a new flow for a balancer.
+async fn leads_to_others(from: IpAddr, address: SocketAddr, peer: PeerId) -> bool {
+    for _ in 0..BALANCER_PROBES {
+        match identify(from, address).await {
+            Ok(same) if same == peer => {}
+            other => return other.is_ok(),
+        }
+    }
+    false
+}
+
 struct Follower {
     seed: Seed,
     bound: Vec<SocketAddr>,
@@ -89,7 +104,7 @@ impl Follower {
     async fn run(mut self, status: watch::Sender<SeedStatus>, first: Step) {
         let links = self.introducer.transport.links().clone();
         let (mut catalog, mut connectivity) = (self.introducer.state.watch(), links.connectivity());
-        let (mut first, mut warned) = (Some(first), None::<Instant>);
+        let (mut first, mut warned) = (Some(first), None::<(Instant, bool)>);
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let problem = self.round(&mut first).await.err();
@@ -97,9 +112,12 @@ impl Follower {
             let is_alone = peers.iter().all(|peer| *peer == links.local_id());
             if let Some(problem) = &problem
                 && is_alone
-                && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+                && let is_balanced = problem.ends_with(BALANCED)
+                && warned.is_none_or(|(at, was_balanced)| {
+                    at.elapsed() >= WARNING_INTERVAL || is_balanced && !was_balanced
+                })
             {
-                warned = Some(Instant::now());
+                warned = Some((Instant::now(), is_balanced));
                 tracing::warn!(seed = %self.seed, "{problem}; trying again in the background");
             }
             let delay = if problem.is_some() || is_alone {
@@ -204,12 +222,22 @@ impl Follower {
             .await
             .map_err(|error| error.to_string())?;
         if peer == catalog.local_id() {
-            if before != Some(peer) && !address.ip().is_loopback() {
+            if before != Some(peer)
+                && !address.ip().is_loopback()
+                && !leads_to_others(from, address, peer).await
+            {
                 tracing::warn!(%address, "a seed answers with this node's id: unless that address leads to this node, two processes use one identity");
             }
-        } else if before != Some(peer) || !self.introducer.state.knows(&peer) {
-            self.meet(EndpointAddr::new(peer).with_ip_addr(address))
-                .await?;
+        } else if (before != Some(peer) || !self.introducer.state.knows(&peer))
+            && let Err(why) = self
+                .meet(EndpointAddr::new(peer).with_ip_addr(address))
+                .await
+        {
+            return Err(if leads_to_others(from, address, peer).await {
+                BALANCED.to_owned()
+            } else {
+                why
+            });
         }
         Ok(peer)
     }
