@@ -25,24 +25,37 @@ pub use crate::{
     network::keepers::{Role, RoleError},
 };
 use {
-    crate::{collections::server::keeper, network::Network, topics},
+    crate::{
+        collections::server::keeper,
+        network::{
+            Network,
+            control::{self, Refused, Verified},
+        },
+        topics,
+    },
     core::convert::Infallible,
+    std::path::Path,
 };
 
 impl Server {
     /// Keeps the collections and topics until the future is dropped. Fails if the node is no keeper, or already
     /// runs a server, and when the registry stops on this node. Restart the process then.
     pub async fn run(self, network: &Network) -> Result<Infallible, RoleError> {
-        let topics = topics::keeper::run(
-            network,
-            keeper(network)?,
-            &self.validators.0,
-            self.max_collections,
-        );
+        let keeper = keeper(network)?;
+        let topics = topics::keeper::run(network, keeper, &self.validators.0, self.max_collections);
         tokio::select! {
             biased;
             failed = self.clone().keep_collections(network) => failed,
             failed = topics => failed,
+            never = keeper.log_readiness() => match never {},
         }
     }
+}
+
+/// Implements `mosaik group verify`. Blocks, and fails once `wanted` returns `false`.
+#[doc(hidden)]
+pub fn verify_backup(backup: &Path, wanted: &dyn Fn() -> bool) -> Result<Verified, Refused> {
+    control::verify(backup, |store| {
+        topics::keeper::stored::missing_items(store, wanted)
+    })
 }

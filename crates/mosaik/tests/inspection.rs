@@ -2,7 +2,7 @@
 
 use {
     crate::support::{
-        data_dirs,
+        data_dirs, ends,
         groups::{Counter, POISON, formed, join_with, roles, together},
         isolated, lossless_producer, named_consumer, named_producer, network_id, node_knowing,
         nodes_on_disk, on_disk, reading_little, start_node, succeeds, two_nodes, until, within,
@@ -300,7 +300,7 @@ async fn a_node_reports_what_it_waits_for_in_vain() {
         start_node(isolated(network_id()).with_relay_mode(RelayMode::custom([url]))).await;
     let (node, other) = two_nodes().await;
     let _waiting = (Readings::consumer(&node), Half::caller(&node));
-    let _groups = (
+    let groups = (
         join_with(&node, together(2)),
         join_with(&other, together(3)),
     );
@@ -318,6 +318,28 @@ async fn a_node_reports_what_it_waits_for_in_vain() {
             "{kind}"
         );
     }
+    let half = |number: u64, _| async move { Ok(number / 2) };
+    let mut open = mosaik_relay::Config::default();
+    open.address = relay.address();
+    relay.close().await;
+    let _relay = succeeds("an open relay", mosaik_relay::Relay::start(open)).await;
+    drop(groups.1);
+    other.close().await;
+    let other = node_knowing(*node.network_id(), &node).await;
+    let _wanted = (
+        Readings::producer(&other),
+        Half::handler(&other, half),
+        join_with(&other, together(2)),
+    );
+    for kind in [
+        "settings mismatch",
+        "no producers",
+        "no handlers",
+        "no leader",
+    ] {
+        ends(&node, kind).await;
+    }
+    ends(&refused, "no relay").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -325,7 +347,8 @@ async fn the_leader_reports_a_missing_voter() {
     let directories = data_dirs::<3>();
     let mut nodes = nodes_on_disk(network_id(), &directories).await;
     let groups = formed(&nodes).await;
-    let follower = nodes.remove(roles(&groups).1);
+    let at = roles(&groups).1;
+    let follower = nodes.remove(at);
     let gone = follower.inspect().node.id;
     follower.close().await;
     until("the voter is missed", || {
@@ -333,6 +356,16 @@ async fn the_leader_reports_a_missing_voter() {
         problems.any(|it| it.kind == "missing voter" && !it.is_error && it.peers == [gone])
     })
     .await;
+    let back = on_disk(
+        *nodes[0].network_id(),
+        directories[at].path(),
+        nodes.first(),
+    )
+    .await;
+    let _group = join_with(&back, groups[0].config().consensus().clone());
+    for node in &nodes {
+        ends(node, "missing voter").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

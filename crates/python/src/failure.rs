@@ -30,6 +30,9 @@ pub(crate) enum Kind {
     WrongType,
 }
 
+/// A collection's error has no reason, so the node adds the reasons from its report.
+pub(crate) const OFFLINE: &str = "no server has accepted the operation for 10 s";
+
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) kind: Kind,
@@ -124,8 +127,7 @@ impl<T> From<collections::Error<T>> for Failure {
         use collections::Error as E;
         let kind = match &error {
             E::Offline(_) => {
-                return Kind::Unavailable
-                    .of("no server has answered for 10 s; `mosaik inspect` shows why");
+                return Kind::Unavailable.of(OFFLINE);
             }
             E::NetworkDown => Kind::Closed,
             E::Unknown(_) => Kind::UnknownOutcome,

@@ -40,8 +40,9 @@ pub(crate) enum Verdict {
     Reject(String),
 }
 
-/// Both methods fail with [`Kind::LeaseLost`] if the job is no longer this worker's.
+/// `renew` and `settle` fail with [`Kind::LeaseLost`] if the job is no longer this worker's.
 pub(crate) trait Claim: Send + Sync + 'static {
+    fn leased_at(&self) -> Instant;
     fn renew(&self, lease: Duration) -> impl Future<Output = Result<()>> + Send;
     fn settle(self, verdict: Verdict) -> impl Future<Output = Result<()>> + Send;
 }
@@ -64,7 +65,7 @@ pub(crate) struct Job {
 
 /// Renews a claim until it is lost. Never returns, because only the program ends a job.
 async fn keep(claim: &impl Claim, lease: Duration, state: &Mutex<State>) -> Option<Order> {
-    let mut delay = lease / RENEWALS_PER_LEASE;
+    let mut delay = (lease / RENEWALS_PER_LEASE).saturating_sub(claim.leased_at().elapsed());
     loop {
         sleep(delay).await;
         let asked = Instant::now();
@@ -84,9 +85,8 @@ async fn keep(claim: &impl Claim, lease: Duration, state: &Mutex<State>) -> Opti
 
 impl Job {
     pub(crate) fn new(node: &Node, claim: impl Claim, lease: Duration) -> Self {
-        // A prefetched job may have used half of its lease.
         let state = Arc::new(Mutex::new(State {
-            until: Instant::now() + lease / 2,
+            until: claim.leased_at() + lease,
             fallback: Verdict::Release,
         }));
         let ((order, ordered), shared) = (oneshot::channel::<Order>(), Arc::clone(&state));

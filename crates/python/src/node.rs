@@ -247,6 +247,21 @@ impl Node {
         self.operation("a confirmation", None, work)
     }
 
+    fn explain(&self, mut failure: Failure) -> Failure {
+        if failure.message == crate::failure::OFFLINE {
+            let problems = self
+                .with(|network| Ok(network.inspect().problems))
+                .into_iter()
+                .flatten();
+            let reasons = problems.filter(|it| it.is_error).take(3);
+            failure
+                .message
+                .extend(reasons.map(|it| format!("; {}: {}", it.subject.label(), it.detail)));
+            failure.message += "; see `mosaik inspect`";
+        }
+        failure
+    }
+
     fn operation<T: Output>(
         &self,
         awaited: &'static str,
@@ -261,7 +276,9 @@ impl Node {
             // The node's handles close with it, and may notice first.
             let is_echo = |it: &Failure| it.kind == Kind::Closed && node.0.closing.is_cancelled();
             let outcome = outcome.filter(|it| !it.as_ref().is_err_and(is_echo));
-            outcome.ok_or_else(|| Failure::closed("network").having_run(has_run))?
+            outcome
+                .ok_or_else(|| Failure::closed("network").having_run(has_run))?
+                .map_err(|failure| node.explain(failure))
         })
     }
 }

@@ -248,6 +248,18 @@ impl Topic {
             .write(async move { Ok(topic.reset_group(&group, to.0).await?) }))
     }
 
+    fn accept_loss(&self) -> Result<Operation> {
+        let topic = self.topic()?;
+        Ok(self.node.write(async move {
+            Ok(topic
+                .accept_loss()
+                .await?
+                .iter()
+                .map(|it| it.end - it.start)
+                .sum::<u64>())
+        }))
+    }
+
     fn delete_group(&self, group: String) -> Result<Operation> {
         let topic = self.topic()?;
         Ok(self
@@ -282,6 +294,10 @@ impl Reader {
 }
 
 impl Claim for topics::Job<Value> {
+    fn leased_at(&self) -> tokio::time::Instant {
+        Self::leased_at(self)
+    }
+
     async fn renew(&self, _: Duration) -> Result<()> {
         Ok(self.extend().await?)
     }

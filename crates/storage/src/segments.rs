@@ -96,15 +96,22 @@ fn chain(before: u64, crc: u32) -> u64 {
 
 /// Returns the length and the checksum of the intact records at the start of `bytes`.
 pub fn verify(bytes: &[u8]) -> (usize, u64) {
-    let (mut len, mut checksum) = (0, 0);
-    for record in Record::all(bytes) {
-        let crc = crc32fast::hash(&bytes[len + 4..len + record.size()]);
-        if !bytes[len..].starts_with(&crc.to_le_bytes()) {
-            break;
-        }
-        (len, checksum) = (len + record.size(), chain(checksum, crc));
-    }
-    (len, checksum)
+    intact(bytes, 0).last().unwrap_or_default()
+}
+
+/// Returns the end of each intact record at the start of `bytes`, with the segment's checksum up to there.
+/// `checksum` is that of the records before `bytes`.
+pub fn intact(bytes: &[u8], mut checksum: u64) -> impl Iterator<Item = (usize, u64)> {
+    let mut len = 0;
+    Record::all(bytes)
+        .map_while(move |record| {
+            let crc = crc32fast::hash(&bytes[len + 4..len + record.size()]);
+            bytes[len..].starts_with(&crc.to_le_bytes()).then(|| {
+                (len, checksum) = (len + record.size(), chain(checksum, crc));
+                (len, checksum)
+            })
+        })
+        .fuse()
 }
 
 /// Returns the bytes that follow the records of a verified segment.

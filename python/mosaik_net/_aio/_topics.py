@@ -109,6 +109,10 @@ class Topic(Generic[T]):
         """Moves a consumer group, and returns its new offset."""
         return await run(self._handle.reset_group(group, to))
 
+    async def accept_loss(self) -> int:
+        """Gives up the items that all servers lack, for good, and returns their number."""
+        return await run(self._handle.accept_loss())
+
     async def delete_group(self, group: str) -> None:
         """Deletes a consumer group, so that it no longer holds items back from retention."""
         await run(self._handle.delete_group(group))

@@ -111,6 +111,10 @@ class Topic(Generic[T]):
         """Moves a consumer group, and returns its new offset."""
         return run(self._handle.reset_group(group, to))
 
+    def accept_loss(self) -> int:
+        """Gives up the items that all servers lack, for good, and returns their number."""
+        return run(self._handle.accept_loss())
+
     def delete_group(self, group: str) -> None:
         """Deletes a consumer group, so that it no longer holds items back from retention."""
         run(self._handle.delete_group(group))

@@ -32,7 +32,7 @@ Start three, each with its own directory. Any one of them may then fail:
 Programs and commands use them in the role of a client:
   mosaik map set -n shop --role client prices tea 250";
 
-const READINESS_INTERVAL: Duration = Duration::from_millis(250);
+const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 const HTTP: HttpServer = HttpServer {
     max_connections: 64,
     header_timeout: Duration::from_secs(5),
@@ -68,7 +68,19 @@ pub(crate) struct ServerArgs {
     max_bytes: Option<u64>,
 }
 
-type Readiness = Result<(), RoleError>;
+struct Health {
+    alive: Result<(), RoleError>,
+    ready: Result<(), RoleError>,
+}
+
+impl Health {
+    fn of(network: &Network) -> Self {
+        Self {
+            alive: Server::check_alive(network),
+            ready: Server::check_ready(network),
+        }
+    }
+}
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     if matches!(args.role.role()?, None | Some(Role::Client)) {
@@ -109,43 +121,48 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
         .max_bytes
         .into_iter()
         .fold(server, Server::with_max_bytes);
-    let readiness = watch::Sender::new(Server::check_ready(&network));
+    let health = watch::Sender::new(Health::of(&network));
     let outcome = tokio::select! {
         biased;
         Err(error) = server.run(&network) => Err(Failure::new(error.to_string())),
         () = interrupted() => Ok(()),
-        never = watch_readiness(&network, &readiness) => match never {},
-        never = serve_health(listener, readiness.subscribe()) => match never {},
+        never = watch_health(&network, &health) => match never {},
+        never = serve_health(listener, health.subscribe()) => match never {},
     };
     network.close().await;
     outcome
 }
 
 /// Checks at a fixed rate, so that requests cannot load the node.
-async fn watch_readiness(network: &Network, readiness: &watch::Sender<Readiness>) -> Infallible {
+async fn watch_health(network: &Network, health: &watch::Sender<Health>) -> Infallible {
     let mut was_ready = false;
     loop {
-        let now = Server::check_ready(network);
-        if now.is_ok() && !core::mem::replace(&mut was_ready, true) {
+        let now = Health::of(network);
+        if now.ready.is_ok() && !core::mem::replace(&mut was_ready, true) {
             say!("the server is ready");
         }
-        readiness.send_modify(|shown| *shown = now);
-        sleep(READINESS_INTERVAL).await;
+        health.send_modify(|shown| *shown = now);
+        sleep(HEALTH_INTERVAL).await;
     }
 }
 
 async fn serve_health(
     listener: Option<TcpListener>,
-    readiness: watch::Receiver<Readiness>,
+    health: watch::Receiver<Health>,
 ) -> Infallible {
     let Some(listener) = listener else {
         return pending().await;
     };
     HTTP.serve(&listener, move |request| {
-        let (status, text) = match (request.uri().path(), &*readiness.borrow()) {
-            ("/livez", _) | ("/readyz", Ok(())) => (StatusCode::OK, "ok".to_owned()),
-            ("/readyz", Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
-            _ => (
+        let probe = match request.uri().path() {
+            "/livez" => Some(health.borrow().alive.clone()),
+            "/readyz" => Some(health.borrow().ready.clone()),
+            _ => None,
+        };
+        let (status, text) = match probe {
+            Some(Ok(())) => (StatusCode::OK, "ok".to_owned()),
+            Some(Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+            None => (
                 StatusCode::NOT_FOUND,
                 "the paths are /livez and /readyz".to_owned(),
             ),

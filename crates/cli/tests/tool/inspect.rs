@@ -221,6 +221,34 @@ fn a_killed_durable_keeper_fails_the_check_whatever_else_runs_and_a_stopped_one_
 }
 
 #[test]
+fn a_copy_that_is_founded_beside_a_stopped_keeper_is_an_error_until_either_is_gone() {
+    let shell = Shell(Place::new());
+    let ends: [(_, fn(Process)); 2] = [("map", drop), ("queue", stop)];
+    for (kind, end) in ends {
+        let keep = |directory| {
+            keeper(
+                &shell,
+                &format!("{kind} keep -n shop {kind} --data-dir {kind}-{directory}"),
+            )
+        };
+        end(keep("old"));
+        let new = keep("new");
+        assert_strict(&shell, "", 1, &format!("{kind}-old holds a copy"));
+        let old = (kind == "map").then(|| keep("old"));
+        if old.is_none() {
+            std::fs::remove_dir_all(shell.0.file("queue-old")).unwrap();
+        }
+        testkit::until("the problem ends", || {
+            !shell
+                .output("inspect problems")
+                .concat()
+                .contains("second copy")
+        });
+        old.into_iter().chain([new]).for_each(stop);
+    }
+}
+
+#[test]
 fn a_suspended_or_stopped_keeper_is_not_called_dead() {
     let shell = Shell(Place::new());
     let keeper = keeper(&shell, "map keep MAP --data-dir data");

@@ -2,6 +2,7 @@
 #![cfg(unix)]
 
 mod admission;
+mod backups;
 #[cfg(feature = "attest")]
 mod collateral;
 #[cfg(feature = "relay")]
@@ -11,6 +12,8 @@ mod containers;
 mod dashboard;
 mod demo;
 mod deployments;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod disks;
 mod failures;
 mod finding;
 mod functions;

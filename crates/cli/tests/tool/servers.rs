@@ -16,6 +16,7 @@ use {
         fs,
         io::{Read, Write},
         net::TcpStream,
+        process::Command,
     },
     testkit::{Process, seconds, until},
     tokio::{runtime::Runtime, time::timeout},
@@ -24,15 +25,18 @@ use {
 const CLIENT: &str = "-n shop --role client";
 
 pub(crate) fn server(shell: &Shell, name: &str, of: usize) -> Process {
+    Process::start(&mut server_command(shell, name, of))
+}
+
+pub(crate) fn server_command(shell: &Shell, name: &str, of: usize) -> Command {
     // A node's port derives from its identity, so tests that shared identities would meet.
     let secret = mosaik::Digest::hash(shell.0.file(name).as_os_str().as_encoded_bytes());
-    shell.start(&format!(
-        "server -n shop --role keeper:{of} --data-dir {name} --node-name {name} --identity secret-{secret} \
+    shell.command(&format!("server -n shop --role keeper:{of} --data-dir {name} --node-name {name} --identity secret-{secret} \
          --health 127.0.0.1:0"
     ))
 }
 
-fn get(server: &Process, path: &str) -> String {
+pub(crate) fn get(server: &Process, path: &str) -> String {
     let line = says(server, "readiness is at");
     let mut stream = TcpStream::connect(line.split('/').nth(2).unwrap()).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: server\r\n\r\n").unwrap();
@@ -116,10 +120,14 @@ fn one_command_adds_replaces_retires_or_recovers_keepers_for_all_groups() {
     for spare in &servers[1..] {
         says(spare, "not one of the 1 keepers");
     }
+    let shows = |kind| shell.output("inspect problems").concat().contains(kind);
     shell.output("keeper add b");
+    until("a has an outdated role", || shows("number of keepers"));
     shell.output("keeper replace a c");
     wait_kept(&shell, &servers[1..], 3);
+    until("a is no keeper", || !shows("number of keepers"));
     servers[0].kill();
+    until("the others are keepers", || !shows("further keeper"));
     shell.output("map set MAP milk 2");
 
     servers[1].kill();

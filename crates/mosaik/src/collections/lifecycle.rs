@@ -56,7 +56,10 @@ impl<S: Delete> Replicated<S> {
         self.reader.cancelled.settled().await;
         if self.group.is_voter().await? {
             // Check for a majority first, because removing this voter requires one.
-            self.confirm_majority().await?;
+            // A diverged replica cannot read, and relies on the check of its connections.
+            if !self.group.shared().has_diverged() {
+                self.confirm_majority().await?;
+            }
             if self.status().voters().count() == 1 && self.len() > 0 {
                 return Err(ManageError::LastVoter);
             }

@@ -83,12 +83,14 @@ pub(crate) struct Store<S> {
     /// Whether anyone has ever subscribed to changes. Set while `content` is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
-    /// Notified when the types, the succession, `failure` or `is_superseded` change.
+    /// Notified when the types, the succession, `failure`, `is_superseded` or `passed_over` change.
     pub(crate) standing: watch::Sender<()>,
     /// Why this node's migration into the collection has failed.
     pub(crate) failure: Mutex<Option<String>>,
     /// Whether the collection is empty, and this server has one of the same name that is in use.
     pub(crate) is_superseded: AtomicBool,
+    /// Lock this after `content`.
+    pub(crate) passed_over: Mutex<Option<super::claims::PassedOver>>,
     metrics: OnceLock<Metrics>,
     /// Schedules ticks: empty commands that let entries expire while nobody writes. Updated
     /// while `content` is locked.
@@ -118,6 +120,7 @@ impl<S: State> Store<S> {
             standing: watch::Sender::default(),
             failure: Mutex::default(),
             is_superseded: AtomicBool::new(false),
+            passed_over: Mutex::default(),
             metrics: OnceLock::new(),
             time: Time::default(),
             upgrade_deadline: Mutex::default(),

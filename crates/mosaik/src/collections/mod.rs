@@ -89,7 +89,7 @@
 //! cancelled `leave`, `delete`, `recover` or `remove_member` may also have taken effect, and
 //! `delete` may have removed the content without leaving.
 
-mod claims;
+pub(crate) mod claims;
 pub mod client;
 mod config;
 mod definition;

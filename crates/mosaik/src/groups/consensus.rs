@@ -95,7 +95,8 @@ pub struct ConsensusConfig {
     /// Number of commands between state comparisons, which detect non-deterministic state machines.
     /// Each comparison costs one [`StateMachine::digest`](super::StateMachine::digest) and a short
     /// message to every member. A difference is reported as
-    /// [`Event::Diverged`](super::Event::Diverged) and as a problem. Default: `None`, which disables
+    /// [`Event::Diverged`](super::Event::Diverged) and as a problem, and a member that the majority
+    /// contradicts [stops serving](super::Halted::Diverged). Default: `None`, which disables
     /// these comparisons. Collections compare their states in the background regardless.
     #[serde(default)]
     pub digest_interval: Option<NonZero<u64>>,

@@ -77,6 +77,10 @@ pub enum Halted {
     /// Any other reason.
     #[error("{0}")]
     Other(Arc<str>),
+    /// This member's state differs from the majority's. The member still votes and stores the log, but executes no
+    /// commands and answers no queries until its state agrees again or has been replaced.
+    #[error("this replica's state differs from the majority's; `mosaik inspect` has the remedy")]
+    Diverged,
 }
 
 /// An error from executing commands.

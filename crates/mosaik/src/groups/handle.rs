@@ -570,6 +570,9 @@ fn not_done<M: StateMachine>(
         },
         Outcome::NotDone(_) => match shared.status.lock().halted.clone() {
             Some(why) => CommandError::Halted(commands, why),
+            None if shared.has_diverged() => {
+                CommandError::Halted(commands, super::Halted::Diverged)
+            }
             None => CommandError::GroupTerminated,
         },
         _ => CommandError::Unknown {

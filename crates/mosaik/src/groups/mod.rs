@@ -35,6 +35,7 @@ mod machine;
 mod manage;
 mod metrics;
 pub(crate) mod naming;
+pub(crate) mod origins;
 mod query;
 mod registry;
 mod replica;
@@ -53,7 +54,7 @@ pub(crate) use {
     status::is_forming,
     store::{
         NodeStore,
-        stored::{Stored, has_history, stored},
+        stored::{Stored, has_history, replay, stored},
         token_floor::TokenFloor,
     },
 };

@@ -122,6 +122,9 @@ pub struct GroupStatus {
     pub(crate) is_membership_committed: bool,
     /// Index of the log entry that set this membership.
     pub(crate) membership_index: u64,
+    /// The last log entries that are committed, and that this member has stored.
+    pub(crate) commit_index: u64,
+    pub(crate) durable_index: u64,
     /// Voters that have rejoined as new members after losing their data.
     pub(crate) lost_voters: Vec<PeerId>,
     /// Members that run a mosaik version too old to apply the log. The leader sends them no
@@ -136,6 +139,16 @@ impl GroupStatus {
     /// The members that count towards majorities.
     pub fn voters(&self) -> impl Iterator<Item = &GroupMember> {
         self.of(Standing::Voter)
+    }
+
+    /// Returns why this member may be unable to serve clients, if it knows.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let error = self.problems.iter().find(|it| it.is_error);
+        let (halted, stall) = (self.halted.as_ref(), self.stall.as_ref());
+        halted
+            .map(ToString::to_string)
+            .or(stall.map(ToString::to_string))
+            .or(error.map(|it| it.detail.clone()))
     }
 
     /// The members with this standing.

@@ -71,7 +71,7 @@ pub enum Error {
     Gap {
         /// The number of those items.
         missed: u64,
-        /// The offset of the oldest item that remains.
+        /// The offset at which the topic continues.
         first: u64,
     },
     /// The offset lies beyond the topic's end.

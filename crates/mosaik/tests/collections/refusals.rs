@@ -55,6 +55,7 @@ async fn a_writer_without_a_ticket_is_not_allowed_and_joins_once_it_has_one() {
     guest.discovery().add_ticket(Clerks::ticket(b"clerk"));
     until("it reads", || map.get(&1) == Some('a')).await;
     map.insert(2, 'b').await.expect("it is admitted");
+    crate::support::ends(&guest, "not admitted").await;
     until("it arrives", || kept.get(&2) == Some('b')).await;
     while let Ok(event) = events.try_recv() {
         assert!(

@@ -51,7 +51,7 @@ async fn durable_writers_become_keepers_by_a_rolling_restart() {
     let exempt = client.groups().with_key("exempt").without_keepers().join();
     within("the client leads", exempt.when().is_leader()).await;
 
-    let (_stranger, map) = open(start_node(site.builder()).await).await;
+    let (stranger, map) = open(start_node(site.builder()).await).await;
     let is_reported = |node: &Network| {
         node.inspect()
             .problems
@@ -63,6 +63,10 @@ async fn durable_writers_become_keepers_by_a_rolling_restart() {
     })
     .await;
     assert_eq!(map.status().voters().count(), 3);
+    stranger.close().await;
+    for (node, _) in &nodes {
+        crate::support::ends(node, "writer without a role").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

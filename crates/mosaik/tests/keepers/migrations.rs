@@ -384,7 +384,7 @@ async fn interrupted(is_cancelled: bool) {
     super::ready(&server.node).await;
     server.stop().await;
 
-    let (_server, second) = (
+    let (server, second) = (
         Running::start(site.keeper("a", 1), Server::new()).await,
         site.client().await,
     );
@@ -412,4 +412,6 @@ async fn interrupted(is_cancelled: bool) {
         (new.len().await.unwrap(), new.get(&1).await.unwrap()),
         (1, Some(2))
     );
+    crate::support::ends(&server.node, "unfinished migration").await;
+    crate::support::ends(&second, "failed migration").await;
 }

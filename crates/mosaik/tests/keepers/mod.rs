@@ -4,9 +4,11 @@ mod backups;
 mod clients;
 mod embedded;
 mod migrations;
+mod problems;
 mod refusals;
 mod servers;
 mod topics;
+mod workers;
 
 use {
     crate::support::{knowing, network_id, node, start_node, until},

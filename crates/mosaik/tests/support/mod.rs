@@ -122,6 +122,32 @@ pub async fn nodes_on_disk(network: Digest, directories: &[TempDir]) -> Vec<Netw
     nodes
 }
 
+fn reports(node: &Network, kind: &str) -> bool {
+    node.inspect().problems.iter().any(|it| it.kind == kind)
+}
+
+async fn until_reported(node: &Network, kind: &str, wanted: bool) {
+    let deadline = std::time::Instant::now() + testkit::seconds(90);
+    while reports(node, kind) != wanted {
+        assert!(
+            std::time::Instant::now() < deadline,
+            "{kind}: {:#?}",
+            node.inspect().problems
+        );
+        tokio::time::sleep(core::time::Duration::from_millis(250)).await;
+    }
+}
+
+/// Waits until the node reports a problem of this kind.
+pub async fn begins(node: &Network, kind: &str) {
+    until_reported(node, kind, true).await;
+}
+
+/// Checks that a problem whose cause has just ended is gone within the promised time.
+pub async fn ends(node: &Network, kind: &str) {
+    until_reported(node, kind, false).await;
+}
+
 /// Unpacks an archive from `tests/fixtures` into a new directory.
 pub fn unpacked(name: &str) -> TempDir {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");

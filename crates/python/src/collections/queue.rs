@@ -67,6 +67,10 @@ struct Claimed {
 }
 
 impl Claim for Claimed {
+    fn leased_at(&self) -> tokio::time::Instant {
+        Self::leased_at(self)
+    }
+
     async fn renew(&self, lease: Duration) -> Result<()> {
         self.claim
             .renew(lease)

@@ -24,6 +24,9 @@ pub(crate) enum GroupCommand {
     /// Copy the data of a node, which may be running, into a new directory.
     #[command(after_help = BACKUP_HELP)]
     Backup(BackupArgs),
+    /// Check every record and item of a backup, without restoring it.
+    #[command(after_help = VERIFY_HELP)]
+    Verify(VerifyArgs),
     /// Make a new data directory from a backup.
     #[command(after_help = RESTORE_HELP)]
     Restore(RestoreArgs),
@@ -43,8 +46,8 @@ DIR is the directory that the program gives to `with_data_dir`. If no program us
 shows what is stored there. Only root and the node's user can query a running node.";
 
 const BACKUP_HELP: &str = "\
-The backup contains everything that the node had acknowledged when the command started. Groups
-continue to work meanwhile. The backup is complete or the command fails. A running node becomes the
+Unless the command warns, the backup has everything that its groups had acknowledged when the command
+started. Groups continue to work meanwhile. A backup that fails is removed. A running node becomes the
 leader of its groups first, which makes the backup one cut through all of them.
 
 A backup is for the loss of a majority of a group, or of all its data. A single member that lost its
@@ -53,6 +56,10 @@ data needs none: started with an empty directory, it gets everything from the ot
 The backup also contains the node's identity, unless the program sets the key itself. A node that is
 started from the backup is the same node to all others, so keep the backup as secret as the data
 directory, and never run the node twice.";
+
+const VERIFY_HELP: &str = "\
+Exits with 1 if anything is damaged or missing. Warns, as `backup` did, if the backup is intact but its
+node may have lagged behind the others. Backups of earlier releases can be checked too.";
 
 const RESTORE_HELP: &str = "\
 Then start the program with the new directory. The node must not run anywhere else. To return a group
@@ -114,6 +121,16 @@ pub(crate) struct BackupArgs {
     /// The backup directory, which must be empty or not exist yet.
     #[arg(value_hint = ValueHint::DirPath)]
     pub(crate) to: PathBuf,
+    /// Keep the backup of a stopped server even if items of its topics are missing.
+    #[arg(long)]
+    pub(crate) allow_missing_items: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// The backup directory.
+    #[arg(value_hint = ValueHint::DirPath)]
+    pub(crate) backup: PathBuf,
 }
 
 #[derive(Debug, Args)]
@@ -128,6 +145,10 @@ pub(crate) struct RestoreArgs {
     /// for one node only.
     #[arg(long)]
     pub(crate) recover: bool,
+    /// Restore even if items of topics are missing. The server fetches them from the others; if none has them, see
+    /// `mosaik topic accept-loss`.
+    #[arg(long)]
+    pub(crate) allow_missing_items: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,6 +1,7 @@
 //! `mosaik group`: inspects, backs up and repairs the groups of a node.
 
 mod args;
+mod backups;
 mod members;
 
 pub(crate) use args::{GroupCommand, HELP, NodeArgs, parse_id};
@@ -15,19 +16,18 @@ use {
         session::{is_interrupted, meanwhile, say, unless_interrupted},
         terminal::text::safe,
     },
-    args::{BackupArgs, RecoverArgs, RemoveArgs, RestoreArgs, StatusArgs},
+    args::{RecoverArgs, RemoveArgs, StatusArgs},
     core::{fmt::Write as _, time::Duration},
     members::Member,
     mosaik::{
         Digest,
         inspect::Problem,
-        network::control::{self, BackUp, GroupOverview, MemberOverview, NodeOverview, Refused},
+        network::control::{GroupOverview, MemberOverview, NodeOverview, Refused},
         primitives::ShortFmtExt,
     },
     serde_json::{Value, json},
     std::{
         io::{self, Write},
-        path::Path,
         time::Instant,
     },
 };
@@ -47,8 +47,9 @@ pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Recover(args) => unless_interrupted(recover(&args)).await,
         GroupCommand::RemoveMember(args) => unless_interrupted(remove_member(&args)).await,
         // Backup and restore handle interruption themselves, in order to remove partial output.
-        GroupCommand::Backup(args) => or_interrupted(back_up(&args).await),
-        GroupCommand::Restore(args) => or_interrupted(restore(&args).await),
+        GroupCommand::Backup(args) => or_interrupted(backups::back_up(&args).await),
+        GroupCommand::Verify(args) => or_interrupted(backups::verify(&args.backup).await),
+        GroupCommand::Restore(args) => or_interrupted(backups::restore(&args).await),
     }
 }
 
@@ -73,65 +74,6 @@ async fn status(args: &StatusArgs) -> Result<(), Failure> {
         }
     }
     Ok(out.flush()?)
-}
-
-async fn back_up(args: &BackupArgs) -> Result<(), Failure> {
-    let writing = control::back_up(&args.directory, &args.to, || !is_interrupted());
-    let copied = meanwhile(writing, "copying").await?;
-    report_copied(&copied, "backed up", &args.to);
-    report_cut(&copied, &args.to)
-}
-
-fn report_cut(copied: &BackUp, backup: &Path) -> Result<(), Failure> {
-    match control::outside_the_cut(backup)? {
-        _ if copied.groups < 2 => {}
-        None => say!(
-            "the node was stopped or ran an earlier release, so the groups in the backup may be from different moments"
-        ),
-        Some(outside) if outside.is_empty() => say!("the backup is one cut through all groups"),
-        Some(outside) => {
-            say!("warning: these groups may be from another moment than the others:");
-            for group in outside {
-                say!("  {}", crate::terminal::text::safe(&group));
-            }
-        }
-    }
-    Ok(())
-}
-
-async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
-    let writing = control::restore(&args.from, &args.directory, || !is_interrupted());
-    let copied = meanwhile(writing, "copying").await?;
-    report_copied(&copied, "restored", &args.directory);
-    report_cut(&copied, &args.from)?;
-    if args.recover {
-        control::order_recovery(&args.directory)?;
-        say!(
-            "start the program with this directory. It recovers all of its groups alone; then start the other nodes with empty directories"
-        );
-        return Ok(());
-    }
-    say!(
-        "start the program with this directory, and make sure that the node runs nowhere else. Its \
-         members count as new ones and vote once they are up to date; if all members of a group are \
-         restored, it continues from the most recent backup"
-    );
-    Ok(())
-}
-
-fn report_copied(copied: &BackUp, what: &str, to: &Path) {
-    let BackUp { groups, bytes, .. } = *copied;
-    say!(
-        "{what} {groups} group{} ({}) to {}",
-        if groups == 1 { "" } else { "s" },
-        units::bytes(bytes as f64),
-        to.display()
-    );
-    if !copied.identity {
-        say!(
-            "the directory has no identity: the program has to set the node's key, as it did before"
-        );
-    }
 }
 
 const fn works(group: &GroupOverview) -> bool {

@@ -1,4 +1,4 @@
-//! `mosaik topic list`, `configure`, `reset` and `delete`.
+//! `mosaik topic list`, `configure`, `reset`, `delete` and `accept-loss`.
 
 use {
     super::{Client, Target, parse},
@@ -9,7 +9,7 @@ use {
         io::{confirm::confirm, shown::escape_controls},
         names,
         session::{say, unless_interrupted},
-        terminal::text::printable,
+        terminal::text::{printable, safe},
     },
     clap::{Args, ValueEnum},
     core::time::Duration,
@@ -71,6 +71,21 @@ pub(crate) struct DeleteArgs {
     /// Delete only this consumer group.
     #[arg(long, value_parser = names::parse)]
     group: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) const LOSS_HELP: &str = "\
+This cannot be undone. First restart the servers, which writes the latest items again from their logs,
+and look for the topic's files in your backups. `mosaik inspect` shows the missing offsets.
+
+All servers must be running. Readers and consumer groups are then told of the gap, and continue after it.";
+
+#[derive(Debug, Args)]
+pub(crate) struct LossArgs {
+    #[command(flatten)]
+    target: Target,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
@@ -185,6 +200,33 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
                 None => topic.delete().await?,
             }
             say!("deleted {what}");
+            Ok(())
+        })
+        .await
+}
+
+pub(super) async fn accept_loss(args: &LossArgs) -> Result<(), Failure> {
+    args.target
+        .run(async |topic| {
+            topic.status().await?;
+            if !args.yes {
+                confirm("give up the missing items for good").await?;
+            }
+            let lost = topic.accept_loss().await.map_err(|error| match error {
+                // The name is valid, so this is about the servers.
+                Error::Invalid(why) => Failure::new(safe(&why)),
+                error => error.into(),
+            })?;
+            if lost.is_empty() {
+                say!("the servers know of no item that all of them lack, so nothing was changed");
+            }
+            for run in lost {
+                say!(
+                    "gave up the items from offset {} to before {}",
+                    run.start,
+                    run.end
+                );
+            }
             Ok(())
         })
         .await

@@ -55,6 +55,9 @@ pub(crate) enum TopicCommand {
     Reset(manage::ResetArgs),
     /// Delete a topic with its items, or one of its consumer groups.
     Delete(manage::DeleteArgs),
+    /// Give up the items of which no server has a copy, so that the servers become ready again.
+    #[command(after_help = manage::LOSS_HELP)]
+    AcceptLoss(manage::LossArgs),
 }
 
 #[derive(Debug, Args)]
@@ -132,6 +135,7 @@ pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::List(args) => manage::list(args).await,
         TopicCommand::Configure(args) => manage::configure(args).await,
         TopicCommand::Reset(args) => manage::reset(args).await,
+        TopicCommand::AcceptLoss(args) => manage::accept_loss(args).await,
         TopicCommand::Delete(args) => manage::delete(args).await,
     }
 }

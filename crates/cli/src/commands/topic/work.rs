@@ -119,6 +119,15 @@ async fn work(topic: &Topic, args: &WorkArgs) -> Result<(), Failure> {
 
 /// Runs the command for one item. Fails only if the command cannot be started, which is no fault of the item.
 async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
+    if item.leased_at().elapsed() > args.lease / 2 {
+        complain(format_args!(
+            "handing item {} back, because half of its lease passed before it arrived",
+            item.offset()
+        ));
+        // Closing the worker waits for this.
+        drop(item.release());
+        return Ok(());
+    }
     let (offset, number, max, input) = (
         item.offset(),
         item.deliveries(),
@@ -174,9 +183,9 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
 
 /// Renews a lease, and resolves a quarter of it before another worker can have the item.
 async fn renew(item: &Job<Value>, lease: Duration) {
-    let mut renewed = Instant::now();
+    let mut renewed = item.leased_at();
     loop {
-        sleep(lease / 4).await;
+        sleep((lease / 4).saturating_sub(renewed.elapsed())).await;
         let deadline = core::mem::replace(&mut renewed, Instant::now()) + lease * 3 / 4;
         if !matches!(timeout_at(deadline, item.extend()).await, Ok(Ok(()))) {
             return;

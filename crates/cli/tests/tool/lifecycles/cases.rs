@@ -188,6 +188,10 @@ fn a_new_keeper_waits_for_a_suspended_copy(world: &World, verb: &str) {
     holder.signal("CONT");
     assert_eq!(get.wait_lines(1), ["1"]);
     until("the new keeper is online", || is_ready(&keeper));
+    until("the problem ends", || {
+        let mut check = world.tool(0, &["inspect", "problems"]);
+        check.wait(seconds(60)).success() && !check.lines().concat().contains("stalled group")
+    });
     assert_continued(world, &[]);
 }
 

@@ -8,7 +8,7 @@ use {
         client::Client,
         program::{Kind, Request},
         runner::run_all,
-        world::{DESK, Layout, NETWORK, STORE, TOOL, World, is_ready, until},
+        world::{DESK, Layout, NETWORK, STORE, TOOL, World, has_said, is_ready, until},
     },
     mosaik::{
         Network,
@@ -354,4 +354,52 @@ fn voters_are_upgraded_to_clients_of_servers_under_writes() {
     load.until("the servers accept writes", || true);
     load.assert_nothing_is_lost();
     assert!(!world.logged().concat().contains("violated the protocol"));
+}
+
+// Guarantees: L1
+#[test]
+fn servers_are_upgraded_one_at_a_time_beside_clients_of_both_versions() {
+    let world = &World::new(Layout::OneMachine).expect("no namespace is needed");
+    let old = &*testkit::released(TOOL);
+    let start = |tool: &str, line: &str| {
+        let (line, mut command) = (
+            line.replace('*', &format!("-n {NETWORK}")),
+            world.command(DESK, tool),
+        );
+        command.args(line.split(' ')).current_dir(world.path(""));
+        world.spawn(format!("{tool} {line}"), &mut command)
+    };
+    let serve = |tool, at| start(tool, &format!("server * --role keeper:3 --data-dir s{at}"));
+    let mut servers = [0, 1, 2].map(|at| serve(old, at));
+    let followers = [("old", old), ("new", TOOL)].map(|(group, tool)| {
+        [
+            start(tool, "topic sub * log"),
+            start(tool, &format!("topic work * log --group {group} -- cat")),
+        ]
+    });
+    let mut published = Vec::new();
+    for at in 0..=servers.len() {
+        until("the servers are ready", || {
+            servers.iter().all(|it| has_said(it, "the server is ready"))
+        });
+        for tool in [old, TOOL] {
+            let item = published.len().to_string();
+            start(tool, &format!("topic pub * log {item} --key k")).succeed(seconds(60));
+            published.push(item);
+        }
+        for follower in followers.as_flattened() {
+            assert_eq!(follower.wait_lines(published.len()), published);
+        }
+        // An old server would halt on this command.
+        let mut loss = start(TOOL, "topic accept-loss * log --yes --timeout 20");
+        assert_eq!(
+            loss.wait(seconds(60)).success(),
+            old == TOOL || at == servers.len()
+        );
+        if let Some(server) = servers.get_mut(at) {
+            server.terminate();
+            server.succeed(seconds(60));
+            *server = serve(TOOL, at);
+        }
+    }
 }

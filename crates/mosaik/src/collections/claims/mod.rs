@@ -1,6 +1,7 @@
 //! [`Claim`]: a queue entry leased to one worker.
 
 mod next;
+mod passed_over;
 mod remote;
 mod retry;
 mod search;
@@ -17,11 +18,13 @@ use {
     bytes::Bytes,
     core::{future::Future, time::Duration},
     futures::future::Either,
+    tokio::time::Instant,
 };
 pub(super) use {
     next::{CANDIDATES, first_candidates},
     search::Cancelled,
 };
+pub(crate) use {passed_over::PassedOver, search::parking_time};
 
 /// The delay after a failure while the queue is not upgraded, and so counts no attempts.
 const FIXED_BACKOFF_MS: u64 = 1_000;
@@ -172,17 +175,37 @@ impl<P: OrderedKey> Grant<P> {
 pub struct Claim<P: OrderedKey, K: Key, V: Value> {
     grant: Grant<P>,
     entry: (P, K, V),
+    /// When the lease was requested. The queue cannot have started it earlier.
+    asked: Instant,
     /// How dropping ends the claim. `None` once it has ended.
     on_drop: Option<Ending>,
 }
 
 impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
-    const fn new(grant: Grant<P>, entry: (P, K, V)) -> Self {
+    const fn new(grant: Grant<P>, entry: (P, K, V), asked: Instant) -> Self {
         Self {
             grant,
             entry,
+            asked,
             on_drop: Some(Ending::FAILED),
         }
+    }
+
+    /// Renews a claim that has used half of its lease on the way, and releases it if that comes too late.
+    async fn unless_ended(mut self, lease: Duration) -> Option<Self> {
+        if self.asked.elapsed() > lease / 2 {
+            (self.asked, self.on_drop) = (Instant::now(), Some(Ending::Released));
+            let is_renewed = self.renew(lease).await.is_ok_and(|it| it.applied());
+            if !is_renewed || self.asked.elapsed() >= lease {
+                return None;
+            }
+            self.on_drop = Some(Ending::FAILED);
+        }
+        Some(self)
+    }
+
+    pub(super) const fn leased_at(&self) -> Instant {
+        self.asked
     }
 
     /// Returns the entry's priority at the time of the claim.

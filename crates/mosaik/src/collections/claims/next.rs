@@ -15,6 +15,7 @@ use {
         time::Duration,
     },
     std::sync::Once,
+    tokio::time::Instant,
 };
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -67,6 +68,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Entries that this program cannot decode are logged and left for other workers, see
     /// [`unreadable_jobs`](Self::unreadable_jobs).
     ///
+    /// The lease counts from before the request. No job is returned after its lease has ended, so `lease` must
+    /// be longer than a commit takes.
+    ///
     /// A call that fails with [`Error::Unknown`] may still have claimed an entry. That attempt
     /// fails when the lease expires.
     ///
@@ -100,11 +104,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             policy,
             token,
         };
-        let queue = self.clone();
         Search::run(
             (&self.shared.reader.cancelled, &self.shared.tasks),
             terms,
             |has_submitted| {
+                let queue = self.clone();
                 Box::pin(async move { queue.search(lease, policy, &has_submitted).await })
             },
         )
@@ -160,9 +164,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Returns the first `count` free jobs that this program can presumably decode.
     fn candidates(&self, lease: Duration, count: usize) -> Vec<Item> {
         let state = self.searchable();
-        let readable = state
-            .claimable(millis(lease))
-            .filter(|item| self.seems_readable(item));
+        let readable = state.claimable(millis(lease)).filter(|item| {
+            let is_readable = self.seems_readable(item);
+            if !is_readable {
+                self.shared.store.pass_over(item, &state);
+            }
+            is_readable
+        });
         first_candidates(readable, count)
     }
 
@@ -175,10 +183,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 lease: millis(lease),
                 policy,
             };
+            let asked = Instant::now();
             let claimed = self.shared.submit((), Ok(operation)).await?;
             match Grant::of(&self.shared, claimed) {
                 Some((grant, item)) => match self.job(&item) {
-                    Ok(entry) => return Ok(Some((Claim::new(grant, entry), item))),
+                    Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
                     // This does not use up a try, as the job is no candidate from now on.
                     Err(why) => {
                         self.skip(&item, why);
@@ -200,12 +209,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let mut unreadable = Passed(Vec::new());
         for _ in 0..self.len() {
             let operation = QueueOperation::Claim(millis(lease));
+            let asked = Instant::now();
             let claimed = self.shared.submit((), Ok(operation)).await?;
             let Some((grant, item)) = Grant::of(&self.shared, claimed) else {
                 break;
             };
             match self.job(&item) {
-                Ok(entry) => return Ok(Some((Claim::new(grant, entry), item))),
+                Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
                 Err(why) => {
                     self.skip(&item, why);
                     unreadable.0.push(grant);

@@ -15,7 +15,7 @@ use {
     bytes::Bytes,
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_primitives::Digest,
-    tokio::sync::oneshot,
+    tokio::{sync::oneshot, time::Instant},
 };
 
 /// Receives the version at which no job was free, unless jobs can become free without a new one.
@@ -26,20 +26,18 @@ impl Remote {
         &self,
         lease: Duration,
         policy: RetryPolicy,
-        idle: Idle,
+        mut idle: Idle,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
-        let (remote, terms) = (
-            self.clone(),
-            Terms {
-                lease,
-                policy,
-                token: self.token,
-            },
-        );
+        let terms = Terms {
+            lease,
+            policy,
+            token: self.token,
+        };
         Search::run(
             (&self.reader.cancelled, self.tasks()),
             terms,
             |has_submitted| {
+                let (remote, idle) = (self.clone(), idle.take());
                 Box::pin(async move {
                     remote.connected().await?;
                     has_submitted.store(true, Ordering::Relaxed);
@@ -62,6 +60,7 @@ impl Remote {
                 policy: terms.policy.0,
                 skipped: self.skipped().lock().clone(),
             };
+            let asked = Instant::now();
             let answer = self.call(Request::Take(take)).await?;
             let Some((item, token)) = answer.item()?.zip(answer.token) else {
                 if let Some(idle) = idle.filter(|_| !answer.is_waiting_out) {
@@ -78,7 +77,7 @@ impl Remote {
                 attempt: answer.attempts,
             };
             let why = match self.job(&item) {
-                Ok(entry) => return Ok(Some((Claim::new(grant, entry), item))),
+                Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
                 Err(why) => why,
             };
             grant.end_in_background(Ending::Released);

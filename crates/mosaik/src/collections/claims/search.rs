@@ -35,6 +35,13 @@ use {
 const MAX_PARKED: Duration = Duration::from_secs(1);
 /// A claimed job waits for at most its lease divided by this, which leaves the worker the rest.
 const LEASE_DIVISOR: u32 = 10;
+/// How many leases may end on their way to one call before it fails.
+const MAX_LATE: usize = 3;
+
+/// Returns how long the job of a cancelled call waits for the next call.
+pub(crate) fn parking_time(lease: Duration) -> Duration {
+    MAX_PARKED.min(lease / LEASE_DIVISOR)
+}
 
 /// A claim, with its entry as it was stored.
 pub(super) type Outcome<P, K, V> = Result<Option<(Claim<P, K, V>, Item)>, Error<()>>;
@@ -82,6 +89,23 @@ pub(super) struct Search<'q, P: OrderedKey, K: Key, V: Value> {
 impl<'q, P: OrderedKey, K: Key, V: Value> Search<'q, P, K, V> {
     /// Resumes a parked search, or begins one. `work` must set the flag that it is given before it submits a claim.
     pub(super) async fn run(
+        owner: Owner<'q>,
+        terms: Terms,
+        mut work: impl FnMut(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
+    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        for _ in 0..MAX_LATE {
+            let Some(claim) = Self::once(owner, terms, &mut work).await? else {
+                return Ok(None);
+            };
+            if let Some(claim) = claim.unless_ended(terms.lease).await {
+                return Ok(Some(claim));
+            }
+            tracing::warn!(lease = ?terms.lease, "a lease ended before its job arrived; if this recurs, lengthen the lease");
+        }
+        Err(Error::Unknown(()))
+    }
+
+    async fn once(
         owner: Owner<'q>,
         terms: Terms,
         work: impl FnOnce(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
@@ -192,7 +216,7 @@ impl<P: OrderedKey, K: Key, V: Value> Parked<P, K, V> {
                 None => Poll::Ready(()),
             })
             .await;
-            timeout = timeout.min(lease / LEASE_DIVISOR);
+            timeout = parking_time(lease);
         }
         tokio::select! {
             () = tokio::time::sleep(timeout) => {}

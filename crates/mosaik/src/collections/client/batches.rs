@@ -202,6 +202,13 @@ impl<T: Operation> Sender<T> {
                 if request.is_write() || answers.len() > batch.len() {
                     answers.resize(batch.len(), Err(Fault::Unknown));
                 }
+                // The server began to decline in the middle of the batch. Repeating the rest keeps the order.
+                if let Some(last) = answers
+                    .iter()
+                    .rposition(|it| !matches!(it, Err(Fault::Offline)))
+                {
+                    answers.truncate(last + 1);
+                }
                 expected = T::lane(&self.session).lock().waiting.len() + answers.len();
                 for (waiting, answer) in batch.drain(..answers.len()).zip(answers) {
                     // The caller may have been cancelled.

@@ -77,7 +77,7 @@ pub(super) struct Connection {
     pub(super) server: watch::Sender<Result<PeerId, Fault>>,
     /// Asks `finding` to check the server.
     pub(super) doubt: Notify,
-    /// Why no server has been found for a while.
+    /// Why no server that takes writes has been found for a while.
     pub(super) absence: Mutex<Option<String>>,
     /// Why the keepers have come to object to a collection that works.
     pub(super) objection: Mutex<Option<String>>,
@@ -170,6 +170,8 @@ impl Connection {
         *self.successor.lock() = reply.successor;
         if reply.answers.is_empty() {
             Err(Fault::Unknown)
+        } else if wire::is_declined(&reply.answers) {
+            Err(Fault::Offline)
         } else {
             Ok(reply)
         }

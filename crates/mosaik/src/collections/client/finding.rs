@@ -10,7 +10,7 @@ use {
     core::time::Duration,
     futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered},
     mosaik_primitives::{Digest, backoff::Backoff},
-    std::sync::Arc,
+    std::{collections::BTreeMap, sync::Arc},
     tokio::time::{Instant, sleep, timeout},
 };
 
@@ -23,6 +23,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before the next node is asked too, because the catalog may list dead ones.
 const STAGGER: Duration = Duration::from_millis(100);
 const MAX_ASKED: u32 = 16;
+const MAX_REASON_CHARS: usize = 1_024;
 /// How long there is no server before that is a problem.
 const GRACE: Duration = Duration::from_secs(4);
 
@@ -34,13 +35,17 @@ type Absence = (Fault, String);
 
 pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migrating>) {
     let (mut candidates, mut backoff) = (connection.calls.requests.candidates(), BACKOFF);
-    let (mut since, mut keepers) = (Instant::now(), None);
+    let (mut since, mut keepers, mut refused_at) = (Instant::now(), None, None);
     loop {
         let current = connection.server.borrow().clone().ok();
         match connection.find(current, &mut keepers).await {
             Ok((server, hello)) => {
                 let has_migrated = hello.answers.iter().flatten().any(|it| it.applied);
-                *connection.absence.lock() = None;
+                let refusal = refusal(server, &hello);
+                refused_at = refusal.as_ref().and(refused_at.or(Some(Instant::now())));
+                connection.explain(
+                    refusal.filter(|_| refused_at.is_some_and(|at| at.elapsed() >= GRACE)),
+                );
                 if let Some(migration) = migration.take().filter(|_| !has_migrated) {
                     if let Err(fault) = migration.await {
                         return connection.choose(Err(fault));
@@ -62,10 +67,8 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
                 } else {
                     fault
                 };
-                if (has_lasted || fault != Fault::Offline)
-                    && connection.absence.lock().replace(why.clone()).as_ref() != Some(&why)
-                {
-                    tracing::warn!(group = ?connection.config.group_id(), "waiting for a server: {why}");
+                if has_lasted || fault != Fault::Offline {
+                    connection.explain(Some(why));
                 }
                 connection.choose(Err(fault));
                 tokio::select! {
@@ -77,7 +80,33 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
     }
 }
 
+fn account(server: PeerId, why: &str) -> String {
+    let why: String = why
+        .chars()
+        .filter(|it| !it.is_control())
+        .take(MAX_REASON_CHARS)
+        .collect();
+    format!("server {} reports: {why}", server.fmt_short())
+}
+
+/// Returns why a server that has answered takes no writes.
+fn refusal(server: PeerId, hello: &Reply) -> Option<String> {
+    let why = hello
+        .answers
+        .iter()
+        .flatten()
+        .find_map(|it| it.item.as_ref())?;
+    Some(account(server, &String::from_utf8_lossy(why)))
+}
+
 impl Connection {
+    fn explain(&self, absence: Option<String>) {
+        let before = core::mem::replace(&mut *self.absence.lock(), absence.clone());
+        if let Some(why) = absence.filter(|why| before.as_ref() != Some(why)) {
+            tracing::warn!(group = ?self.config.group_id(), "waiting for a server: {why}");
+        }
+    }
+
     fn choose(&self, server: Result<PeerId, Fault>) {
         self.server
             .send_if_modified(|it| core::mem::replace(it, server) != *it);
@@ -116,6 +145,7 @@ impl Connection {
         let own = self.site.services.get(group).map(|_| self.local());
         if let Some(first) = current.or(own)
             && let Ok(found) = self.greet(first, HEAD_START).await
+            && refusal(first, &found.1).is_none()
         {
             return Ok(found);
         }
@@ -145,7 +175,7 @@ impl Connection {
                 if turn > 0 {
                     sleep(STAGGER * turn).await;
                 }
-                self.greet(server, HELLO_TIMEOUT).await
+                (server, self.greet(server, HELLO_TIMEOUT).await)
             });
         }
         let why = if hellos.is_empty() {
@@ -154,17 +184,17 @@ impl Connection {
             "its nodes do not answer, lack tickets or have no majority"
         };
         let mut absence = (Fault::Offline, why.to_owned());
-        while let Some(hello) = hellos.next().await {
+        let mut accounts = BTreeMap::new();
+        while let Some((server, hello)) = hellos.next().await {
             match hello {
                 Ok(found) => {
                     // The leader saves a hop, but a change would abandon the writes in flight.
                     let leader = servers.iter().find(|it| Some(node(it)) == found.1.leader);
-                    return Ok(
-                        match leader.filter(|it| **it != found.0 && current != Some(found.0)) {
-                            Some(leader) => self.greet(*leader, HEAD_START).await.unwrap_or(found),
-                            None => found,
-                        },
-                    );
+                    let stays = current == Some(server) && refusal(server, &found.1).is_none();
+                    return Ok(match leader.filter(|it| **it != server && !stays) {
+                        Some(leader) => self.greet(*leader, HEAD_START).await.unwrap_or(found),
+                        None => found,
+                    });
                 }
                 Err(Fault::NotAllowed) => {
                     absence = (
@@ -172,8 +202,14 @@ impl Connection {
                         "its nodes refuse this node's tickets".to_owned(),
                     );
                 }
+                Err(Fault::Invalid(why)) => {
+                    accounts.insert(server, account(server, &why));
+                }
                 Err(_) => {}
             }
+        }
+        if absence.0 == Fault::Offline && !accounts.is_empty() {
+            absence.1 = accounts.into_values().collect::<Vec<_>>().join("; ");
         }
         Err(absence)
     }

@@ -73,7 +73,9 @@ impl Probe for Connection {
         };
         let server = self.server.borrow().clone();
         let finding = match server {
-            Ok(_) => self.problem_of_content(),
+            Ok(_) => self
+                .problem_of_content()
+                .or_else(|| self.absence.lock().clone().map(absent)),
             Err(Fault::NotKept(why)) => Some(not_kept(why)),
             Err(Fault::NotAllowed) => Some((
                 "not admitted",

@@ -62,7 +62,11 @@ fn accused<S: Served>(member: &Replicated<S>) -> Vec<Digest> {
 }
 
 /// Damages one of three voters and a reader, and then follows the remedy.
-async fn diverge<S: Served>(nodes: &[Network], odd: usize, empty: S) {
+async fn diverge<S: Served + crate::collections::lifecycle::Delete>(
+    nodes: &[Network],
+    odd: usize,
+    empty: S,
+) {
     let roles = [Role::Writer, Role::Writer, Role::Writer, Role::Reader];
     let mut members = Vec::new();
     for (node, role) in nodes.iter().zip(roles) {
@@ -78,7 +82,35 @@ async fn diverge<S: Served>(nodes: &[Network], odd: usize, empty: S) {
     write_until(writer, || members.iter().all(|it| accused(it) == [id])).await;
     assert!(nodes.iter().all(|node| !node.inspect().is_healthy()));
 
-    members.remove(odd).group.leave().await;
+    let wrong = members.remove(odd);
+    let is_refused = |error| {
+        matches!(
+            error,
+            Some(crate::collections::Error::Halted(
+                (),
+                crate::groups::Halted::Diverged
+            ))
+        )
+    };
+    write_until(writer, || {
+        !wrong.group.is_leader() && wrong.group.leader().is_some()
+    })
+    .await;
+    assert!(is_refused(wrong.refreshed().await.err()));
+    let tick = Packed(encode::<()>(&Command::Tick).expect("encoded").into());
+    assert!(
+        wrong
+            .group
+            .execute(tick)
+            .await
+            .is_err_and(|it| it.is_surely_not_done())
+    );
+    wrong.leave().await.expect("the remedy works");
+    drop(wrong);
+    testkit::future::until("the problem ends without a write", || {
+        members.iter().all(|it| accused(it).is_empty())
+    })
+    .await;
     members.push(open(&nodes[odd], roles[odd], false, &empty).await);
     write_until(writer, || members.iter().all(|it| accused(it).is_empty())).await;
 }

@@ -7,7 +7,7 @@ use {
             reading::Access,
             service::{Registration, Served},
             site::Site,
-            state::{State, succession::Phase},
+            state::succession::Phase,
         },
         groups::{self, Shared},
         util::{
@@ -119,7 +119,7 @@ pub(in crate::collections) fn other_type(mismatch: &impl ToString) -> Finding {
 
 /// Shows the state of a collection's types and migrations to the node's other parts. It holds no
 /// `Group`, so the node leaves as soon as the last handle is dropped.
-struct Steward<S: State> {
+struct Steward<S: Served> {
     site: Arc<Site>,
     access: Access<S>,
     group: Arc<Shared>,
@@ -130,7 +130,7 @@ struct Steward<S: State> {
     has_tag: bool,
 }
 
-impl<S: State> Steward<S> {
+impl<S: Served> Steward<S> {
     async fn run(mut self, when: groups::When) {
         let (mut standing, mut since) = (self.access.store.standing.subscribe(), Instant::now());
         // A replica that replays its log passes through problems that are over.
@@ -147,7 +147,10 @@ impl<S: State> Steward<S> {
                 self.finding(since.elapsed()),
                 succession.is_closed() || is_superseded,
             );
-            let may_change = succession.is_closed()
+            let is_overdue = self.access.store.is_job_overdue();
+            self.show_unreadable(is_overdue == Some(true));
+            let may_change = is_overdue.is_some()
+                || succession.is_closed()
                 || self.expects_migration && !succession.has_arrived()
                 || !self.is_internal && self.access.mismatch_of_values().is_some();
             tokio::select! {
@@ -197,6 +200,22 @@ impl<S: State> Steward<S> {
         ))
     }
 
+    /// This is a warning, because a worker's type must not make the servers unready.
+    fn show_unreadable(&self, is_overdue: bool) {
+        if !is_overdue {
+            return self.group.withdraw(groups::naming::UNREADABLE);
+        }
+        let finding = (
+            groups::naming::UNREADABLE,
+            "workers skip a job that they cannot decode, and no other worker takes it".to_owned(),
+            "Start a worker with the producer's type, or remove the job. The workers' logs have its key.",
+        );
+        self.group.raise(Problem {
+            is_error: false,
+            ..error(&self.subject, finding)
+        });
+    }
+
     fn show(&mut self, finding: Option<Finding>, is_closed: bool) {
         let kind = finding.as_ref().map(|(kind, ..)| *kind);
         if let Some(before) =
@@ -221,7 +240,7 @@ impl<S: State> Steward<S> {
     }
 }
 
-impl<S: State> Drop for Steward<S> {
+impl<S: Served> Drop for Steward<S> {
     fn drop(&mut self) {
         self.show(None, false);
     }

@@ -167,7 +167,10 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
             },
             _ => match group.execute(tick.clone()).await {
                 Ok(_) => {}
-                Err(CommandError::GroupTerminated | CommandError::Halted(..)) => return,
+                Err(CommandError::GroupTerminated) => return,
+                Err(CommandError::Halted(_, why)) if why != crate::groups::Halted::Diverged => {
+                    return;
+                }
                 Err(error) => {
                     tracing::debug!(collection = %group, %error, "failed to commit clock tick");
                     tokio::time::sleep(RETRY_DELAY).await;

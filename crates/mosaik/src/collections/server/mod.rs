@@ -100,9 +100,13 @@ impl Server {
     /// Succeeds if the node is one of the keepers, is an up-to-date voter in all of its groups, and none
     /// of them has an error. In a rolling restart, wait for this before you stop the next keeper.
     pub fn check_ready(network: &Network) -> Result<(), RoleError> {
-        keeper(network)?
-            .check_ready()
-            .map_err(|obstacle| RoleError(obstacle.to_string()))
+        keeper(network)?.check_ready().map_err(RoleError)
+    }
+
+    /// Fails if the process needs a restart, because its disk has failed in a way that only a restart ends,
+    /// such as a failed sync. A disk that is full or slow, and the other keepers' state, do not count.
+    pub fn check_alive(network: &Network) -> Result<(), RoleError> {
+        keeper(network)?.check_alive().map_err(RoleError)
     }
 }
 

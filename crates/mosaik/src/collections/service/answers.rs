@@ -5,7 +5,7 @@ use {
         Backend, Outlet, Served,
         wire::{
             Answer, Author, BATCH_BYTES, Fault, Read, Reply, Request, Scan, Take, Types, Write,
-            pack,
+            is_declined, pack,
         },
     },
     crate::{
@@ -65,6 +65,10 @@ impl<S: Served> Backend for Replicated<S> {
                     vec![Ok(Answer::default())]
                 }
             };
+            // Clients of 0.6.0 look for another server only if the whole request fails.
+            if !answers.is_empty() && is_declined(&answers) {
+                return Err(Fault::Offline);
+            }
             let (leader, content) = (self.group.leader().as_ref().map(node), self.store.read());
             let successor = content.succession.seal.map(|seal| seal.successor);
             Ok(Reply {
@@ -84,16 +88,23 @@ impl<S: Served> Backend for Replicated<S> {
 
 impl<S: Served> Replicated<S> {
     async fn greet(&self) -> Result<Answer, Fault> {
+        let status = self.status();
         // One side of a split may have a leader, but takes no newcomers.
-        if self
-            .status()
+        let ready = if status
             .stall
+            .as_ref()
             .is_some_and(|stall| stall.needed_bytes.is_none())
         {
-            return Err(Fault::Offline);
+            Err(Fault::Offline)
+        } else {
+            self.gate.barrier().await.map_err(Fault::from)
+        };
+        match (ready, status.obstacle()) {
+            (Err(Fault::Offline), Some(why)) => return Err(Fault::Invalid(why)),
+            (ready, _) => ready?,
         }
-        self.gate.barrier().await?;
         Ok(Answer {
+            item: status.stall.map(|full| full.to_string().into()),
             applied: self.store.read().succession.is_confirmed(),
             ..Answer::default()
         })
@@ -290,7 +301,12 @@ impl<S: Served> Replicated<S> {
                 let free = content.state.free_jobs(take.lease);
                 first_candidates(
                     free.filter(|item| {
-                        skipped.is_empty() || !skipped.contains(&Digest::hash(item.bytes()))
+                        let is_readable =
+                            skipped.is_empty() || !skipped.contains(&Digest::hash(item.bytes()));
+                        if !is_readable {
+                            self.store.pass_over(item, &content.state);
+                        }
+                        is_readable
                     }),
                     count,
                 )

@@ -100,6 +100,9 @@ impl<S: Served> Scanner<'_, S> {
     }
 
     async fn send(&mut self, version: u64, part: Part) -> Result<(), Fault> {
+        if self.replica.group.shared().has_diverged() {
+            return Err(Fault::Offline);
+        }
         let types = {
             let content = self.replica.store.read();
             Types::unless(self.stamp.replace(content.schemas.stamp()), &content)

@@ -86,7 +86,8 @@ pub(crate) struct Call<T> {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Asks whether the node can serve. `applied` in the answer tells whether a migration has ended.
+    /// Asks whether the node can serve. `applied` in the answer tells whether a migration has ended, and `item`
+    /// why the node refuses writes. A node that knows why it cannot serve at all fails with `Invalid`.
     Hello,
     Read(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Read>),
     Write(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Write>),
@@ -180,6 +181,11 @@ impl Answer {
     pub(crate) fn item(&self) -> Result<Option<Item>, Error<()>> {
         self.item.as_deref().map(unpack).transpose()
     }
+}
+
+/// Returns whether a server has run none of these operations, although another one might.
+pub(crate) fn is_declined(answers: &[Result<Answer, Fault>]) -> bool {
+    answers.iter().all(|it| matches!(it, Err(Fault::Offline)))
 }
 
 pub(crate) fn pack(item: &Item) -> Bytes {

@@ -290,7 +290,14 @@ impl Attempt {
         // The lease counts from when the request was sent, so a slow request (for example during an
         // election) uses much of it up. In that case, renew the lease right away.
         if held.is_some() && asked.elapsed() > self.lease / RENEWALS_PER_LEASE {
-            return self.request().await;
+            let asked = Instant::now();
+            let held = self.request().await?;
+            // Another node may have the lock by now.
+            return if held.is_some() && asked.elapsed() >= self.lease {
+                Err(Error::Unknown(()))
+            } else {
+                Ok(held)
+            };
         }
         Ok(held)
     }

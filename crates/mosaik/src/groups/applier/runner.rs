@@ -254,6 +254,9 @@ impl<M: StateMachine> Runner<M> {
     fn query(&mut self, PendingQuery { query, reply }: PendingQuery<M>) {
         let answer = match &self.halted {
             Some(why) => Err(QueryError::Halted(query, why.clone())),
+            None if self.applier.shared.has_diverged() => {
+                Err(QueryError::Halted(query, Halted::Diverged))
+            }
             None => self.replica().query(query),
         };
         // The caller may have stopped waiting.

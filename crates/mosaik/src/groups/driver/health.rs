@@ -1,8 +1,8 @@
 //! Finds and words the problems of a group that may well be committing.
 
 use {
-    super::member::Member,
-    crate::util::inspection::report::Problem,
+    super::{io::Io, member::Member},
+    crate::{groups::origins::Origin, util::inspection::report::Problem},
     core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt, time::Instant},
     mosaik_protocol::consensus::{self, LogIndex, RoleName, Status},
@@ -84,6 +84,41 @@ impl Member {
             self.report(finding);
         }
         self.health.shown = found;
+    }
+
+    /// Notes from which founding the state descends. Keepers and zones prevent a second one by themselves.
+    pub(super) fn review_origin(&self, status: &Status, io: &Io) {
+        if self.shared.kept.is_some() || io.warden.is_some() || status.commit.is_zero() {
+            return;
+        }
+        let (founding, group) = (
+            Digest::from_bytes(self.core.origin().0),
+            self.config.group_id(),
+        );
+        let mut known = self.shared.origin.lock();
+        if known.as_ref().is_some_and(|it| it.founding == founding) {
+            return;
+        }
+        let origin = known.insert(Origin::new(
+            io.discovery.links().network_id(),
+            group,
+            founding,
+        ));
+        if let Some(disk) = io.disk.as_ref().filter(|_| self.log.is_durable())
+            && let Err(error) = origin.note(disk.directory())
+        {
+            tracing::info!(?group, %error, "cannot write to the runtime directory, so a second copy may go unnoticed");
+        }
+        if status.role == RoleName::Leader
+            && let Some(Problem {
+                kind,
+                detail,
+                remedy,
+                ..
+            }) = origin.problem(&self.config.subject())
+        {
+            tracing::warn!(?group, "{kind}: {detail}. {remedy}");
+        }
     }
 
     /// Reports a merge that this member's side has lost, if that side had accepted commands.

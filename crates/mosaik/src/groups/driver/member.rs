@@ -212,7 +212,11 @@ impl Member {
                 self.propose_batch(io);
             } else if let Some(token) = self.log.take_stored() {
                 self.handle(Input::Persisted(token), io);
-            } else if let Some(input) = self.inputs.pop_front() {
+            } else if let Some(input) = self
+                .inputs
+                .pop_front()
+                .or_else(|| self.next_hand_over(io.now))
+            {
                 self.handle(input, io);
             } else {
                 break;
@@ -227,7 +231,12 @@ impl Member {
             io.gathering.push(self.slot);
         }
         let held = self.requests.deadline();
-        let next = [self.core.next_deadline(), held, self.health.deadline()];
+        let next = [
+            self.core.next_deadline(),
+            held,
+            self.health.deadline(),
+            self.hand_over_due(),
+        ];
         let next = next.into_iter().flatten().min();
         self.set_timer(next, io);
         self.over.is_none()

@@ -1,6 +1,8 @@
 //! The problems of a running group. Each one appears in the status, the log and the metrics.
 
-use {super::setup::Shared, crate::util::inspection::report::Problem};
+use {
+    super::setup::Shared, crate::util::inspection::report::Problem, core::sync::atomic::Ordering,
+};
 
 impl Shared {
     /// Reports a problem, in place of any earlier one of its kind.
@@ -19,6 +21,23 @@ impl Shared {
             problems.retain(|known| known.kind != problem.kind);
             problems.push(problem);
         });
+    }
+
+    /// Returns whether this member's state is known to be wrong, so that it must not be served.
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.is_outvoted.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether other nodes may have writes that this member lacks, even while it leads.
+    pub(crate) fn is_disputed(&self) -> bool {
+        let status = self.status.lock();
+        let is_split = status
+            .stall
+            .as_ref()
+            .is_some_and(|it| it.restore_conflict.is_some());
+        is_split
+            || self.has_diverged()
+            || status.problems.iter().any(|it| it.kind == "forked group")
     }
 
     /// Withdraws the problem of this kind, if there is one.

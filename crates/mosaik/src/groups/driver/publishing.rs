@@ -51,6 +51,7 @@ impl Member {
         let status = self.core.status();
         let leader = self.published.leader_of(&status);
         self.set_holding(holds_state(&status), io);
+        self.review_origin(&status, io);
         if is_role_settled(&status) {
             self.published.settled = Some(status.me.incarnation);
         }
@@ -68,6 +69,7 @@ impl Member {
         // Update the status first, so that woken tasks see it.
         self.publish_status(&status, leader);
         self.review_health(&status, io.now);
+        self.review_fitness(&status, io.now);
         self.shared.leadership.send_if_modified(|shown| {
             // Stay online while the leader is unchanged, even if this member lags briefly.
             let stays = !self.log.is_stateless()
@@ -151,6 +153,8 @@ impl Member {
             can_lose: status.strength.map(|strength| strength.spare),
             membership_index: status.membership_index.0,
             is_membership_committed: status.membership_index <= status.commit,
+            commit_index: status.commit.0,
+            durable_index: status.durable.0,
             refused_by: shown.refused_by,
             problems: std::mem::take(&mut shown.problems),
             lost_voters: self

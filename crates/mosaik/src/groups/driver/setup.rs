@@ -183,6 +183,9 @@ pub(crate) struct Shared {
     pub(crate) describe: OnceLock<Box<Describe>>,
     pub(crate) topic: OnceLock<Box<DescribeTopic>>,
     pub(crate) writes: FailedWrites,
+    pub(crate) origin: Mutex<Option<crate::groups::origins::Origin>>,
+    /// Whether a majority of the voters has another state than this member.
+    pub(crate) is_outvoted: core::sync::atomic::AtomicBool,
     /// When this member last gave up its side of a fork, and began to join the other.
     pub(crate) merged_at: Mutex<Option<Instant>>,
     /// The collections whose content has moved into this one, or is to.
@@ -208,6 +211,8 @@ impl Shared {
             describe: OnceLock::new(),
             topic: OnceLock::new(),
             writes: FailedWrites::default(),
+            origin: Mutex::default(),
+            is_outvoted: false.into(),
             merged_at: Mutex::default(),
             predecessors: Mutex::default(),
             kept: None,

@@ -157,8 +157,8 @@ impl<M: StateMachine> Replica<M> {
             ..
         } = self;
         guarded("state synchronisation", || {
-            // Never serve a partially updated state.
-            let answer = if is_torn {
+            // Never serve a partially updated or wrong state.
+            let answer = if is_torn || parts.outlet.shared.has_diverged() {
                 Err(message)
             } else {
                 provider.receive(message, peer, parts)

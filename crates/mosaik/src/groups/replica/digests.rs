@@ -1,7 +1,7 @@
 //! [`Digests`]: members compare hashes of their states to detect that they have diverged.
 //!
 //! A collection is hashed when its [`Audit`] says so, and any machine at its `digest_interval`. A
-//! difference is reported, but not repaired.
+//! difference is reported, but not repaired. A member that the majority contradicts stops serving.
 
 use {
     super::{
@@ -17,19 +17,22 @@ use {
         parts::Kind,
     },
     crate::{primitives::encoding::deserialize, util::PeerId},
-    core::{num::NonZero, task::Context},
+    core::{num::NonZero, task::Context, time::Duration},
     mosaik_primitives::{Digest, codec},
     serde::{Deserialize, Serialize},
     std::{
         collections::{BTreeMap, VecDeque},
         sync::Arc,
     },
+    tokio::time::{Interval, interval},
 };
 
 /// Number of digests that are retained of each member, for comparison with members that lag.
 const MAX_DIGESTS: usize = 64;
 /// The protocol revision from which peers hash collections in the background.
 const AUDIT_REVISION: u8 = 2;
+
+const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Identifies the command after which a state was hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +72,8 @@ pub(super) struct Digests {
     /// The peers' digests that wait for this member's.
     ahead: BTreeMap<PeerId, Recent>,
     divergence: Divergence,
+    /// Runs while a peer differs, so that an idle group notices when that peer is gone.
+    review: Option<Interval>,
 }
 
 impl Digests {
@@ -76,6 +81,7 @@ impl Digests {
         Self {
             every: config.consensus().digest_interval,
             audit: None,
+            review: None,
             own: Recent::default(),
             ahead: BTreeMap::new(),
             divergence: Divergence::new(config.subject()),
@@ -150,6 +156,17 @@ impl<M: StateMachine> Replica<M> {
         if let Some(own) = self.digests.audit.as_mut().and_then(|it| it.poll(cx)) {
             self.broadcast(own, AUDIT_REVISION);
         }
+        while self.digests.divergence.any_differs() {
+            let review = self
+                .digests
+                .review
+                .get_or_insert_with(|| interval(REVIEW_INTERVAL));
+            if review.poll_tick(cx).is_pending() {
+                return;
+            }
+            self.review_peers();
+        }
+        self.digests.review = None;
     }
 
     /// Sends this member's digest to the peers, and compares it with those that they have sent.

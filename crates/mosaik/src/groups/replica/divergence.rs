@@ -3,17 +3,36 @@
 use {
     super::{digests::Statement, parts::Outlet},
     crate::{
-        groups::index::Index,
+        groups::{
+            driver::{Action, Command},
+            index::Index,
+        },
         util::{
             PeerId,
             inspection::report::{Problem, Subject},
         },
     },
+    core::sync::atomic::Ordering,
     mosaik_primitives::{Digest, ShortFmtExt},
     std::collections::BTreeMap,
 };
 
 const KIND: &str = "diverged replica";
+
+fn set_outvoted(outlet: &Outlet, is_outvoted: bool) {
+    if !outlet
+        .shared
+        .is_outvoted
+        .swap(is_outvoted, Ordering::Relaxed)
+        && is_outvoted
+    {
+        // This wakes an idle leader's driver, which repeats the transfer if necessary.
+        outlet.inbox.notify(Command::Action {
+            slot: outlet.slot,
+            action: Action::Transfer(None),
+        });
+    }
+}
 
 /// The latest comparison with a peer.
 struct Compared {
@@ -24,8 +43,6 @@ struct Compared {
 pub(super) struct Divergence {
     subject: Subject,
     peers: BTreeMap<PeerId, Compared>,
-    /// Whether a majority has contradicted this member.
-    is_outvoted: bool,
 }
 
 impl Divergence {
@@ -33,7 +50,6 @@ impl Divergence {
         Self {
             subject,
             peers: BTreeMap::new(),
-            is_outvoted: false,
         }
     }
 
@@ -49,6 +65,10 @@ impl Divergence {
         );
     }
 
+    pub(super) fn any_differs(&self) -> bool {
+        self.peers.values().any(|it| it.differs_since.is_some())
+    }
+
     /// Forgets the peers for which `keep` returns `false`.
     pub(super) fn retain(&mut self, keep: impl Fn(&PeerId) -> bool) {
         self.peers.retain(|peer, _| keep(peer));
@@ -57,15 +77,15 @@ impl Divergence {
     /// Withdraws the report, because this member's state was discarded.
     pub(super) fn clear(&mut self, outlet: &Outlet) {
         self.peers.clear();
-        self.is_outvoted = false;
+        set_outvoted(outlet, false);
         outlet.shared.withdraw(KIND);
     }
 
-    pub(super) fn report(&mut self, outlet: &Outlet) {
+    pub(super) fn report(&self, outlet: &Outlet) {
         let Some(since) = self.peers.values().filter_map(|it| it.differs_since).max() else {
             // A wrong state does not become right because the other members are away.
-            self.is_outvoted &= self.peers.is_empty();
-            if !self.is_outvoted {
+            if !self.peers.is_empty() || !outlet.shared.has_diverged() {
+                set_outvoted(outlet, false);
                 outlet.shared.withdraw(KIND);
             }
             return;
@@ -88,14 +108,15 @@ impl Divergence {
             one.differs_since.is_some()
                 && is_majority(votes().filter(|other| other.theirs == one.theirs).count())
         });
-        self.is_outvoted = is_outvoted || self.is_outvoted && !is_confirmed;
+        let is_outvoted = is_outvoted || outlet.shared.has_diverged() && !is_confirmed;
+        set_outvoted(outlet, is_outvoted);
 
         let differing = self
             .peers
             .iter()
             .filter(|(_, it)| it.differs_since.is_some());
         let differing = differing.map(|(peer, _)| *peer);
-        outlet.shared.raise(if self.is_outvoted {
+        outlet.shared.raise(if is_outvoted {
             self.problem([outlet.local], true)
         } else if is_confirmed {
             self.problem(differing, true)
@@ -132,7 +153,8 @@ impl Divergence {
             detail,
             remedy: format!(
                 "{first}, leave the group (`leave()`, or the tool's `leave`) and open it again, \
-                 which fetches a fresh copy. If this recurs, check the hardware, and that all \
+                 which fetches a fresh copy; restart a server with an empty data directory. \
+                 If this recurs, check the hardware, and that all \
                  members' programs apply commands and order priorities alike."
             ),
         }

@@ -3,14 +3,18 @@
 //! Runs the consensus core on the stored data but discards its outputs, so the store is unchanged.
 
 use {
-    super::{Opened, open},
+    super::{ChunkReader, Opened, open},
     crate::{
-        groups::status::{self, GroupStatus},
+        groups::{
+            StateMachine,
+            status::{self, GroupStatus},
+        },
         util::{GroupId, PeerId},
     },
     mosaik_primitives::{Digest, time::Instant},
-    mosaik_protocol::consensus::{Config, Core, GroupKeyId, Outputs},
+    mosaik_protocol::consensus::{Config, Core, EntryBody, GroupKeyId, Outputs},
     mosaik_storage::{DiskStore, LogStore, StoreError},
+    std::io::{self, Read},
 };
 
 pub(crate) struct Stored {
@@ -62,4 +66,54 @@ pub(crate) fn stored(store: &mut DiskStore, group: GroupId) -> Result<Stored, St
 /// Returns whether the store has the group, and the group has had a leader. May block.
 pub(crate) fn has_history(store: &mut DiskStore, group: GroupId) -> Result<bool, StoreError> {
     Ok(store.load(group)?.is_some_and(|state| state.last.index > 1))
+}
+
+/// Everything from which a member would rebuild its state.
+pub(crate) struct Replay<C> {
+    pub(crate) snapshot: Option<Vec<u8>>,
+    /// The later commands with their times. A restored group commits all of them.
+    pub(crate) commands: Vec<(C, u64)>,
+}
+
+/// Reads a group's snapshot and log. Both are empty if the store lacks the group. May block.
+pub(crate) fn replay<M: StateMachine>(
+    store: &mut DiskStore,
+    group: GroupId,
+) -> io::Result<Replay<M::Command>> {
+    let mut replay = Replay {
+        snapshot: None,
+        commands: Vec::new(),
+    };
+    if store.load(group).map_err(io::Error::other)?.is_none() {
+        return Ok(replay);
+    }
+    let Opened {
+        restored, chunks, ..
+    } = open(store, group, 0).map_err(io::Error::other)?;
+    let (mut index, mut saved) = (0, 0);
+    if let Some(meta) = restored.snapshot.as_ref().filter(|_| chunks > 0) {
+        let (mut reader, position) = ChunkReader::new(store, group, chunks)?;
+        reader.read_to_end(replay.snapshot.insert(Vec::new()))?;
+        // The saved state may be ahead of the snapshot's place in the log.
+        (index, saved) = (meta.commands.0, position.index().as_u64());
+    }
+    let covered = restored.snapshot.map(|meta| meta.last.index);
+    for entry in restored
+        .entries
+        .iter()
+        .filter(|it| Some(it.index) > covered)
+    {
+        let EntryBody::Commands(all) = entry.decode().map_err(io::Error::other)? else {
+            continue;
+        };
+        for bytes in all.iter() {
+            index += 1;
+            if index > saved {
+                let command =
+                    M::decode_command(&bytes).map_err(|why| io::Error::other(why.to_string()))?;
+                replay.commands.push((command, all.time.0));
+            }
+        }
+    }
+    Ok(replay)
 }

@@ -6,7 +6,7 @@
 use {
     super::{Refused, stopped},
     crate::network::identity,
-    mosaik_storage::{BackUpError, DiskStore},
+    mosaik_storage::{BackUpError, DiskStore, LogStore},
     serde::{Deserialize, Serialize},
     std::path::Path,
 };
@@ -42,7 +42,17 @@ pub(super) fn write_stopped(
     to: &Path,
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
-    write(&stopped::look_into(directory)?, directory, to, wanted)
+    let mut store = stopped::look_into(directory)?;
+    let written = write(&store, directory, to, wanted)?;
+    // The copy has a new journal, which does not show the damage.
+    let mut is_damaged = store.damaged_tail().is_some();
+    for group in store.groups().map_err(Refused::new)? {
+        is_damaged |= store.is_suspect(group).map_err(Refused::new)?;
+    }
+    if is_damaged {
+        super::cut::record(to, "the end of the node's journal was damaged\n")?;
+    }
+    Ok(written)
 }
 
 /// Makes a new data directory from a backup.
@@ -72,7 +82,7 @@ mod tests {
     use {
         super::*,
         mosaik_primitives::Digest,
-        mosaik_storage::{Incarnation, LogStore, WriteBatch},
+        mosaik_storage::{Incarnation, WriteBatch},
         std::fs,
     };
 

@@ -28,6 +28,11 @@ pub(super) struct Cut(BTreeMap<GroupId, (Digest, Term)>);
 async fn lead(group: &Overview, local: PeerId) -> Option<(Digest, Term)> {
     loop {
         if let Some(term) = group.confirmed_term().await {
+            // The other voters can commit entries that still wait for this node's disk.
+            let committed = group.shared.status.lock().commit_index;
+            while group.shared.status.lock().durable_index < committed {
+                sleep(RETRY_DELAY).await;
+            }
             return Some(term);
         }
         let status = group.shared.status.lock().clone();
@@ -62,24 +67,26 @@ impl Cut {
         let terms = groups.overview().into_iter().map(|group| async move {
             (
                 group.config.subject(),
+                group.shared.is_disputed(),
                 timeout(TIMEOUT, group.confirmed_term())
                     .await
                     .ok()
                     .flatten(),
             )
         });
-        for (group, term) in join_all(terms).await {
+        for (group, is_disputed, term) in join_all(terms).await {
             outside.remove(&group.id);
-            if term.is_none() || term.as_ref() != self.0.get(&group.id) {
-                outside.insert(
-                    group.id,
-                    format!(
-                        "{} {:?} was not led by the node\n",
-                        group.id.short(),
-                        group.name
-                    ),
-                );
-            }
+            let why = if is_disputed {
+                "has another state on other nodes"
+            } else if term.is_none() || term.as_ref() != self.0.get(&group.id) {
+                "was not led by the node"
+            } else {
+                continue;
+            };
+            outside.insert(
+                group.id,
+                format!("{} {:?} {why}\n", group.id.short(), group.name),
+            );
         }
         outside.into_values().collect()
     }

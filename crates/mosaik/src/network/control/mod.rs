@@ -23,13 +23,19 @@ mod settings;
 #[cfg(unix)]
 mod socket;
 mod stopped;
+mod verify;
 
 use {
     super::{inspect::Inspector, keepers::Keeper, store::Opened},
-    crate::transport::{links::Links, tasks::Tasks},
+    crate::{
+        groups::origins,
+        transport::{links::Links, tasks::Tasks},
+    },
+    mosaik_storage::LogStore,
     std::sync::Arc,
 };
 
+pub(crate) use verify::verify;
 pub use {
     super::{
         identity::stored_id,
@@ -42,6 +48,7 @@ pub use {
     overview::{GroupOverview, MemberOverview, NodeOverview, StallOverview},
     revival::order_recovery,
     settings::OtherSettings,
+    verify::Verified,
 };
 pub(super) use {
     client::{inspect, listed, status_at},
@@ -68,6 +75,10 @@ pub(super) fn start(
 ) {
     let (tasks, groups) = (links.tasks(), &inspector.groups);
     if let Some(disk) = &disk {
+        // A store that cannot be read is reported when a group opens.
+        if let Ok(stored) = disk.store.clone().groups() {
+            origins::forget_except(links.network_id(), &disk.directory, &stored);
+        }
         tasks.spawn(revival::run(
             disk.directory.clone(),
             groups.clone(),

@@ -48,6 +48,12 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         }
         report.problems.extend(worst);
         report.problems.extend_from_slice(&status.problems);
+        let origin = group.shared.origin.lock().clone();
+        // A copy that is running has its own report and remedy.
+        let origin = origin.filter(|_| status.problems.iter().all(|it| it.kind != "forked group"));
+        report
+            .problems
+            .extend(origin.and_then(|it| it.problem(&subject)));
         if is_forming(&status) && !is_kept {
             forming(&group, discovery, &subject, report);
         }

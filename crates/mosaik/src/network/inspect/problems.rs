@@ -26,7 +26,7 @@ const HUNG_MS: u64 = 10_000;
 /// A caller that gives up sooner than this may just have a short timeout.
 const ABANDONED_MS: u64 = 900;
 /// How long a refusal counts as a problem. Peers retry at least once a minute.
-const REFUSAL_MS: u64 = 90_000;
+const REFUSAL_MS: u64 = 80_000;
 /// A ticket is about to expire in the last tenth of its lifetime, but no earlier than this.
 const EXPIRING_MAX_MS: u64 = 24 * 3_600_000;
 /// The lifetime that is assumed for a ticket that does not state it.

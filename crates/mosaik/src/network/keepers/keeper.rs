@@ -7,7 +7,7 @@ use {
         wire::MAX_BATCH,
     },
     crate::{
-        groups::{ConsensusConfig, Consistency, Group, MergePolicy, keeping::Custody},
+        groups::{Consistency, Group, keeping::Custody},
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
         util::{GroupId, impl_debug, inspection::node},
@@ -23,7 +23,6 @@ use {
     },
 };
 
-const NAME: &str = "mosaik.keepers";
 const MAX_NAME_CHARS: usize = 64;
 
 pub(crate) struct Keeper {
@@ -58,15 +57,11 @@ impl Keeper {
         let (sender, state) = watch::channel(State::default());
         let registry = local
             .groups
-            .with_key(NAME)
-            .with_name(NAME)
+            .with_key(super::registry::NAME)
+            .with_name(super::registry::NAME)
             .with_custody(Custody::Registry(of))
             .with_state_machine(Registry(sender))
-            // Two registries have different keepers, and only an operator can choose between them.
-            .with_consensus_config(ConsensusConfig {
-                merge_policy: MergePolicy::Refuse,
-                ..ConsensusConfig::default()
-            })
+            .with_consensus_config(super::registry::consensus())
             .join_gated(rules);
         let keeper = Arc::new(Self {
             node: Arc::clone(local),

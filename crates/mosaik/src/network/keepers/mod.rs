@@ -7,6 +7,7 @@ mod client;
 mod keeper;
 mod operator;
 mod problems;
+mod readiness;
 mod registry;
 mod requests;
 mod role;
@@ -23,7 +24,9 @@ use {
     std::{io, sync::Arc},
 };
 
-pub(crate) use {client::Client, keeper::Keeper, requests::Host, wire::Obstacle};
+pub(crate) use {
+    client::Client, keeper::Keeper, registry::stored_registry, requests::Host, wire::Obstacle,
+};
 pub use {
     operator::{KeeperNode, KeepersOverview, KeptGroup},
     role::{Role, RoleError},

@@ -1,12 +1,15 @@
-//! What operators ask of a keeper: its view, its readiness, and changes to the list of keepers.
+//! What operators ask of a keeper: its view, and changes to the list of keepers.
 
 use {
-    super::{Keeper, Obstacle, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
+    super::{Keeper, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
     crate::{
-        groups::{Overview, naming::UNFINISHED},
-        util::inspection::{node, report::Subject},
+        groups::Overview,
+        util::{
+            PeerId,
+            inspection::{node, report::Subject},
+        },
     },
-    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };
@@ -122,58 +125,9 @@ impl Keeper {
         }
     }
 
-    /// Succeeds if this node is an up-to-date voter of all its groups, and none of them has an error.
-    pub(crate) fn check_ready(&self) -> Result<(), Obstacle> {
-        self.check_rule()?;
-        self.check_registry()?;
-        self.check_listed(&self.keepers())?;
-        self.host_failure().map_or(Ok(()), Err)?;
-        for group in self
-            .node
-            .groups
-            .overview()
-            .iter()
-            .filter(|it| it.shared.is_keeper())
-        {
-            // A client's request for a new collection must not make all servers unready.
-            if !group.shared.has_history() && !self.exists(group.config.group_id()) {
-                continue;
-            }
-            let status = group.shared.status.lock().clone();
-            let is_online = group.shared.leadership.borrow().online;
-            let error = status
-                .problems
-                .iter()
-                // Only a client can end a migration, and a dead one must not hold up a restart of the servers.
-                .find(|it| it.is_error && it.kind != UNFINISHED)
-                .map(|it| it.detail.clone());
-            let lags =
-                !is_online || !group.is_observer && !self.live_voters(group).contains(&self.id);
-            let lacks_items = group
-                .shared
-                .topic()
-                .is_some_and(|it| it.incomplete.contains(&self.id));
-            let why = status
-                .halted
-                .map(|it| it.to_string())
-                .or(status.stall.map(|it| it.to_string()))
-                .or(error)
-                .or(lags.then(|| "this node is not an up-to-date voter yet".to_owned()))
-                .or(lacks_items
-                    .then(|| "this node does not have all items of the topic yet".to_owned()));
-            if let Some(why) = why {
-                let topic = group
-                    .shared
-                    .topic()
-                    .map(|it| format!(" (topic {:?})", it.name))
-                    .unwrap_or_default();
-                return Err(Obstacle::passing(format!(
-                    "group {}{topic}: {why}",
-                    group.config.group_id().short()
-                )));
-            }
-        }
-        Ok(())
+    /// Returns the other members of the registry that are connected.
+    pub(crate) fn connected(&self) -> Vec<PeerId> {
+        self.registry.bonds().all_peers()
     }
 
     pub(crate) async fn change(

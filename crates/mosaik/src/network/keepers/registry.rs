@@ -3,15 +3,20 @@
 use {
     super::role::MAX_KEEPERS,
     crate::{
-        groups::{ApplyContext, LogReplaySync, StateMachine},
+        groups::{
+            ApplyContext, ConsensusConfig, GroupConfig, LogReplaySync, MergePolicy, StateMachine,
+            replay,
+        },
         util::GroupId,
     },
     mosaik_primitives::Digest,
+    mosaik_storage::DiskStore,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, io},
     tokio::sync::watch,
 };
 
+pub(super) const NAME: &str = "mosaik.keepers";
 pub(super) const MAX_GROUPS: usize = 65_536;
 /// The most nodes that are remembered, including those that wait to be added.
 const MAX_NODES: usize = 64;
@@ -95,6 +100,34 @@ impl State {
             self.origins.entry(group).or_insert(genesis);
         }
     }
+}
+
+/// Two registries have different keepers, and only an operator can choose between them.
+pub(super) fn consensus() -> ConsensusConfig {
+    ConsensusConfig {
+        merge_policy: MergePolicy::Refuse,
+        ..ConsensusConfig::default()
+    }
+}
+
+/// Reads the registry from a backup. It is empty if the node was no keeper. May block.
+pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
+    let config = GroupConfig::new(
+        NAME.into(),
+        consensus(),
+        &Registry(watch::Sender::default()),
+        Vec::new(),
+    );
+    let stored = replay::<Registry>(store, *config.group_id())?;
+    let saved = stored.snapshot.map(|it| postcard::from_bytes::<State>(&it));
+    let mut state = saved
+        .transpose()
+        .map_err(io::Error::other)?
+        .unwrap_or_default();
+    for (command, _) in stored.commands {
+        state.apply(command);
+    }
+    Ok(state)
 }
 
 pub(super) struct Registry(pub(super) watch::Sender<State>);

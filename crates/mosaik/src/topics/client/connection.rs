@@ -6,6 +6,7 @@ use {
         discovery::Discovery,
         dynamic::Shape,
         functions::CallError,
+        groups::naming::UNREADABLE,
         network::Network,
         tickets::Policy,
         topics::{
@@ -47,6 +48,8 @@ const STOPGAP: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(4);
 /// How long a refusal that may be out of date is not believed, such as that of a ticket which is on its way.
 const DOUBT: Duration = Duration::from_secs(2);
+/// How long a problem is reported after it last occurred. An idle handle cannot tell whether it has ended.
+const SHOWN: Duration = Duration::from_secs(75);
 const MAX_ASKED: usize = 64;
 const ABSENT: &str =
     "no server was found. Topics need `mosaik server`; if one runs, see `mosaik doctor`";
@@ -92,6 +95,7 @@ impl Target {
             version: AtomicU64::new(0),
             types: Mutex::default(),
             failing: Mutex::default(),
+            unreadable: Mutex::default(),
         });
         self.discovery.links().probes().add(&connection);
         connection
@@ -108,7 +112,9 @@ pub(super) struct Connection {
     version: AtomicU64,
     types: Mutex<Arc<Types>>,
     /// Why the latest request has been failing for a while.
-    failing: Mutex<Option<String>>,
+    failing: Mutex<Option<(Instant, String)>>,
+    /// The latest item that a worker could not decode.
+    unreadable: Mutex<Option<(Instant, String)>>,
 }
 
 pub(super) fn unexpected() -> Error {
@@ -118,6 +124,13 @@ pub(super) fn unexpected() -> Error {
 impl Connection {
     pub(super) fn has_greeted(&self) -> bool {
         self.has_greeted.load(Relaxed)
+    }
+
+    pub(super) fn note_unreadable(&self, group: &str, offset: u64) {
+        let detail = format!(
+            "a worker of {group:?} cannot decode item {offset}, which is now a dead letter"
+        );
+        *self.unreadable.lock() = Some((Instant::now(), detail));
     }
 
     pub(super) fn types(&self) -> Arc<Types> {
@@ -282,7 +295,7 @@ impl Connection {
         let (mut tried, mut is_uncertain, mut failure) =
             (None, false, Error::Unavailable(SILENT.to_owned()));
         let attempts = async {
-            let mut report_after = GRACE;
+            let (mut report_after, mut refused_at) = (GRACE, None);
             loop {
                 let began = Instant::now();
                 failure = match Box::pin(self.attempt(
@@ -298,15 +311,17 @@ impl Connection {
 
                     Err(Fault::Refused(
                         error @ (Error::NotAllowed(_) | Error::DiskFull(_) | Error::Damaged { .. }),
-                    )) if started.elapsed() < DOUBT => error,
+                    )) if refused_at.get_or_insert_with(Instant::now).elapsed() < DOUBT => error,
                     Err(Fault::Refused(error)) => return Err(error),
                 };
                 if began.elapsed() >= limit.delay() {
                     limit.double();
                 }
+                if started.elapsed() > GRACE {
+                    *self.failing.lock() = Some((Instant::now(), failure.to_string()));
+                }
                 if started.elapsed() > report_after {
                     report_after *= 2;
-                    *self.failing.lock() = Some(failure.to_string());
                     tracing::warn!(topic = self.target.name, "still trying: {failure}");
                 }
                 sleep(delay.next_jittered()).await;
@@ -352,19 +367,33 @@ impl Connection {
 impl Probe for Connection {
     fn report(&self, report: &mut Report) {
         let name = &self.target.name;
-        report
-            .problems
-            .extend(self.failing.lock().clone().map(|detail| Problem {
-                is_error: true,
-                kind: "no server".to_owned(),
+        for (latest, is_error, kind, remedy) in [
+            (
+                &self.failing,
+                true,
+                "no server",
+                "Start or reconnect a majority of the servers.",
+            ),
+            (
+                &self.unreadable,
+                false,
+                UNREADABLE,
+                "Upgrade the workers, and publish the dead letters again.",
+            ),
+        ] {
+            let recent = latest.lock().clone().filter(|(at, _)| at.elapsed() < SHOWN);
+            report.problems.extend(recent.map(|(_, detail)| Problem {
+                is_error,
+                kind: kind.to_owned(),
                 subject: Subject {
                     id: Digest::hash(name.as_bytes()),
                     name: name.clone(),
                 },
                 peers: Vec::new(),
                 detail,
-                remedy: "Start or reconnect a majority of the servers.".to_owned(),
+                remedy: remedy.to_owned(),
             }));
+        }
     }
 }
 

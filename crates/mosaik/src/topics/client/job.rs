@@ -55,7 +55,8 @@ pub(super) struct Lease {
     pub(super) token: u64,
     pub(super) deliveries: u32,
     pub(super) length: Duration,
-    pub(super) received: Instant,
+    /// When the lease was requested. The servers cannot have started it earlier.
+    pub(super) asked: Instant,
     /// The verdict if the lease is dropped.
     pub(super) fallback: Option<Verdict>,
 }
@@ -119,6 +120,12 @@ impl<T> Job<T> {
     /// Returns how often the consumer group has received the item, including this time.
     pub const fn deliveries(&self) -> u32 {
         self.lease.deliveries
+    }
+
+    /// Returns from when the first lease counts, for the tool and the bindings.
+    #[doc(hidden)]
+    pub const fn leased_at(&self) -> Instant {
+        self.lease.asked
     }
 
     /// Marks the item as done for this consumer group.

@@ -2,6 +2,7 @@
 
 mod batches;
 mod connection;
+mod held;
 pub(super) mod item;
 pub(super) mod job;
 pub(super) mod publisher;
@@ -13,7 +14,7 @@ use {
     super::{
         Config, Error, Publisher, Reader, Start, Worker,
         config::Settings,
-        state::Operation,
+        state::{Operation, Outcome},
         wire::{Answer, DEAD, Request},
     },
     crate::{
@@ -22,7 +23,7 @@ use {
         util::{impl_debug, inspection::report::TopicReport},
     },
     connection::{Target, unexpected},
-    core::{marker::PhantomData, time::Duration},
+    core::{marker::PhantomData, ops::Range, time::Duration},
     mosaik_primitives::Datum,
     std::sync::Arc,
 };
@@ -170,6 +171,18 @@ impl<T> Topic<T> {
             .execute(Operation::Leave(group.to_owned()))
             .await
             .map(drop)
+    }
+
+    /// Gives up the items that the servers report as missing, and returns their offsets. Readers and consumer groups
+    /// then get [`Error::Gap`] there, and the items' ids can be published again. This cannot be undone.
+    ///
+    /// Every server must be running, and confirm that it has no intact copy.
+    pub async fn accept_loss(&self) -> Result<Vec<Range<u64>>, Error> {
+        let mut session = self.0.connect(false).session();
+        match session.execute(Operation::AcceptLoss(Vec::new())).await? {
+            Outcome::Lost(runs) => Ok(runs.into_iter().map(|(first, next)| first..next).collect()),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Deletes the items, types, limits and consumer groups. Open handles get [`Error::NotFound`]. A later topic

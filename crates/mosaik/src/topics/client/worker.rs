@@ -4,6 +4,7 @@ use {
     super::{
         batches,
         connection::{Connection, Session, unexpected},
+        held::Held,
         job::{self, Job, Lease, Verdicts},
         types::Decoder,
     },
@@ -26,7 +27,7 @@ use {
 };
 
 /// The jobs of one claim, or `None` if the group is drained.
-type Claimed<T> = Result<Option<VecDeque<Job<T>>>, Error>;
+type Claimed<T> = Result<Option<Held<T>>, Error>;
 
 /// A member of a consumer group. The group gets every item at least once, and its workers share them.
 ///
@@ -34,7 +35,8 @@ type Claimed<T> = Result<Option<VecDeque<Job<T>>>, Error>;
 /// decode becomes a dead letter.
 ///
 /// # Cancel safety
-/// `next` and `online` are cancel safe. A job that a cancelled call was claiming goes to the next call.
+/// `next` and `online` are cancel safe. A job that a cancelled call was claiming goes to the next call. If none
+/// comes within a tenth of the lease, or 1 s if that is less, the job is handed back and no delivery is counted.
 #[must_use = "a worker does nothing until `next` is called"]
 pub struct Worker<T> {
     connection: Arc<Connection>,
@@ -45,7 +47,7 @@ pub struct Worker<T> {
     claimer: Arc<Mutex<(Session, Decoder)>>,
     verdicts: Verdicts,
     claiming: Option<oneshot::Receiver<Claimed<T>>>,
-    jobs: VecDeque<Job<T>>,
+    jobs: Option<Held<T>>,
 }
 
 impl_debug! { [T] Worker<T> { topic: .connection.target.name, claim, .. } }
@@ -75,7 +77,7 @@ impl<T: Datum> Worker<T> {
             start: Some(Start::First),
             verdicts,
             claiming: None,
-            jobs: VecDeque::new(),
+            jobs: None,
         }
     }
 
@@ -104,7 +106,7 @@ impl<T: Datum> Worker<T> {
     }
 
     /// Sets how many items the worker claims at a time, up to 1,024. Their leases start together, and a job
-    /// that has waited for half of its lease is handed back. Default: 1.
+    /// that has waited for half of its lease is handed back. An item's last delivery is never prefetched. Default: 1.
     pub const fn prefetch(mut self, count: u32) -> Self {
         self.claim.count = count;
         self
@@ -150,12 +152,10 @@ impl<T: Datum> Worker<T> {
     /// If retention has removed unacknowledged items, one worker of the group gets [`Error::Gap`].
     pub async fn next(&mut self) -> Result<Option<Job<T>>, Error> {
         loop {
-            while let Some(mut job) = self.jobs.pop_front() {
-                if job.lease.received.elapsed() < job.lease.length / 2 {
-                    let delay_ms = millis(self.backoff.after(job.deliveries().saturating_sub(1)));
-                    job.lease.fallback = Some(Verdict::Retry { delay_ms });
-                    return Ok(Some(job));
-                }
+            if let Some(mut job) = self.jobs.as_ref().and_then(Held::pop) {
+                let delay_ms = millis(self.backoff.after(job.deliveries().saturating_sub(1)));
+                job.lease.fallback = Some(Verdict::Retry { delay_ms });
+                return Ok(Some(job));
             }
             let Some(claiming) = &mut self.claiming else {
                 Box::pin(self.online()).await?;
@@ -165,7 +165,7 @@ impl<T: Datum> Worker<T> {
             let claimed = claiming.await;
             self.claiming = None;
             match claimed.unwrap_or(Err(Error::Closed))? {
-                Some(jobs) => self.jobs = jobs,
+                Some(jobs) => self.jobs = Some(jobs),
                 None => return Ok(None),
             }
         }
@@ -174,7 +174,7 @@ impl<T: Datum> Worker<T> {
     /// Hands back the jobs that `next` has not returned, and waits for all verdicts so far. Dropping the worker
     /// does this in the background. If the process ends first, those jobs wait for their leases to end.
     pub async fn close(mut self) -> Result<(), Error> {
-        self.jobs.clear();
+        self.jobs = None;
         if let Some(claiming) = self.claiming.take() {
             drop(claiming.await);
         }
@@ -182,16 +182,22 @@ impl<T: Datum> Worker<T> {
     }
 
     fn spawn_claim(&self) -> oneshot::Receiver<Claimed<T>> {
-        let (claimer, request, verdicts) = (
+        let (claimer, mut request, verdicts) = (
             Arc::clone(&self.claimer),
             self.claim.clone(),
             self.verdicts.clone(),
         );
+        // The servers grant repeated items one at a time, so only a first delivery can be prefetched.
+        if request.max_deliveries == 1 {
+            request.count = 1;
+        }
         let (sender, claimed) = oneshot::channel();
         self.connection.target.discovery.tasks().spawn(async move {
             let (session, decoder) = &mut *claimer.lock().await;
+            let claimed = claim(session, decoder, &request, &verdicts).await;
+            let tasks = session.connection.target.discovery.tasks();
             // If the worker is gone, dropping the jobs hands them back.
-            drop(sender.send(claim(session, decoder, &request, &verdicts).await));
+            drop(sender.send(claimed.map(|jobs| Some(Held::new(jobs?, verdicts, tasks)))));
         });
         claimed
     }
@@ -202,7 +208,8 @@ async fn claim<T: Datum>(
     decoder: &mut Decoder,
     claim: &Claim,
     verdicts: &Verdicts,
-) -> Claimed<T> {
+) -> Result<Option<VecDeque<Job<T>>>, Error> {
+    let asked = Instant::now();
     let (token, grants, records) = match session
         .request(|turn| Request::Claim(turn, claim.clone()))
         .await?
@@ -212,14 +219,14 @@ async fn claim<T: Datum>(
         Answer::Drained => return Ok(None),
         _ => return Err(unexpected()),
     };
-    let (length, received) = (Duration::from_millis(claim.lease_ms), Instant::now());
+    let length = Duration::from_millis(claim.lease_ms);
     let leases = grants.iter().map(|grant| Lease {
         verdicts: verdicts.clone(),
         offset: grant.at.offset,
         token,
         deliveries: grant.deliveries,
         length,
-        received,
+        asked,
         fallback: Some(Verdict::Release),
     });
     let leases: Vec<_> = leases.collect();
@@ -236,10 +243,37 @@ async fn claim<T: Datum>(
             Some(Ok(item)) => jobs.push_back(Job { item, lease }),
             Some(Err(why)) => {
                 tracing::warn!(topic = session.connection.target.name, offset = lease.offset, %why, "an item cannot be decoded, and becomes a dead letter");
+                session
+                    .connection
+                    .note_unreadable(&claim.group, lease.offset);
                 lease.fallback = Some(job::rejection(format!("the item cannot be decoded: {why}")));
             }
             None => {}
         }
     }
+    // The claim may have waited for an item, or its reply may be old. Only the servers know which.
+    if asked.elapsed() > length / 4 {
+        jobs = renewed(jobs, &session.connection.target.name).await;
+    }
     Ok(Some(jobs))
+}
+
+/// Starts the leases anew, and returns the jobs that are still this worker's.
+async fn renewed<T>(jobs: VecDeque<Job<T>>, topic: &str) -> VecDeque<Job<T>> {
+    let (asked, mut kept) = (Instant::now(), VecDeque::new());
+    let renewals: Vec<_> = jobs.iter().map(Job::extend).collect();
+    let count = jobs.len();
+    for (mut job, renewal) in jobs.into_iter().zip(renewals) {
+        if renewal.await.is_ok() && asked.elapsed() < job.lease.length {
+            job.lease.asked = asked;
+            kept.push_back(job);
+        }
+    }
+    if kept.len() < count {
+        tracing::warn!(
+            topic,
+            "a lease ended before its job arrived; if this recurs, lengthen the lease"
+        );
+    }
+    kept
 }

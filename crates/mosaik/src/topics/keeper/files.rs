@@ -16,6 +16,7 @@ use {
         fs::{self, File},
         io::{self, ErrorKind, Read, Seek, SeekFrom, Write},
         path::{Path, PathBuf},
+        sync::OnceLock,
     },
 };
 
@@ -43,20 +44,6 @@ struct Writer {
     unsynced: BTreeSet<u64>,
     /// How many directories, from the topic's upwards, have entries that may not be durable.
     unsynced_directories: usize,
-    /// After a failed sync, a later one could succeed although the data is lost. A restart writes it again.
-    failed_sync: Option<String>,
-}
-
-impl Writer {
-    fn sync(&mut self, file: &File, path: &Path) -> io::Result<()> {
-        let len = file.metadata()?.len();
-        sync_file(file).inspect_err(|error| {
-            self.failed_sync = Some(format!("a sync has failed ({error}); restart the server"));
-        })?;
-        // The tests of power loss drop everything else.
-        tracing::trace!("synced {len} bytes of {}", path.display());
-        Ok(())
-    }
 }
 
 pub(super) struct Files {
@@ -67,6 +54,8 @@ pub(super) struct Files {
     writer: Mutex<Writer>,
     /// Why the disk should get no further items.
     pub(super) trouble: Mutex<Option<String>>,
+    /// Why only a restart helps, which writes the items again from the log.
+    pub(super) failure: OnceLock<String>,
 }
 
 fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -87,6 +76,7 @@ impl Files {
                 ..Writer::default()
             }),
             trouble: Mutex::default(),
+            failure: OnceLock::new(),
         }
     }
 
@@ -146,6 +136,18 @@ impl Files {
         Ok(file)
     }
 
+    fn sync_file(&self, file: &File, path: &Path) -> io::Result<()> {
+        let len = file.metadata()?.len();
+        // A later sync could succeed although the data is lost.
+        sync_file(file).inspect_err(|error| {
+            self.failure
+                .get_or_init(|| format!("a sync has failed ({error})"));
+        })?;
+        // The tests of power loss drop everything else.
+        tracing::trace!("synced {len} bytes of {}", path.display());
+        Ok(())
+    }
+
     fn write_queued(&self, writer: &mut Writer) -> io::Result<()> {
         let parts: Vec<_> = self.unwritten.lock().iter().cloned().collect();
         for run in parts.chunk_by(|a, b| a.segment == b.segment) {
@@ -160,9 +162,9 @@ impl Files {
             }
             self.unwritten.lock().drain(..run.len());
         }
-        writer
-            .failed_sync
-            .clone()
+        self.failure
+            .get()
+            .cloned()
             .map_or(Ok(()), |why| Err(io::Error::other(why)))
     }
 
@@ -173,7 +175,8 @@ impl Files {
             .ancestors()
             .find_map(|it| rustix::fs::statvfs(it).ok())
         {
-            return Some(space.f_bavail.saturating_mul(space.f_frsize));
+            // Some file systems, such as ramfs and many under FUSE, report no size.
+            return (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize));
         }
         None
     }
@@ -216,7 +219,7 @@ impl Files {
             if let Some(file) =
                 unless_missing(File::options().read(true).write(cfg!(windows)).open(&path))?
             {
-                writer.sync(&file, &path)?;
+                self.sync_file(&file, &path)?;
             }
         }
         if !core::mem::take(&mut writer.unsynced).is_empty() {
@@ -277,7 +280,7 @@ impl Files {
         self.write_queued(&mut writer)?;
         let path = self.path(segment.id());
         let mut file = File::options().write(true).open(&path)?;
-        writer.sync(&file, &path)?;
+        self.sync_file(&file, &path)?;
         file.seek(SeekFrom::Start(segment.len() as u64))?;
         file.write_all(&segments::seal(segment.checksum))?;
         file.set_len((segment.len() + SEAL_BYTES) as u64)

@@ -1,4 +1,4 @@
-//! The duties of a topic's leader: advancing the clock, and moving dead letters to their topic.
+//! The duties of a topic's leader: advancing the clock, moving dead letters, and handing over if it cannot store items.
 
 use {
     super::{Host, machine::wall_clock, replica::Replica, upkeep::INTERVAL},
@@ -20,7 +20,25 @@ use {
 /// Creating the topic of dead letters normally takes less than this.
 const GRACE: Duration = Duration::from_secs(15);
 
+/// Longer than an attempt to hand over takes.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
+/// How far a topic's time may be ahead of its leader's clock before that is a problem.
+const MAX_AHEAD_MS: u64 = 60_000;
+
 type Letters = Vec<(Grant, u64, String)>;
+
+/// Describes the difference coarsely, because each new text is logged.
+fn ahead(time: u64, clock: u64) -> Option<String> {
+    let difference = time.checked_sub(clock).filter(|it| *it > MAX_AHEAD_MS)?;
+    let span = match difference.div_ceil(60_000) {
+        minutes @ ..120 => format!("{minutes} minutes"),
+        minutes @ ..2_880 => format!("{} hours", minutes / 60),
+        minutes => format!("{} days", (minutes + 720) / 1_440),
+    };
+    Some(format!(
+        "new items are dated about {span} ahead of the leader's clock"
+    ))
+}
 
 impl Replica {
     pub(super) async fn tick(&self) {
@@ -42,6 +60,33 @@ impl Replica {
                     tracing::debug!(?fault, "cannot advance a topic's clock");
                 }
             }
+        }
+    }
+
+    pub(super) async fn review_leading(&self) {
+        let mut attempts = 0;
+        loop {
+            sleep(REVIEW_INTERVAL).await;
+            let leads = self.group.is_leader();
+            if leads
+                && self.store.files.trouble.lock().is_some()
+                && let Some(successor) =
+                    self.others_with_room().iter().cycle().nth(attempts % 1_024)
+            {
+                self.group.transfer_leadership(Some(*successor));
+                attempts += 1;
+            }
+            let time = Some(self.store.state.read())
+                .filter(|it| leads && it.exists)
+                .map(|it| it.now);
+            let remedy = "Correct the servers' clocks. Times never decrease, so the difference shrinks by only 3 hours a day. \
+                      Meanwhile start readers by offset, or copy the items to a topic with another name and delete this one.";
+            self.show(
+                "clock ahead",
+                false,
+                time.and_then(|time| ahead(time, wall_clock())),
+                remedy,
+            );
         }
     }
 
@@ -146,5 +191,22 @@ impl Replica {
         }
         target.commit(Operation::Publish(drafts.into())).await?;
         self.commit(Operation::Buried(group, buried)).await
+    }
+}
+
+#[test]
+fn a_time_that_is_ahead_is_described_until_the_clock_has_caught_up() {
+    const DAY: u64 = 86_400_000;
+    for (difference, text) in [
+        (365 * DAY - 9_000, "365 days"),
+        (DAY / 8, "3 hours"),
+        (61_000, "2 minutes"),
+    ] {
+        assert!(ahead(DAY + difference, DAY).unwrap().contains(text));
+        assert_eq!(
+            ahead(DAY + difference, DAY + difference - MAX_AHEAD_MS),
+            None
+        );
+        assert_eq!(ahead(DAY, DAY + difference), None);
     }
 }

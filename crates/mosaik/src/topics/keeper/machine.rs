@@ -1,7 +1,7 @@
 //! [`Machine`]: connects a topic's state and files to its group.
 
 use {
-    super::files::Files,
+    super::{files::Files, marks::Marks},
     crate::{
         groups::{ApplyContext, LogReplaySync, StateMachine},
         topics::{
@@ -17,6 +17,8 @@ use {
 };
 
 const FORMAT: u8 = 1;
+/// The same encoding, for a state with holes, which 0.6.0 would misread.
+const FORMAT_WITH_HOLES: u8 = 2;
 /// The amounts of unwritten records at which the background task writes, at which applying waits for the
 /// disk, and at which the group stops on this node.
 const FLUSH_BYTES: u64 = 1 << 20;
@@ -36,6 +38,7 @@ pub(super) struct Doubt {
 pub(super) struct Store {
     pub(super) state: RwLock<State>,
     pub(super) files: Files,
+    pub(super) marks: Marks,
     /// Lock this after `state`.
     pub(super) doubts: Mutex<BTreeMap<u64, Doubt>>,
     /// Whether the state has caught up since it was last replaced. Until then, it may be arbitrarily old.
@@ -49,6 +52,7 @@ impl Store {
         Self {
             state: RwLock::default(),
             files: Files::new(directory),
+            marks: Marks::default(),
             doubts: Mutex::default(),
             is_current: AtomicBool::new(false),
             changed: watch::Sender::new(()),
@@ -105,12 +109,27 @@ impl Store {
             }
         }
         *state = new;
+        self.marks.clear();
         self.changed.send_replace(());
     }
 }
 
 pub(super) fn wall_clock() -> u64 {
     unix_ms(SystemTime::now())
+}
+
+fn snapshot(state: &State) -> Vec<u8> {
+    let format = state.holes().next().map_or(FORMAT, |_| FORMAT_WITH_HOLES);
+    [&[format][..], &state.encode()].concat()
+}
+
+pub(super) fn restored(snapshot: &[u8]) -> io::Result<State> {
+    match snapshot {
+        [FORMAT | FORMAT_WITH_HOLES, state @ ..] => State::decode(state).map_err(io::Error::other),
+        _ => Err(io::Error::other(
+            "the topic was saved by a later version of mosaik",
+        )),
+    }
 }
 
 pub(super) struct Machine {
@@ -165,10 +184,12 @@ impl StateMachine for Machine {
             FLUSH_BYTES..BLOCK_BYTES => should_flush.notify_one(),
             BLOCK_BYTES..HALT_BYTES => files.flush(),
             // A state machine has no other way to stop its group. The log still has these items.
-            _ => panic!(
-                "a topic's items cannot be written: {:?}",
-                files.trouble.lock()
-            ),
+            _ => {
+                let why = files
+                    .failure
+                    .get_or_init(|| format!("items cannot be written: {:?}", files.trouble.lock()));
+                panic!("{why}")
+            }
         }
         Some(outcome)
     }
@@ -185,17 +206,16 @@ impl StateMachine for Machine {
     fn freeze(&self) -> Option<Self> {
         Some(Self {
             store: Arc::clone(&self.store),
-            frozen: Some(self.store.state.read().encode()),
+            frozen: Some(snapshot(&self.store.state.read())),
         })
     }
 
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
-        out.write_all(&[FORMAT])?;
         // The snapshot replaces the log entries that have been the items' only durable copy.
         self.store.files.sync()?;
         match &self.frozen {
             Some(state) => out.write_all(state)?,
-            None => out.write_all(&self.store.state.read().encode())?,
+            None => out.write_all(&snapshot(&self.store.state.read()))?,
         }
         Ok(true)
     }
@@ -203,11 +223,7 @@ impl StateMachine for Machine {
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
-        let bytes = bytes
-            .strip_prefix(&[FORMAT])
-            .ok_or_else(|| io::Error::other("the topic was saved by a later version of mosaik"))?;
-        self.store
-            .replace(State::decode(bytes).map_err(io::Error::other)?);
+        self.store.replace(restored(&bytes)?);
         Ok(true)
     }
 

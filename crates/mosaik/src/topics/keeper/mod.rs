@@ -3,13 +3,17 @@
 //! The keepers' registry lists the topics, and each has a group. Its `machine` applies commands to the state and queues
 //! records for the `files`. Clients do not join that group: they send `requests`.
 
+mod disks;
 mod files;
 mod leading;
+mod losses;
 mod machine;
+mod marks;
 mod polling;
 mod reading;
 mod replica;
 mod requests;
+pub(crate) mod stored;
 mod upkeep;
 
 use {
@@ -19,9 +23,10 @@ use {
     },
     crate::{
         discovery::Discovery,
+        functions::Functions,
         groups::{
             Groups,
-            naming::{TOPIC_PREFIX, TOPICS},
+            naming::{DISKS, TOPIC_PREFIX, TOPICS},
         },
         network::{
             Network,
@@ -31,6 +36,7 @@ use {
         util::inspection::report::Subject,
     },
     core::convert::Infallible,
+    disks::Disks,
     mosaik_primitives::Digest,
     mosaik_storage::segments,
     parking_lot::Mutex,
@@ -54,6 +60,8 @@ struct Node {
     discovery: Discovery,
     groups: Groups,
     calls: Calls,
+    functions: Functions,
+    disks: Disks,
     directory: PathBuf,
     reads: Semaphore,
     scrubbing: tokio::sync::Mutex<()>,
@@ -71,12 +79,25 @@ struct Host {
     topics: Mutex<BTreeMap<String, Running>>,
 }
 
+fn topic_names(descriptions: &BTreeMap<Digest, Vec<u8>>) -> Vec<String> {
+    let names = descriptions
+        .values()
+        .filter_map(|it| it.strip_prefix(TOPIC_PREFIX));
+    names
+        .map(|name| String::from_utf8_lossy(name).into_owned())
+        .collect()
+}
+
 fn fault(obstacle: &Obstacle) -> Fault {
     if obstacle.is_refusal {
         Error::invalid(obstacle).into()
     } else {
         Fault::Offline(obstacle.to_string())
     }
+}
+
+fn stopping() -> Fault {
+    Fault::Offline("the server is stopping".to_owned())
 }
 
 /// Keeps and serves the topics until the future is dropped.
@@ -109,6 +130,8 @@ pub(crate) async fn run(
         discovery: network.discovery().clone(),
         groups: network.groups().clone(),
         calls: wire::caller(network.functions()),
+        functions: network.functions().clone(),
+        disks: Disks::new(network.functions()),
         directory: network
             .groups()
             .directory()
@@ -133,39 +156,56 @@ pub(crate) async fn run(
         .serve(move |call: Call, context| {
             let host = weak.upgrade();
             async move {
-                let host =
-                    host.ok_or_else(|| Fault::Offline("the server is stopping".to_owned()))?;
+                let host = host.ok_or_else(stopping)?;
                 Box::pin(host.reply(call, context.caller().id())).await
             }
         });
-    let _handler = handler.map_err(|_| RoleError("the node already runs a server".into()))?;
-    let mut registry = keeper.state.clone();
+    let weak = Arc::downgrade(&host);
+    let disks =
+        network
+            .functions()
+            .handler()
+            .with_function_id(DISKS)
+            .serve(move |question, context| {
+                let host = weak.upgrade();
+                async move {
+                    Box::pin(
+                        host.ok_or_else(stopping)?
+                            .account(question, context.caller().id()),
+                    )
+                    .await
+                }
+            });
+    let _handlers = handler
+        .ok()
+        .zip(disks.ok())
+        .ok_or_else(|| RoleError("the node already runs a server".into()))?;
+    let (mut registry, mut following) = (keeper.state.clone(), Box::pin(host.follow_disks()));
     loop {
         host.open_recorded();
-        if registry.changed().await.is_err() {
-            return Err(RoleError(keeper.stopped().await));
+        tokio::select! {
+            never = &mut following => match never {},
+            changed = registry.changed() => if changed.is_err() {
+                return Err(RoleError(keeper.stopped().await));
+            },
         }
     }
 }
 
 impl Host {
     fn open_recorded(&self) {
-        let names: Vec<_> = {
-            let registry = self.node.keeper.state.borrow();
-            let names = registry
-                .descriptions
-                .values()
-                .filter_map(|it| it.strip_prefix(TOPIC_PREFIX));
-            names
-                .map(|name| String::from_utf8_lossy(name).into_owned())
-                .collect()
-        };
+        let names = topic_names(&self.node.keeper.state.borrow().descriptions);
         for name in names {
             self.topics.lock().entry(name).or_insert_with_key(|name| {
                 let replica = Arc::new(Replica::open(&self.node, name));
                 let (own, host) = (Arc::clone(&replica), self.this.clone());
                 let task = self.node.discovery.tasks().spawn_owned(async move {
-                    tokio::join!(own.keep_files(), own.tick(), own.move_dead_letters(&host));
+                    tokio::join!(
+                        own.keep_files(),
+                        own.tick(),
+                        own.review_leading(),
+                        own.move_dead_letters(&host)
+                    );
                 });
                 (replica, task)
             });

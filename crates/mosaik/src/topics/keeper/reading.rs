@@ -25,6 +25,24 @@ const PAUSE_FACTOR: u32 = 2;
 /// Limits the pause after a part, because a longer wait was for the network.
 const MAX_PAUSE: Duration = Duration::from_millis(5);
 
+/// Returns about `len` bytes from `offset` on, out of the `records` that start at `position`.
+fn excerpt(records: &[u8], position: u64, offset: u64, len: usize) -> (Place, Bytes) {
+    let (mut from, mut upto) = (0, 0);
+    for record in Record::all(records) {
+        upto += record.size();
+        if record.offset < offset {
+            from = upto;
+        } else if upto - from >= len {
+            break;
+        }
+    }
+    let position = position + from as u64;
+    (
+        Place { offset, position },
+        Bytes::copy_from_slice(&records[from..upto]),
+    )
+}
+
 impl Replica {
     pub(super) async fn bytes(
         &self,
@@ -146,31 +164,14 @@ impl Replica {
         let Some(segment) = self.store.state.read().locate(at.offset)? else {
             return Ok((at, Bytes::new()));
         };
-        let at = if at.offset == segment.start.offset {
-            segment.start
-        } else {
-            at
-        };
         let is_trusted = !self.store.doubts.lock().contains_key(&segment.id());
-        // The position comes from a client, so a failure here does not prove damage.
+        let part = self.store.marks.around(&segment, at.offset, len);
+        let (from, upto) = (part.start.at.position, part.end.at.position);
         if is_trusted
-            && (segment.id()..segment.end.position).contains(&at.position)
-            && let Ok(mut bytes) = self
-                .bytes(
-                    segment.id(),
-                    at.position,
-                    len.min((segment.end.position - at.position) as usize),
-                )
-                .await
+            && let Ok(bytes) = self.bytes(segment.id(), from, (upto - from) as usize).await
+            && self.store.marks.verify(&part, &bytes)
         {
-            bytes.truncate(segments::verify(&bytes).0);
-            if !bytes.is_empty()
-                && Record::all(&bytes)
-                    .zip(at.offset..)
-                    .all(|(record, offset)| record.offset == offset)
-            {
-                return Ok((at, bytes.into()));
-            }
+            return Ok(excerpt(&bytes, from, at.offset, len));
         }
         let whole = self.whole(segment, true).await;
         // Retention may have removed the segment meanwhile.
@@ -182,22 +183,7 @@ impl Replica {
                 .err()
                 .unwrap_or(damaged)
         })?;
-        let (mut from, mut upto) = (0, 0);
-        for record in Record::all(&whole) {
-            upto += record.size();
-            if record.offset < at.offset {
-                from = upto;
-            } else if upto - from >= len {
-                break;
-            }
-        }
-        Ok((
-            Place {
-                position: segment.id() + from as u64,
-                ..at
-            },
-            Bytes::copy_from_slice(&whole[from..upto]),
-        ))
+        Ok(excerpt(&whole, segment.id(), at.offset, len))
     }
 
     /// Returns the records of `grants`, except for those that retention has removed.

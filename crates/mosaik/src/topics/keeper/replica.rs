@@ -8,7 +8,6 @@ use {
     crate::{
         groups::{ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Shared},
         topics::{
-            Error,
             state::{Command, Operation, Outcome, Turn},
             wire::Fault,
         },
@@ -106,17 +105,7 @@ impl Replica {
     }
 
     fn offline(&self) -> String {
-        let status = self.group.status();
-        let problem = status
-            .problems
-            .into_iter()
-            .find(|it| it.is_error)
-            .map(|it| it.detail);
-        let known = status
-            .halted
-            .map(|it| it.to_string())
-            .or(status.stall.map(|it| it.to_string()))
-            .or(problem);
+        let known = self.group.status().obstacle();
         known.unwrap_or_else(|| "the servers have no leader or no majority".to_owned())
     }
 
@@ -145,9 +134,8 @@ impl Replica {
     ) -> Result<Outcome, Fault> {
         if matches!(operation, Operation::Publish(_))
             && turn.is_none_or(|turn| self.store.state.read().sessions.recall(&turn).is_none())
-            && let Some(why) = self.store.files.trouble.lock().clone()
         {
-            return Err(Error::DiskFull(why).into());
+            self.check_room()?;
         }
         // If no intact copy of a segment is left, new items in it would be lost with the old ones.
         if matches!(operation, Operation::Publish(_)) && self.store.doubts_open_segment() {

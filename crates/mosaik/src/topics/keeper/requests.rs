@@ -34,6 +34,7 @@ fn right_to(operation: &Operation) -> Result<Right, Error> {
         Operation::Join(..) => Right::Read,
         Operation::Configure(_)
         | Operation::Delete
+        | Operation::AcceptLoss(_)
         | Operation::Reset(..)
         | Operation::Leave(_) => Right::Both,
         _ => return Err(Error::invalid("malformed request")),
@@ -234,7 +235,11 @@ impl Host {
                         .into());
                     }
                 }
-                Answer::Done(replica.execute(Some(turn), operation).await?, Bytes::new())
+                let outcome = match operation {
+                    Operation::AcceptLoss(_) => Box::pin(replica.accept_loss(turn)).await,
+                    operation => replica.execute(Some(turn), operation).await,
+                };
+                Answer::Done(outcome?, Bytes::new())
             }
             Request::Fetch { segment, from, len } => {
                 admit(&self.node.discovery, &self.node.keeper.rule, peer).await?;

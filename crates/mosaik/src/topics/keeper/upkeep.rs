@@ -3,10 +3,11 @@
 use {
     super::{machine::Store, replica::Replica},
     crate::{
+        groups::naming::FAILED_DISK,
         topics::state::{Operation, Segment},
         util::inspection::node,
     },
-    core::time::Duration,
+    core::{pin::pin, time::Duration},
     std::{io, sync::Arc},
     tokio::time::{Instant, sleep, timeout},
 };
@@ -16,6 +17,8 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a server verifies one more segment. Its topics take turns.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+/// How long writing may take before other servers get the items.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
 
 impl Store {
@@ -55,7 +58,10 @@ impl Store {
         let is_sealed = !is_missing && self.files.is_sealed(segment);
         let is_intact = is_sealed || self.files.read_whole(segment).is_some();
         self.judge(segment, is_intact);
-        let is_complete = self.state.read().segment(segment.end.position).is_some();
+        let is_complete = {
+            let state = self.state.read();
+            state.segment(segment.id()) == Some(*segment) && segment.end != state.end
+        };
         if is_intact && is_complete && !is_sealed {
             self.files.seal(segment)
         } else {
@@ -63,7 +69,7 @@ impl Store {
         }
     }
 
-    fn doubted(&self, is_missing: bool) -> Vec<Segment> {
+    pub(super) fn doubted(&self, is_missing: bool) -> Vec<Segment> {
         let (state, mut doubts) = (self.state.read(), self.doubts.lock());
         doubts.retain(|id, _| state.segment(*id).is_some());
         doubts
@@ -100,9 +106,13 @@ impl Replica {
 
     /// Finds damage that no reader comes across, and adds the seals that a full disk or a repair has left out.
     async fn scrub(&self) {
-        let mut next = 0;
+        let (mut next, mut changed) = (0, self.store.changed.subscribe());
         loop {
             self.caught_up().await;
+            while self.store.state.read().segments.is_empty() {
+                // `self` keeps the channel open.
+                let _ = changed.changed().await;
+            }
             let _turn = self.node.scrubbing.lock().await;
             sleep(SCRUB_INTERVAL).await;
             let segment = [next, 0]
@@ -116,6 +126,24 @@ impl Replica {
         }
     }
 
+    fn show_trouble(&self) {
+        let files = &self.store.files;
+        let (trouble, failure) = (files.trouble.lock().clone(), files.failure.get().cloned());
+        self.node.disks.note(&self.name, trouble.clone());
+        self.show(
+            "no room for items",
+            true,
+            trouble.filter(|_| failure.is_none()),
+            DISK,
+        );
+        self.show(
+            FAILED_DISK,
+            true,
+            failure,
+            "Check the disk, and restart the server.",
+        );
+    }
+
     async fn write(&self) {
         let (files, mut review_at) = (&self.store.files, Instant::now());
         loop {
@@ -123,10 +151,15 @@ impl Replica {
                 || files.trouble.lock().is_some()
                 || review_at <= Instant::now()
             {
-                self.blocking(|store| store.files.flush()).await;
+                let mut flushed = pin!(self.blocking(|store| store.files.flush()));
+                if timeout(WRITE_TIMEOUT, &mut flushed).await.is_err() {
+                    *files.trouble.lock() =
+                        Some(format!("writing items takes more than {WRITE_TIMEOUT:?}"));
+                    self.show_trouble();
+                    flushed.await;
+                }
                 review_at = Instant::now() + REVIEW_INTERVAL;
-                let trouble = files.trouble.lock().clone();
-                self.show("no room for items", true, trouble, DISK);
+                self.show_trouble();
             }
             // Records are written in either case.
             let _ = timeout(INTERVAL, self.store.should_flush.notified()).await;
@@ -203,8 +236,8 @@ impl Replica {
             }
             // The first attempt may precede the connections to the other keepers.
             let has_lasted = core::mem::replace(&mut had_failed, failure.is_some());
-            let remedy = "Start the other keepers, or copy the topic's files from a backup. Readers and consumer groups \
-                          can continue after those offsets. A restart writes the latest items again from the log.";
+            let remedy = "Start the other keepers, or copy the topic's files from a backup. A restart writes the latest \
+                          items again from the log. If nothing helps, run `mosaik topic accept-loss`.";
             self.show(
                 "missing items",
                 true,

@@ -75,6 +75,8 @@ pub(crate) enum Operation {
     Holds(Digest, Option<u64>),
     /// Makes the next item start a new segment.
     Roll,
+    /// Removes these segments, of which no copy is left. Clients leave the list to the keeper.
+    AcceptLoss(Vec<super::Segment>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +95,8 @@ pub(crate) enum Outcome {
     },
     /// The indices of the settlements that were stale.
     Settled(Vec<u32>),
+    /// The items that were given up, as runs of a first offset and the one after the last.
+    Lost(Vec<(u64, u64)>),
 }
 
 /// A declared item type.

@@ -187,7 +187,10 @@ impl Consumers {
         if let Some(key) = pending.key
             && self.index.keys.remove(&(key, offset))
         {
-            self.index.ready.extend(self.index.first_with(key));
+            // A lost item may have waited behind one that is still leased.
+            self.index
+                .ready
+                .extend(self.index.first_with(key).filter(|next| *next > offset));
         }
     }
 
@@ -306,15 +309,14 @@ impl Consumers {
         }
     }
 
-    /// Gives up the items before `first`, which retention has removed.
-    pub(super) fn skip_to(&mut self, first: Place) {
-        let mut missed = first.offset.saturating_sub(self.next.offset);
-        if missed > 0 {
-            self.next = first;
+    /// Gives up the items from the offset `from` to before `end`, as far as the group has reached them.
+    pub(super) fn skip(&mut self, from: u64, end: Place) {
+        let mut missed = 0;
+        if (from..end.offset).contains(&self.next.offset) {
+            (missed, self.next) = (end.offset - self.next.offset, end);
         }
-        while let offset = self.floor()
-            && offset < first.offset
-        {
+
+        while let Some((&offset, _)) = self.window.range(from..end.offset).next() {
             let pending = self.take(offset);
             self.free_key(offset, &pending);
             missed += 1;

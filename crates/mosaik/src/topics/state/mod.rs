@@ -5,6 +5,7 @@
 
 mod command;
 mod consumers;
+mod losses;
 mod repeats;
 #[cfg(test)]
 mod tests;
@@ -39,7 +40,7 @@ const MAX_TYPE_BYTES: usize = 64 << 10;
 
 /// Consecutive items that share a file, and are copied and removed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Segment {
+pub(crate) struct Segment {
     pub(super) start: Place,
     pub(super) end: Place,
     first_time: u64,
@@ -113,7 +114,10 @@ impl State {
 
     /// Returns the segment that has `offset`, or `None` for the topic's end.
     pub(super) fn locate(&self, offset: u64) -> Result<Option<Segment>, Error> {
-        let first = self.first().offset;
+        let segment = self
+            .segments
+            .get(self.segments.partition_point(|it| it.end.offset <= offset));
+        let first = segment.map_or(self.end, |it| it.start).offset;
         if offset < first {
             Err(Error::Gap {
                 missed: first - offset,
@@ -124,10 +128,7 @@ impl State {
                 next: self.end.offset,
             })
         } else {
-            Ok(self
-                .segments
-                .get(self.segments.partition_point(|it| it.end.offset <= offset))
-                .copied())
+            Ok(segment.copied())
         }
     }
 
@@ -241,10 +242,8 @@ impl State {
                 self.groups.remove(&name);
             }
             Operation::Claim(claim, listing) => {
-                let (first, group) = (self.first().offset, self.group(&claim.group)?);
-                if let missed @ 1.. = core::mem::take(&mut group.unreported) {
-                    return Err(Error::Gap { missed, first });
-                }
+                self.report_gap(&claim.group)?;
+                let group = self.group(&claim.group)?;
                 group.expire(now);
                 group.extend(listing);
                 return Ok(Outcome::Claimed {
@@ -266,6 +265,7 @@ impl State {
                     group.buried(offset, token, now);
                 }
             }
+            Operation::AcceptLoss(lost) => return Ok(self.accept_loss(&lost)),
             Operation::Tick => self.groups.values_mut().for_each(|group| group.expire(now)),
         }
         Ok(Outcome::Done)
@@ -387,7 +387,7 @@ impl State {
         {
             self.groups
                 .values_mut()
-                .for_each(|group| group.skip_to(oldest.end));
+                .for_each(|group| group.skip(0, oldest.end));
         }
     }
 

@@ -26,6 +26,7 @@ fn weight(outcome: &Outcome) -> u64 {
         Outcome::Published(runs, _) => runs.len(),
         Outcome::Claimed { grants, .. } => grants.len(),
         Outcome::Settled(stale) => stale.len(),
+        Outcome::Lost(runs) => runs.len(),
         _ => 0,
     } as u64
 }
@@ -74,6 +75,11 @@ pub(super) struct Ids {
 impl Ids {
     pub(super) fn reindex(&mut self) {
         self.index = self.latest.iter().copied().collect();
+    }
+
+    pub(super) fn forget(&mut self, is_lost: impl Fn(u64) -> bool) {
+        self.latest.retain(|(_, offset)| !is_lost(*offset));
+        self.reindex();
     }
 
     pub(super) fn get(&self, id: u128) -> Option<u64> {

@@ -74,8 +74,16 @@ impl Topic {
     }
 
     fn claim(&mut self, count: u32) -> Outcome {
-        let at = self.state.first();
+        // Like a keeper, list nothing beyond a hole.
+        let next = self.state.groups[GROUP].next.offset;
+        let at = self
+            .state
+            .locate(next)
+            .ok()
+            .flatten()
+            .map_or(self.state.end, |it| it.start);
         let items = Record::all(&self.log[at.position as usize..])
+            .take_while(|it| self.state.locate(it.offset).is_ok())
             .map(|it| (it.size() as u32, it.key.first().copied().map(u64::from)));
         let claim = Claim {
             group: GROUP.into(),
@@ -97,7 +105,8 @@ impl Topic {
 // Guarantees: L2, L3
 #[test]
 fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() {
-    for seed in 0..60 {
+    for seed in 0..80 {
+        let has_losses = seed >= 60;
         let (mut random, policy) = (
             Prng::new(seed),
             [WhenFull::Refuse, WhenFull::DropOldest][seed as usize % 2],
@@ -114,6 +123,15 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
         for step in 0..2_000 {
             topic.now += random.below(20) as u64;
             let mut granted = Vec::new();
+            if has_losses && step % 40 == 0 {
+                let lost = topic
+                    .state
+                    .segments
+                    .iter()
+                    .copied()
+                    .filter(|_| random.below(4) == 0);
+                topic.run(Operation::AcceptLoss(lost.collect()));
+            }
             match random.below(8) {
                 0..=2 if step < 800 => {
                     let key = Vec::from_iter((random.below(6) as u8).checked_sub(2));
@@ -180,8 +198,9 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
             topic.run(Operation::Buried(GROUP.into(), dead));
             for (Grant { at, deliveries, .. }, token) in granted {
                 let Record { offset, key, .. } = topic.record(at);
-                let mut earlier = (topic.state.first().offset..offset)
-                    .filter(|it| !key.is_empty() && keys[*it as usize] == key);
+                let mut earlier = (topic.state.first().offset..offset).filter(|it| {
+                    !key.is_empty() && keys[*it as usize] == key && topic.state.locate(*it).is_ok()
+                });
                 assert!(
                     earlier.all(|it| finished.contains(&it)),
                     "seed {seed}: out of order"
@@ -202,7 +221,11 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
             (0, 0, keys.len() as u64),
             "seed {seed}"
         );
-        assert_eq!(gaps == 0, policy == WhenFull::Refuse, "seed {seed}");
+        assert_eq!(
+            gaps == 0,
+            policy == WhenFull::Refuse && !has_losses,
+            "seed {seed}"
+        );
         assert_eq!(topic.state.encode(), topic.twin.encode());
     }
 }

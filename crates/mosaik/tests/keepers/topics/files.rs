@@ -3,9 +3,9 @@
 use {
     super::{
         super::{problem, ready},
-        Running, Site, one_server, publish, read, until_status,
+        Running, Site, job, one_server, publish, read, until_status,
     },
-    crate::support::{start_node, until},
+    crate::support::{begins, ends, start_node, succeeds, until},
     core::{ops::Range, time::Duration},
     mosaik::{
         Bytes,
@@ -196,5 +196,146 @@ async fn new_items_do_not_join_a_segment_that_is_known_to_be_lost() {
         fs::write(file, backup).unwrap();
         ready(&server.node).await;
         assert!(read(&topic, Start::Offset(offset)).await == blobs(0..2));
+    }
+}
+
+// Guarantees: L4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_topics_files_are_never_served_and_empty_topics_do_not_delay_the_check() {
+    let (site, server, client) = one_server().await;
+    let open =
+        |name: &str| Topic::with_config(&client, name, Config::default().with_max_bytes(4 << 20));
+    let (ours, all) = (open("ours"), || files(&site.directory.file("a/topics")));
+    let written = |count: u64| {
+        until("the items are written", move || {
+            all().iter().map(|it| it.1).sum::<u64>() >= count * (100 << 10)
+        })
+    };
+    publish(&ours, blobs(0..3)).await;
+    written(3).await;
+    let own: Vec<_> = all().into_iter().map(|it| it.0).collect();
+    publish(&open("theirs"), blobs(3..6)).await;
+    written(6).await;
+    let foreign = all()
+        .into_iter()
+        .map(|it| it.0)
+        .filter(|it| !own.contains(it));
+    // The first segment is sealed, and the second is open. Both have been read before.
+    for ((own, foreign), offset) in own.iter().zip(foreign).zip([1, 2]) {
+        assert!(read(&ours, Start::First).await == blobs(0..3));
+        let intact = fs::read(own).unwrap();
+        fs::copy(foreign, own).unwrap();
+        let start = Start::Offset(offset);
+        let (mut reader, mut worker) = (
+            ours.reader(start),
+            ours.worker(&offset.to_string()).start(start),
+        );
+        assert!(matches!(
+            tokio::join!(reader.next(), worker.next()),
+            (Err(Error::Damaged { .. }), Err(Error::Damaged { .. }))
+        ));
+        fs::write(own, intact).unwrap();
+        ready(&server.node).await;
+    }
+    // With a turn each, these would delay one of the two segments beyond the timeout.
+    for number in 0..48 {
+        succeeds(
+            "a topic",
+            open(&number.to_string()).configure(Config::default()),
+        )
+        .await;
+    }
+    flip(&own[1]);
+    problem(&server.node, "from offset 2").await;
+    flip(&own[0]);
+    problem(&server.node, "from offset 0").await;
+}
+
+// Guarantees: L4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_items_that_all_keepers_lack_are_given_up_and_become_a_gap() {
+    let site = Site::new().await;
+    let (mut servers, client) = (super::super::three(&site).await, site.client().await);
+    let topic =
+        Topic::<Bytes>::with_config(&client, "blobs", Config::default().with_max_bytes(4 << 20));
+    let publisher = topic.publisher();
+    let send = |number: u8| {
+        succeeds(
+            "an item",
+            publisher
+                .publish(blobs(number..number + 1).remove(0))
+                .id([number])
+                .send(),
+        )
+    };
+    for number in 0..8 {
+        send(number).await;
+    }
+    let segments = || ["a", "b", "c"].map(|name| files(&site.directory.file(name).join("topics")));
+    until("all have the items", || {
+        segments().iter().all(|it| it.len() == 4)
+    })
+    .await;
+
+    servers.pop().unwrap().stop().await;
+    let refusal = topic.accept_loss().await.unwrap_err().to_string();
+    assert!(refusal.contains("may have the items"), "{refusal}");
+    servers.push(Running::start(site.keeper("c", 3), Server::new()).await);
+    until("all have the items", || {
+        segments()
+            .iter()
+            .all(|it| it[..3].iter().all(|it| it.1 > 200 << 10))
+    })
+    .await;
+    let [a, b, c] = segments();
+    for (file, _) in [&a[1], &b[1], &c[1], &a[2], &b[2]] {
+        flip(file);
+    }
+    begins(&servers[0].node, "missing items").await;
+    until("a leader reports it", || {
+        servers
+            .iter()
+            .flat_map(|it| it.node.inspect().problems)
+            .any(|it| it.kind == "incomplete copy")
+    })
+    .await;
+    assert_eq!(
+        topic.accept_loss().await.unwrap(),
+        [Range { start: 2, end: 4 }]
+    );
+    assert_eq!(
+        [send(1).await, send(2).await],
+        [1, 8],
+        "a lost item can be published again"
+    );
+
+    let (mut reader, mut worker) = (topic.reader(Start::First), topic.worker("g").prefetch(2));
+    for offset in [0, 1, 4, 5, 6, 7, 8] {
+        if offset == 4 {
+            for error in [reader.next().await.err(), worker.next().await.err()] {
+                assert!(
+                    matches!(
+                        error,
+                        Some(Error::Gap {
+                            missed: 2,
+                            first: 4,
+                            ..
+                        })
+                    ),
+                    "{error:?}"
+                );
+            }
+        }
+        assert_eq!(
+            succeeds("an item", reader.next()).await.unwrap().offset(),
+            offset
+        );
+        let job = job(&mut worker).await;
+        assert_eq!(job.offset(), offset);
+        job.ack().await.unwrap();
+    }
+    for server in &servers {
+        ready(&server.node).await;
+        ends(&server.node, "incomplete copy").await;
     }
 }

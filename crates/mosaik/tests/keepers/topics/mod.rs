@@ -16,7 +16,7 @@ use {
     },
 };
 
-async fn one_server() -> (Site, Running, Network) {
+pub(super) async fn one_server() -> (Site, Running, Network) {
     let site = Site::new().await;
     let (server, client) = (
         Running::start(site.keeper("a", 1), Server::new()).await,

@@ -72,7 +72,7 @@ impl Member {
                 restarted: 0,
                 restore_conflict: None,
                 silent_process: None,
-                needed_bytes: Some(low.shortage.needed_bytes),
+                needed_bytes: Some(low.needed_bytes),
                 lacks_ticket: false,
                 is_damaged: false,
                 is_guarded: io.warden.is_some(),

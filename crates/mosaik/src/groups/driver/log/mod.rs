@@ -4,6 +4,7 @@ pub(super) mod carrying;
 pub(super) mod compaction;
 mod continuity;
 mod damage;
+mod fitness;
 mod marks;
 mod pacing;
 pub(super) mod space;
@@ -20,6 +21,7 @@ use {
     },
     carrying::Carrying,
     compaction::Compaction,
+    fitness::Fitness,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{
         self, Body, CommittedEntry, Entry, Input, Lineage, LogIndex, Message, PeerKey, Standing,
@@ -27,7 +29,6 @@ use {
     },
     mosaik_storage::StoreError,
     pacing::Pacing,
-    space::LowSpace,
     std::sync::Arc,
 };
 
@@ -50,7 +51,8 @@ pub(super) struct Log {
     paced_as: Option<(Lineage, LogIndex)>,
     /// The stall that the consensus core has reported.
     stall: Option<Stall>,
-    low_space: Option<LowSpace>,
+    low_space: Option<mosaik_storage::Shortage>,
+    fitness: Fitness,
 }
 
 impl Log {
@@ -74,6 +76,7 @@ impl Log {
             paced_as: None,
             stall: None,
             low_space: None,
+            fitness: Fitness::default(),
         }
     }
 
@@ -116,6 +119,11 @@ impl Log {
     pub(super) fn erase(&self, io: &mut Io) {
         if let (Store::Disk(log), Some(disk)) = (&self.store, &mut io.disk) {
             disk.remove(log.group(), io.now);
+            crate::groups::origins::forget(
+                io.discovery.links().network_id(),
+                disk.directory(),
+                &log.group(),
+            );
         }
     }
 }

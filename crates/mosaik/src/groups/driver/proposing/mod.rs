@@ -119,8 +119,8 @@ impl Member {
     }
 
     pub(super) fn propose(&mut self, propose: Propose, now: Instant) {
-        if self.log.is_stateless() {
-            // Reject the proposal, because reporting its outcome needs a running state machine.
+        if self.log.is_stateless() || self.shared.has_diverged() {
+            // Reject the proposal, because reporting its outcome needs a sound state machine.
             propose.reply.send(Outcome::NotDone(NotDone::Stopped));
             return;
         }

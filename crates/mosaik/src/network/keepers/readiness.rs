@@ -1,0 +1,123 @@
+//! Whether a keeper is ready, and whether it needs a restart.
+
+use {
+    super::Keeper,
+    crate::groups::{
+        Halted, Overview,
+        naming::{FAILED_DISK, UNFINISHED},
+    },
+    core::{convert::Infallible, time::Duration},
+    mosaik_primitives::ShortFmtExt,
+    std::collections::BTreeMap,
+};
+
+/// A cause is logged if two checks in a row find it, which leaves out most elections.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+const START_CHECKS: u32 = 10;
+
+impl Keeper {
+    /// Succeeds if this node is an up-to-date voter of all its groups, and none of them has an error.
+    pub(crate) fn check_ready(&self) -> Result<(), String> {
+        self.causes()
+            .next()
+            .map_or(Ok(()), |(place, why)| Err(place + &why))
+    }
+
+    /// Fails if the disk has failed in a way that only a restart ends.
+    pub(crate) fn check_alive(&self) -> Result<(), String> {
+        for group in self.node.groups.overview() {
+            let status = group.shared.status.lock();
+            if let Some(halted @ Halted::Storage(_)) = &status.halted {
+                return Err(halted.to_string());
+            }
+            if let Some(problem) = status.problems.iter().find(|it| it.kind == FAILED_DISK) {
+                return Err(problem.detail.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Logs each cause of unreadiness and its end, once for all groups that share it.
+    pub(crate) async fn log_readiness(&self) -> Infallible {
+        // An ordinary start is no problem.
+        for _ in 0..START_CHECKS {
+            if self.check_ready().is_ok() {
+                break;
+            }
+            tokio::time::sleep(LOG_INTERVAL).await;
+        }
+        let mut is_logged = BTreeMap::<String, bool>::new();
+        loop {
+            tokio::time::sleep(LOG_INTERVAL).await;
+            let causes: BTreeMap<_, _> = self.causes().map(|(place, why)| (why, place)).collect();
+            let state = if causes.is_empty() {
+                "ready again"
+            } else {
+                "still not ready"
+            };
+            is_logged.retain(|why, is_logged| {
+                if *is_logged && !causes.contains_key(why) {
+                    tracing::warn!("{state}; this has ended: {why}");
+                }
+                causes.contains_key(why)
+            });
+            for (why, place) in causes {
+                let before = is_logged.get(&why).copied();
+                if before == Some(false) {
+                    tracing::warn!("the server is not ready: {place}{why}");
+                }
+                is_logged.insert(why, before.is_some());
+            }
+        }
+    }
+
+    /// Returns each cause of unreadiness after a prefix that names its group, if it has one.
+    fn causes(&self) -> impl Iterator<Item = (String, String)> {
+        let listed = self
+            .check_rule()
+            .and_then(|()| self.check_registry())
+            .and_then(|()| self.check_listed(&self.keepers()));
+        let own = listed.err().into_iter().chain(self.host_failure());
+        let groups = self.node.groups.overview().into_iter();
+        own.map(|it| (String::new(), it.to_string()))
+            .chain(groups.flat_map(|group| self.causes_in(&group)))
+    }
+
+    fn causes_in(&self, group: &Overview) -> Vec<(String, String)> {
+        let id = group.config.group_id();
+        // A client's request for a new collection must not make all servers unready.
+        if !group.shared.is_keeper() || !group.shared.has_history() && !self.exists(id) {
+            return Vec::new();
+        }
+        let status = group.shared.status.lock().clone();
+        let is_online = group.shared.leadership.borrow().online;
+        let topic = group.shared.topic();
+        // Only a client can end a migration, and a dead one must not hold up a restart of the servers.
+        let errors = status
+            .problems
+            .into_iter()
+            .filter(|it| it.is_error && it.kind != UNFINISHED);
+        let stopped = status
+            .halted
+            .map(|it| it.to_string())
+            .or(status.stall.map(|it| it.to_string()));
+        let mut causes: Vec<_> = stopped
+            .into_iter()
+            .chain(errors.map(|it| it.detail))
+            .collect();
+        if !is_online || !group.is_observer && !self.live_voters(group).contains(&self.id) {
+            causes.push("this node is not an up-to-date voter yet".to_owned());
+        }
+        if topic
+            .as_ref()
+            .is_some_and(|it| it.incomplete.contains(&self.id))
+        {
+            causes.push("this node does not have all items of the topic yet".to_owned());
+        }
+        let place = || match &topic {
+            Some(topic) => format!("group {} (topic {:?}): ", id.short(), topic.name),
+            None => format!("group {}: ", id.short()),
+        };
+        causes.into_iter().map(|why| (place(), why)).collect()
+    }
+}

@@ -1,0 +1,68 @@
+//! [`Held`]: the jobs that a worker has claimed, but not given to its program yet.
+
+use {
+    super::{
+        batches,
+        job::{Job, Verdicts},
+    },
+    crate::{collections::claims::parking_time, transport::tasks::Tasks},
+    parking_lot::Mutex,
+    std::{collections::VecDeque, sync::Arc},
+    tokio::{sync::oneshot, time::sleep},
+};
+
+/// The jobs of one claim. A task hands them back if the program does not come for them.
+pub(super) struct Held<T> {
+    jobs: Arc<Mutex<VecDeque<Job<T>>>>,
+    /// Dropping this ends the task.
+    _alive: oneshot::Sender<()>,
+}
+
+impl<T: Send + 'static> Held<T> {
+    pub(super) fn new(jobs: VecDeque<Job<T>>, verdicts: Verdicts, tasks: &Tasks) -> Self {
+        let lease = jobs.front().map(|it| (it.lease.asked, it.lease.length));
+        let (count, jobs) = (jobs.len(), Arc::new(Mutex::new(jobs)));
+        let (alive, dropped) = oneshot::channel();
+        if let Some((asked, length)) = lease {
+            let (jobs, own) = (Arc::clone(&jobs), tasks.clone());
+            tasks.spawn_cleanup(async move {
+                let waited = async {
+                    sleep(parking_time(length)).await;
+                    // Otherwise, the call that claimed the jobs was cancelled.
+                    let is_working = jobs.lock().len() < count;
+                    if is_working {
+                        sleep((length / 2).saturating_sub(asked.elapsed())).await;
+                    }
+                };
+                tokio::select! {
+                    _ = dropped => return,
+                    () = waited => {}
+                    () = own.closing() => {}
+                }
+                let unstarted = core::mem::take(&mut *jobs.lock());
+                if !unstarted.is_empty() {
+                    drop(unstarted);
+                    // A closing node waits for this. If the verdicts are lost, the leases end by themselves.
+                    drop(batches::submit(&verdicts, Ok(None)).await);
+                }
+            });
+        }
+        Self {
+            jobs,
+            _alive: alive,
+        }
+    }
+
+    /// Returns the next job whose lease has not ended.
+    pub(super) fn pop(&self) -> Option<Job<T>> {
+        // After a pause of the process, this may run before the task.
+        core::iter::from_fn(|| self.jobs.lock().pop_front())
+            .find(|job| job.lease.asked.elapsed() < job.lease.length)
+    }
+}
+
+impl<T> Drop for Held<T> {
+    fn drop(&mut self) {
+        self.jobs.lock().clear();
+    }
+}

@@ -1,0 +1,200 @@
+//! [`Disks`]: what servers tell each other about their disks and files (ADR 46).
+//!
+//! This is not in the topics' logs, because a full disk concerns all topics, and may prevent commits.
+
+use {
+    super::{Host, replica::Replica},
+    crate::{
+        functions::{CallError, Caller, Functions},
+        groups::naming::DISKS,
+        topics::{
+            Error,
+            state::Segment,
+            wire::{Fault, admit},
+        },
+        util::PeerId,
+    },
+    core::{convert::Infallible, time::Duration},
+    parking_lot::Mutex,
+    serde::{Deserialize, Serialize},
+    std::{collections::BTreeMap, sync::Arc},
+    tokio::{
+        sync::watch,
+        time::{sleep, timeout},
+    },
+};
+
+/// How long a server waits for a change before it repeats its answer.
+const POLL: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Question {
+    /// Waits until the server's trouble differs from this one.
+    Trouble(Option<String>),
+    /// Verifies these segments of a topic, and lists all that the server lacks.
+    Missing(String, Vec<Segment>),
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Account {
+    trouble: Option<String>,
+    pub(super) missing: Vec<Segment>,
+}
+
+pub(super) struct Disks {
+    calls: Caller<Question, Account, Fault>,
+    /// Why this server should get no further items, by topic.
+    own: watch::Sender<BTreeMap<String, String>>,
+    /// The same for the other keepers. One that runs 0.6.0 is never listed.
+    others: Mutex<BTreeMap<PeerId, String>>,
+}
+
+impl Disks {
+    pub(super) fn new(functions: &Functions) -> Self {
+        let caller = functions
+            .caller()
+            .with_function_id(DISKS)
+            .with_call_timeout(2 * POLL);
+        Self {
+            calls: caller.online_when(|when| when.minimum_of(0)).build(),
+            own: watch::Sender::default(),
+            others: Mutex::default(),
+        }
+    }
+
+    pub(super) fn note(&self, topic: &str, trouble: Option<String>) {
+        self.own.send_if_modified(|all| match trouble {
+            Some(why) => all.insert(topic.to_owned(), why.clone()) != Some(why),
+            None => all.remove(topic).is_some(),
+        });
+    }
+
+    pub(super) async fn ask(
+        &self,
+        peer: &PeerId,
+        question: Question,
+    ) -> Result<Account, CallError<Fault>> {
+        Box::pin(self.calls.call_peer(peer, question)).await
+    }
+
+    async fn follow(&self, peer: PeerId) {
+        loop {
+            let known = self.others.lock().get(&peer).cloned();
+            let account = self.ask(&peer, Question::Trouble(known.clone())).await;
+            // A keeper that does not answer still has its disk.
+            let trouble = account.map_or(known.clone(), |it| it.trouble);
+            match trouble {
+                same if same == known => sleep(RETRY_DELAY / 4).await,
+                Some(why) => drop(self.others.lock().insert(peer, why)),
+                None => drop(self.others.lock().remove(&peer)),
+            }
+        }
+    }
+}
+
+impl Host {
+    /// Follows the disks of the connected keepers.
+    pub(super) async fn follow_disks(&self) -> Infallible {
+        let mut followers = BTreeMap::new();
+        loop {
+            let mut peers = self.node.keeper.connected();
+            let serving = Arc::clone(&self.node.disks.calls.candidates().borrow());
+            peers.retain(|peer| serving.contains_key(peer));
+            followers.retain(|peer, _| peers.contains(peer));
+            self.node
+                .disks
+                .others
+                .lock()
+                .retain(|peer, _| peers.contains(peer));
+            for peer in peers {
+                let (node, tasks) = (Arc::clone(&self.node), self.node.discovery.tasks());
+                followers.entry(peer).or_insert_with(|| {
+                    tasks.spawn_owned(async move { node.disks.follow(peer).await })
+                });
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Takes `self`, so that a waiting call does not keep a stopped server's topics open.
+    pub(super) async fn account(
+        self: Arc<Self>,
+        question: Question,
+        peer: &PeerId,
+    ) -> Result<Account, Fault> {
+        admit(&self.node.discovery, &self.node.keeper.rule, peer).await?;
+        if !self.node.keeper.connected().contains(peer) {
+            return Err(Error::NotAllowed("only keepers may ask".to_owned()).into());
+        }
+        match question {
+            Question::Trouble(known) => {
+                let (mut own, functions) =
+                    (self.node.disks.own.subscribe(), self.node.functions.clone());
+                drop(self);
+                tokio::select! {
+                    _ = timeout(POLL, own.wait_for(|all| all.values().next() != known.as_ref())) => {}
+                    () = functions.closing() => {}
+                }
+                let trouble = own.borrow().values().next().cloned();
+                Ok(Account {
+                    trouble,
+                    ..Account::default()
+                })
+            }
+            Question::Missing(topic, suspects) => {
+                let replica = self.find(&topic).await?.ok_or(Error::NotFound)?;
+                Ok(Account {
+                    missing: replica.missing(&suspects).await?,
+                    ..Account::default()
+                })
+            }
+        }
+    }
+}
+
+impl Replica {
+    pub(super) fn voters(&self) -> Vec<PeerId> {
+        self.group
+            .shared()
+            .status
+            .lock()
+            .voters()
+            .map(|it| it.peer)
+            .collect()
+    }
+
+    /// Returns the other voters that are connected and have room for items.
+    pub(super) fn others_with_room(&self) -> Vec<PeerId> {
+        let (mut voters, bonds) = (self.voters(), self.group.bonds());
+        voters.retain(|it| {
+            bonds.contains_peer(it) && !self.node.disks.others.lock().contains_key(it)
+        });
+        voters
+    }
+
+    /// Fails unless this server and a majority have room. Every commit needs a majority, including one that frees space.
+    pub(super) fn check_room(&self) -> Result<(), Error> {
+        if let Some(why) = self.store.files.trouble.lock().clone() {
+            return Err(Error::DiskFull(why));
+        }
+        let troubled = self.node.disks.others.lock().clone();
+        if troubled.is_empty() {
+            return Ok(());
+        }
+        let voters = self.voters();
+        let with_room =
+            self.others_with_room().len() + usize::from(voters.contains(&self.group.local_id()));
+        match troubled.iter().find(|(peer, _)| voters.contains(peer)) {
+            Some((peer, why)) if 2 * with_room <= voters.len() => {
+                let (all, peer) = (voters.len(), peer.fmt_short());
+                Err(Error::DiskFull(format!(
+                    "only {with_room} of {all} have room; on {peer}, {why}"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+crate::util::pinned::shapes!("questions about disks": Question, Account);
