@@ -15,7 +15,7 @@ use {
 /// A command for each kind of data in the fixture, and the end of its output.
 const KINDS: [(&str, &str); 6] = [
     ("map get * prices tea", "1"),
-    ("queue ls * jobs", "mail"),
+    ("queue ls * jobs", "\"mail\""),
     ("lock * report -- echo held", "held"),
     ("topic sub * big --until-end", "0299"),
     ("topic sub * orders.dead --until-end", "bad"),

@@ -150,7 +150,7 @@ fn survives(shell: &Shell, faults: &[(Fault, &[&str], &[&str], &str)]) {
         }
         until("the others lead, and the fault is reported", || {
             round();
-            led_by_a(shell).iter().all(|it| !moved.contains(&&**it))
+            (moved.is_empty() || led_by_a(shell).iter().all(|it| !moved.contains(&&**it)))
                 && problems.iter().all(|it| shows(shell, it))
         });
         round();
@@ -213,7 +213,8 @@ fn work_goes_on_while_the_leaders_syncs_hang_take_long_or_fail() {
             ),
             (
                 Fault::Sync(Syncs::Failing, "/a/"),
-                ALL,
+                // A store that has failed cannot be listed.
+                &[],
                 &["halted group"],
                 "storage failed",
             ),

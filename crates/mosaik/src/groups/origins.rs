@@ -20,7 +20,9 @@ use {
     },
 };
 
+const FOLDER: &str = "origins";
 const MAX_NOTES: usize = 4_096;
+const MAX_SWEPT: usize = 64;
 
 #[derive(Serialize, Deserialize)]
 struct Note {
@@ -31,7 +33,7 @@ struct Note {
 /// Returns the folders with a network's notes. A node works without any.
 fn folders(network: &NetworkId) -> impl Iterator<Item = PathBuf> {
     let name = network.short().to_string();
-    runtime_directories("origins")
+    runtime_directories(FOLDER)
         .into_iter()
         .flatten()
         .map(move |it| it.join(&name))
@@ -50,7 +52,8 @@ fn note_name(directory: &Path) -> String {
         .to_string()
 }
 
-/// Removes the notes on the groups that a data directory no longer has, as after it was emptied.
+/// Removes the notes on the groups that a data directory no longer has, as after it was emptied. Also sweeps
+/// the notes of directories that are gone.
 pub(crate) fn forget_except(network: &NetworkId, directory: &Path, stored: &[GroupId]) {
     let (name, stored): (_, Vec<_>) = (
         note_name(directory),
@@ -59,6 +62,19 @@ pub(crate) fn forget_except(network: &NetworkId, directory: &Path, stored: &[Gro
     for folder in folders(network).flat_map(children) {
         if !stored.iter().any(|id| folder.ends_with(id)) {
             remove(&folder.join(&name));
+        }
+    }
+    let networks = runtime_directories(FOLDER)
+        .into_iter()
+        .flatten()
+        .flat_map(children);
+    for file in networks
+        .flat_map(children)
+        .flat_map(children)
+        .take(MAX_SWEPT)
+    {
+        if read(&file).is_some_and(|it| matches!(it.directory.try_exists(), Ok(false))) {
+            remove(&file);
         }
     }
 }
@@ -70,9 +86,18 @@ pub(super) fn forget(network: &NetworkId, directory: &Path, group: &GroupId) {
     }
 }
 
+fn read(note: &Path) -> Option<Note> {
+    Note::decode(&fs::read(note).ok()?).ok()
+}
+
 fn remove(note: &Path) {
-    // The note may not exist, and its folder may have others.
-    let _ = fs::remove_file(note).map(|()| note.parent().map(fs::remove_dir));
+    // The note may not exist, and the folders of its group and network may have others.
+    let _ = fs::remove_file(note).and_then(|()| {
+        note.ancestors()
+            .skip(1)
+            .take(2)
+            .try_for_each(fs::remove_dir)
+    });
 }
 
 /// The founding from which a member's state descends.
@@ -107,7 +132,7 @@ impl Origin {
     /// Returns a problem if a data directory on this machine has the group from another founding.
     pub(crate) fn problem(&self, subject: &Subject) -> Option<Problem> {
         let files = self.folders.iter().flat_map(children);
-        let mut notes = files.filter_map(|file| Note::decode(&fs::read(file).ok()?).ok());
+        let mut notes = files.filter_map(|file| read(&file));
         let other = notes.find(|it| {
             it.founding != self.founding
                 && children(&it.directory).any(|it| !it.ends_with("lost+found"))

@@ -119,7 +119,11 @@ async fn topics() {
     let folder = fs::read_dir(site.directory.file("a/topics"))
         .unwrap()
         .next();
-    let stray = folder.unwrap().unwrap().path().join("99999");
+    let stray = folder
+        .unwrap()
+        .unwrap()
+        .path()
+        .join(format!("{:020}", 99_999));
     fs::create_dir(&stray).unwrap();
     let kinds = [
         "stalled consumer group",

@@ -204,7 +204,10 @@ async fn a_job_that_no_worker_can_read_is_a_problem_until_it_is_gone() {
         let mut old = Worker::<Old>::open(&node, kind, HOUR, 9).await;
         old.finish().await;
         let reporter = if kind == "queue" { &server.node } else { &node };
-        begins(reporter, "unreadable job").await;
+        tokio::select! {
+            () = begins(reporter, "unreadable job") => {}
+            _ = old.next() => panic!("{kind}: the job was delivered"),
+        }
         if kind != "topic" {
             Server::check_ready(&server.node).unwrap();
             Worker::<New>::open(client, kind, HOUR, 9)

@@ -130,7 +130,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         if !is_known {
             state
                 .unranked()
-                .for_each(|item| drop(self.job_or_skip(item)));
+                .filter(|item| self.job_or_skip(item).is_none())
+                .for_each(|item| self.shared.store.pass_over(item, &state));
         }
         state
     }
