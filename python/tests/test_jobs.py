@@ -58,6 +58,7 @@ async def test_a_topic_is_replayed_and_shares_types_with_rust(world: World) -> N
     with pytest.raises(mosaik.WrongTypeError, match="number"):
         await net.topic("log", Card).worker("wrong").recv(TIMEOUT)
     assert await log.reset_group("rust", "now") == 200
+    assert await log.accept_loss() == 0
     await log.delete_group("rust")
     assert (await log.status())["groups"] == []
 

@@ -19,10 +19,11 @@ pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
 const LIBRARY: &str = "crates/mosaik/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 9] = [
+const NOT_METRICS: [&str; 10] = [
     "mosaik.clients.call",
     "mosaik.clients.scan",
     "mosaik.clients.topics",
+    "mosaik.servers.disks",
     "mosaik.collections.places",
     "mosaik.derived",
     "mosaik.group.bond.id",

@@ -68,7 +68,7 @@ struct Claimed {
 
 impl Claim for Claimed {
     fn leased_at(&self) -> tokio::time::Instant {
-        Self::leased_at(self)
+        self.claim.leased_at()
     }
 
     async fn renew(&self, lease: Duration) -> Result<()> {

@@ -203,6 +203,10 @@ fn old_keeper_joins_after_a_merge(world: &World, old: &str) {
     assert_eq!(is_ready(&outdated), can_follow);
     world.end(outdated, "TERM");
     let _upgraded = keep("third");
+    until("no member is outdated", || {
+        let mut check = world.tool(0, &["inspect", "problems"]);
+        check.wait(seconds(60)).success() && !check.lines().concat().contains("outdated member")
+    });
     assert_eq!(world.shell("ls", &[]), ["a\t1", "b\t2", "c\t3"]);
     drop((first, second));
 }

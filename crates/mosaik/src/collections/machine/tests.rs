@@ -208,3 +208,38 @@ async fn a_transition_waits_for_older_members_and_is_withheld_from_them() {
         assert_eq!(seen, [revision == SUCCESSION_REVISION; 3]);
     }
 }
+
+// Guarantees: I2
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stray_predecessor_is_reported_until_it_is_discarded() {
+    use {
+        crate::collections::state::succession::{Phase, Seal},
+        testkit::future::until,
+    };
+    let nodes = nodes(1).await;
+    let list = open(&nodes[0], Role::Writer, true, &List::default()).await;
+    assert!(
+        list.store
+            .content
+            .write()
+            .state
+            .add(Item::new(0, &[1; 32], &[0; 48]))
+    );
+    let seal = Seal {
+        id: Digest::random(),
+        successor: Digest::random(),
+        phase: Phase::Stray,
+    };
+    let is_reported = || {
+        list.status()
+            .problems
+            .iter()
+            .any(|it| it.kind == "stray predecessor")
+    };
+    list.transition(Transition::Seal { after: 0, seal })
+        .await
+        .unwrap();
+    until("the problem begins", is_reported).await;
+    list.transition(Transition::Discard).await.unwrap();
+    until("the problem ends", || !is_reported()).await;
+}
