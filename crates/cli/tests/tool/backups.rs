@@ -124,6 +124,12 @@ fn a_released_server_and_its_backups_are_whole_or_can_be_salvaged() {
             );
             assert!(lines.concat().ends_with(end), "{command}");
         }
+        shell.fails(&format!("group verify {directory}"), 1, "a running node");
+        shell.fails(
+            &format!("group backup {directory} {directory}/topics/in"),
+            1,
+            "among the files",
+        );
         fs::remove_file(&segments(&shell, directory)[0]).unwrap();
         shell.fails(&format!("group backup {directory} lacking"), 1, "\"big\"");
         stop(running);

@@ -247,6 +247,24 @@ impl<M: StateMachine> fmt::Debug for QueryError<M> {
     }
 }
 
+impl Halted {
+    const RESTART: &str = "; restart this node";
+
+    /// Returns a reason that a restart removes.
+    pub(crate) fn until_restart(why: &str) -> Self {
+        Self::Other(format!("{why}{}", Self::RESTART).into())
+    }
+
+    /// Returns whether a restart is the remedy. After a panic of the state machine, it would only repeat the panic.
+    pub(crate) fn needs_restart(&self) -> bool {
+        match self {
+            Self::Storage(_) | Self::CannotStartOver => true,
+            Self::Other(why) => why.ends_with(Self::RESTART),
+            _ => false,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use {super::*, crate::groups::NoOp};

@@ -31,12 +31,18 @@ fn warn_of(heading: &str, findings: &[String]) {
 
 /// Fails with `refusal`, if there is one, when items are missing.
 async fn check(backup: &Path, refusal: Option<&str>) -> Result<Verified, Failure> {
-    let backup = backup.to_owned();
-    let reading =
-        tokio::task::spawn_blocking(move || verify_backup(&backup, &|| !is_interrupted()));
+    let path = backup.to_owned();
+    let reading = tokio::task::spawn_blocking(move || verify_backup(&path, &|| !is_interrupted()));
     let verified = meanwhile(reading, "verifying")
         .await
-        .map_err(io::Error::other)??;
+        .map_err(io::Error::other)?;
+    if verified.is_err() && control::status(backup).await.is_ok_and(|it| it.running) {
+        return Err(Failure::new(format!(
+            "{} is the directory of a running node; make a backup of it first",
+            backup.display()
+        )));
+    }
+    let verified = verified?;
     warn_of("these items are missing or damaged", &verified.missing);
     match refusal.filter(|_| !verified.missing.is_empty()) {
         Some(advice) => Err(Failure::new(format!("the backup is incomplete. {advice}"))),

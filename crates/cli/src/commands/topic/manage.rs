@@ -80,6 +80,7 @@ pub(super) const LOSS_HELP: &str = "\
 This cannot be undone. First restart the servers, which writes the latest items again from their logs,
 and look for the topic's files in your backups. `mosaik inspect` shows the missing offsets.
 
+A damaged segment, of up to 4 MiB, is given up whole, including any items in it that look intact.
 All servers must be running. Readers and consumer groups are then told of the gap, and continue after it.";
 
 #[derive(Debug, Args)]

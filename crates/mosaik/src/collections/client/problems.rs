@@ -68,7 +68,7 @@ impl Probe for Connection {
             (
                 "no server",
                 why,
-                "Start or reconnect the nodes that keep the collection, and check its name, types and settings.",
+                "Remove any cause that a server reports. Start or reconnect the nodes that keep the collection, and check its name, types and settings.",
             )
         };
         let server = self.server.borrow().clone();

@@ -103,8 +103,8 @@ impl Server {
         keeper(network)?.check_ready().map_err(RoleError)
     }
 
-    /// Fails if the process needs a restart, because its disk has failed in a way that only a restart ends,
-    /// such as a failed sync. A disk that is full or slow, and the other keepers' state, do not count.
+    /// Fails if the process needs a restart, because a group has stopped in a way that only a restart ends,
+    /// as after a failed sync. A disk that is full or slow, and the other keepers' state, do not count.
     pub fn check_alive(network: &Network) -> Result<(), RoleError> {
         keeper(network)?.check_alive().map_err(RoleError)
     }

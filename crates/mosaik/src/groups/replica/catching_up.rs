@@ -113,8 +113,8 @@ impl<M: StateMachine> Replica<M> {
         self.parts.lineage = Some(lineage);
         if self.is_torn() {
             let why = "the group continued from this member's log while it was installing a \
-                       snapshot; restart this node";
-            return Err(Halted::Other(why.into()));
+                       snapshot";
+            return Err(Halted::until_restart(why));
         }
         self.catching_up = None;
         self.is_partial = false;

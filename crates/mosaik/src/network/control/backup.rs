@@ -25,6 +25,26 @@ pub struct BackUp {
     pub identity: bool,
 }
 
+/// A copy among the topics' files would copy itself until the disk is full.
+fn check_target(from: &Path, to: &Path) -> Result<(), Refused> {
+    let topics = from
+        .join(mosaik_storage::segments::DIRECTORY)
+        .canonicalize();
+    let existing = std::path::absolute(to)
+        .map_err(Refused::new)?
+        .ancestors()
+        .find_map(|it| it.canonicalize().ok());
+    match topics.ok().zip(existing) {
+        Some((topics, existing)) if existing.starts_with(&topics) => {
+            Err(Refused::new(format_args!(
+                "{} is among the files to copy; choose another directory",
+                to.display()
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Copies a store and its identity into a new directory, unless cancelled.
 pub(super) fn write(
     store: &DiskStore,
@@ -32,6 +52,7 @@ pub(super) fn write(
     to: &Path,
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
+    check_target(from, to)?;
     // Refuse to copy an identity that a node could not start with.
     identity::check(from).map_err(Refused::new)?;
     done(store.back_up_while(to, &BESIDE, wanted), to)
@@ -62,6 +83,7 @@ pub(super) fn restore(
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
     stopped::expect_directory(from)?;
+    check_target(from, directory)?;
     identity::check(from).map_err(Refused::new)?;
     let copied = DiskStore::restore_while(from, directory, &BESIDE, wanted);
     done(copied, directory)

@@ -287,7 +287,7 @@ impl Control {
             .filter_map(|group| group.shared.topic());
         match topics.find(|it| it.bytes > 0 && it.incomplete.contains(&node(&self.local))) {
             Some(topic) => Err(Refused::new(format!(
-                "this node may lack items of the topic {:?}; see `mosaik inspect`. To back it up as it is, stop it and pass --allow-missing-items",
+                "this node may lack items of the topic {:?}; wait until it is ready, or see `mosaik inspect`. To back it up as it is, stop it and pass --allow-missing-items",
                 topic.name
             ))),
             None => Ok(()),

@@ -36,7 +36,9 @@ pub(crate) fn verify(
     for id in &ids {
         let stored = groups::stored(&mut store, *id).map_err(Refused::new)?;
         let is_alone = matches!(stored.status.voters().collect::<Vec<_>>()[..], [only] if Some(only.peer) == stored.node);
-        if !is_cut && !is_alone {
+        if stored.status.lineage.is_none() {
+            doubts.push(format!("{} is empty in this backup", id.short()));
+        } else if !is_cut && !is_alone {
             doubts.push(format!("{} may have continued on other voters", id.short()));
         }
     }

@@ -3,7 +3,7 @@
 use {
     super::Keeper,
     crate::groups::{
-        Halted, Overview,
+        Overview,
         naming::{FAILED_DISK, UNFINISHED},
     },
     core::{convert::Infallible, time::Duration},
@@ -23,11 +23,11 @@ impl Keeper {
             .map_or(Ok(()), |(place, why)| Err(place + &why))
     }
 
-    /// Fails if the disk has failed in a way that only a restart ends.
+    /// Fails if the disk or a group has failed in a way that only a restart ends.
     pub(crate) fn check_alive(&self) -> Result<(), String> {
         for group in self.node.groups.overview() {
             let status = group.shared.status.lock();
-            if let Some(halted @ Halted::Storage(_)) = &status.halted {
+            if let Some(halted) = status.halted.as_ref().filter(|it| it.needs_restart()) {
                 return Err(halted.to_string());
             }
             if let Some(problem) = status.problems.iter().find(|it| it.kind == FAILED_DISK) {
@@ -119,5 +119,26 @@ impl Keeper {
             None => format!("group {}: ", id.short()),
         };
         causes.into_iter().map(|why| (place(), why)).collect()
+    }
+}
+
+#[tokio::test]
+async fn only_a_halt_that_a_restart_ends_fails_the_liveness_probe() {
+    use crate::{Digest, Network, groups::Halted, network::Preset};
+    let directory = tempfile::tempdir().unwrap();
+    let node = Network::builder(Digest::random())
+        .with_preset(Preset::Isolated)
+        .with_role(super::Role::Keeper { of: 1 });
+    let node = node.with_data_dir(directory.path()).build().await.unwrap();
+    let keeper = node.keeper().unwrap();
+    for (halted, is_alive) in [
+        (Halted::Storage("a sync".into()), false),
+        (Halted::until_restart("a recovery"), false),
+        (Halted::CannotStartOver, false),
+        (Halted::CannotSave, true),
+        (Halted::Other("a panic".into()), true),
+    ] {
+        keeper.registry.shared().status.lock().halted = Some(halted);
+        assert_eq!(keeper.check_alive().is_ok(), is_alive);
     }
 }

@@ -38,12 +38,16 @@ pub(crate) fn missing_items(
                 .join(id.to_string()),
         );
         let mut runs: Vec<(u64, Range<u64>)> = Vec::new();
-        for segment in saved.iter().filter(|it| state.segment(it.id()).is_some()) {
+        for segment in &saved {
+            // Later items in a damaged segment cannot be verified either.
+            let Some(end) = state.segment(segment.id()).map(|it| it.end.offset) else {
+                continue;
+            };
             match runs.last_mut() {
                 _ if !wanted() => return Err(io::ErrorKind::Interrupted.into()),
                 _ if files.read_whole(segment).is_some() => {}
-                Some((_, run)) if run.end == segment.start.offset => run.end = segment.end.offset,
-                _ => runs.push((segment.id(), segment.start.offset..segment.end.offset)),
+                Some((_, run)) if run.end == segment.start.offset => run.end = end,
+                _ => runs.push((segment.id(), segment.start.offset..end)),
             }
         }
         missing.extend(runs.into_iter().map(|(first, Range { start, end })| {

@@ -4,7 +4,10 @@ use {
     super::{machine::Store, replica::Replica},
     crate::{
         groups::naming::FAILED_DISK,
-        topics::state::{Operation, Segment},
+        topics::{
+            Error,
+            state::{Operation, Segment},
+        },
         util::inspection::node,
     },
     core::{pin::pin, time::Duration},
@@ -20,6 +23,22 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
 /// How long writing may take before other servers get the items.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
+
+/// Names the first segment, and sums up the others, because `accept-loss` gives up all of them.
+fn describe_loss(lost: &[(Error, Segment)]) -> Option<String> {
+    let ((first, _), others) = lost.split_first()?;
+    let count: u64 = others
+        .iter()
+        .map(|(_, it)| it.end.offset - it.start.offset)
+        .sum();
+    Some(match others.last() {
+        Some((_, last)) => format!(
+            "{first}, nor of {count} more before offset {}",
+            last.end.offset
+        ),
+        None => first.to_string(),
+    })
+}
 
 impl Store {
     /// Removes the files that the state does not list, and doubts the segments whose files are too short.
@@ -216,7 +235,7 @@ impl Replica {
         let mut had_failed = false;
         loop {
             self.caught_up().await;
-            let (missing, mut failure) = (self.store.doubted(true), None);
+            let (missing, mut lost) = (self.store.doubted(true), Vec::new());
             if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
                 tracing::warn!(
                     topic = self.name,
@@ -231,9 +250,10 @@ impl Replica {
                 match self.whole(segment, false).await {
                     Ok(_) => self.seal(segment).await,
                     Err(_) if self.store.state.read().segment(segment.id()).is_none() => {}
-                    Err(error) => failure = failure.or(Some(error.to_string())),
+                    Err(error) => lost.push((error, segment)),
                 }
             }
+            let failure = describe_loss(&lost);
             // The first attempt may precede the connections to the other keepers.
             let has_lasted = core::mem::replace(&mut had_failed, failure.is_some());
             let remedy = "Start the other keepers, or copy the topic's files from a backup. A restart writes the latest \

@@ -248,7 +248,7 @@ async fn another_topics_files_are_never_served_and_empty_topics_do_not_delay_the
     flip(&own[1]);
     problem(&server.node, "from offset 2").await;
     flip(&own[0]);
-    problem(&server.node, "from offset 0").await;
+    problem(&server.node, "from offset 0 to before 2, nor of 1 more").await;
 }
 
 // Guarantees: L4

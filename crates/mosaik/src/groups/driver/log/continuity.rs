@@ -108,8 +108,8 @@ impl Member {
         if !self.log.applied.is_zero() && applied > self.core.status().last_command.0 {
             // The state machine has applied more commands than the new log contains. Halt, because
             // new commands would reuse those indices and be skipped as already applied.
-            let why = "the group continued while this member was catching up; restart this node";
-            self.halt(Halted::Other(why.into()));
+            let why = "the group continued while this member was catching up";
+            self.halt(Halted::until_restart(why));
         }
         let (from, into) = (Digest::from_bytes(from.0), Digest::from_bytes(into.0));
         self.machine.continue_lineage(into);
