@@ -2,10 +2,13 @@
 
 use {
     super::{disks::Question, replica::Replica},
-    crate::topics::{
-        Error,
-        state::{MAX_BATCH, Operation, Outcome, Segment, Turn},
-        wire::Fault,
+    crate::{
+        functions::CallError,
+        topics::{
+            Error,
+            state::{MAX_BATCH, Operation, Outcome, Segment, Turn},
+            wire::Fault,
+        },
     },
     std::collections::BTreeMap,
 };
@@ -43,7 +46,10 @@ impl Replica {
                     .disks
                     .ask(peer, question)
                     .await
-                    .map_err(|it| format!("{it:?}"))
+                    .map_err(|error| match error {
+                        CallError::Application(fault) => Error::from(fault).to_string(),
+                        error => error.to_string(),
+                    })
             } else {
                 Err("it is not connected".to_owned())
             };

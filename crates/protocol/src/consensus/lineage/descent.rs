@@ -26,8 +26,7 @@ pub(crate) struct Kinship {
     /// Whether the other lineage continues this one with all of its committed entries.
     complete: bool,
     /// Whether this member runs from a backup, and the other lineage continues from a log that is at least as
-    /// up to date. That log has every entry that this one had committed (Raft /// Whether the other lineage continues this member's lineage and has inherited every entry
-    /// that this member's lineage committed.5.4).
+    /// up to date. That log has every entry that this one had committed (Raft, section 5.4).
     supersedes_backup: bool,
     /// The prefix that both logs are known to share.
     pub(crate) shared: Prefix,
