@@ -142,7 +142,8 @@ impl Run {
         // A leader needs a few seconds to notice that it has lost its majority.
         (0..8).try_for_each(|_| self.step_for_a_second())?;
         let survivor = self.world.nodes[keepers[0]].core.as_ref().expect("it runs");
-        if survivor.status().leader.is_none() {
+        // Of three keepers, two are founders, so the survivor has every commit and needs no operator.
+        if survivor.status().leader.is_none() && keepers.len() != 3 {
             self.world.input(keepers[0], Input::Recover)?;
         }
         self.settle()

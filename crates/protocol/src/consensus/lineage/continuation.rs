@@ -29,6 +29,8 @@ pub(crate) enum Grounds {
     Readers,
     /// The group is guarded, and the disks of a quorum are in reach. This takes a permit.
     Disks,
+    /// The group was founded without some keepers, and half of its voters have lost their data before those joined.
+    Founders,
 }
 
 /// The peers that must join a recovered group before it accepts commands. Otherwise, the new leader
@@ -94,7 +96,26 @@ impl Core {
         {
             return Some(Grounds::Copies);
         }
+        if self.is_surviving_founder() {
+            return Some(Grounds::Founders);
+        }
         self.only_readers_are_left().then_some(Grounds::Readers)
+    }
+
+    /// Returns whether this member is the one to continue on [`Grounds::Founders`]. Only a minority of the keepers is
+    /// lost, and those could commit nothing alone, so the best log in reach has every committed entry.
+    fn is_surviving_founder(&self) -> bool {
+        let membership = self.log.membership();
+        let Some(keeping) = &self.keeping else {
+            return false;
+        };
+        let present = membership.voters().iter().filter(|it| self.is_present(it));
+        membership.voters().len() < keeping.keepers.len()
+            && membership
+                .counted()
+                .all(|it| keeping.lists(it) && (self.is_present(it) || self.has_restarted(it)))
+            && 2 * present.clone().count() == membership.counted().count()
+            && present.max() == Some(&self.me())
     }
 
     pub(crate) fn continue_if_allowed(&mut self, out: &mut Outputs) {
@@ -200,6 +221,8 @@ impl Core {
                 (looked_around || heard_all && self.fellows().next().is_some())
                     && self.has_best_log()
             }
+            // This member has already copied any better log.
+            Grounds::Founders => all_cut_off,
             Grounds::Copies | Grounds::Readers => all_cut_off && self.has_best_log(),
             Grounds::Disks => {
                 all_cut_off
