@@ -394,7 +394,7 @@ fn servers_are_upgraded_one_at_a_time_beside_clients_of_both_versions() {
         for follower in followers.as_flattened() {
             assert_eq!(follower.wait_lines(published.len()), published);
         }
-        // An old server would halt on this command.
+        // An old server would ignore this command.
         let mut loss = start(TOOL, "topic accept-loss * log --yes --timeout 20");
         assert_eq!(
             loss.wait(seconds(60)).success(),

@@ -179,10 +179,14 @@ impl<T> Topic<T> {
     /// Every server must be running, and confirm that it has no intact copy.
     pub async fn accept_loss(&self) -> Result<Vec<Range<u64>>, Error> {
         let mut session = self.0.connect(false).session();
-        match session.execute(Operation::AcceptLoss(Vec::new())).await? {
-            Outcome::Lost(runs) => Ok(runs.into_iter().map(|(first, next)| first..next).collect()),
-            _ => Err(unexpected()),
-        }
+        let Outcome::Published(segments, None) =
+            session.execute(Operation::accept_loss([])).await?
+        else {
+            return Err(unexpected());
+        };
+        let end = |(first, count): &(u64, u32)| first.saturating_add((*count).into());
+        let runs = segments.chunk_by(|one, next| end(one) == next.0);
+        Ok(runs.map(|run| run[0].0..end(&run[run.len() - 1])).collect())
     }
 
     /// Deletes the items, types, limits and consumer groups. Open handles get [`Error::NotFound`]. A later topic

@@ -32,7 +32,7 @@ impl Replica {
     }
 
     /// Returns the segments that any keeper lacks, each with whether all do. The answers also prove that every
-    /// keeper knows the command, on which 0.6.0 would halt.
+    /// keeper knows the command, which 0.6.0 would ignore.
     async fn survey(&self, suspects: Vec<Segment>) -> Result<Vec<(Segment, bool)>, Fault> {
         let mut lists = vec![self.missing(&suspects).await?];
         let bonds = self.group.bonds();
@@ -85,14 +85,15 @@ impl Replica {
             .collect();
         if lost.is_empty() {
             let earlier = self.store.state.read().sessions.recall(&turn);
-            return Ok(earlier.unwrap_or(Outcome::Lost(Vec::new())));
+            return Ok(earlier.unwrap_or(Outcome::Published(Vec::new(), None)));
         }
+        let segments = lost.len();
         let outcome = self
-            .execute(Some(turn), Operation::AcceptLoss(lost))
+            .execute(Some(turn), Operation::accept_loss(lost))
             .await?;
         tracing::warn!(
             topic = self.name,
-            ?outcome,
+            segments,
             "a client has accepted the loss of items"
         );
         Ok(outcome)

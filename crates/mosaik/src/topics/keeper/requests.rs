@@ -34,9 +34,9 @@ fn right_to(operation: &Operation) -> Result<Right, Error> {
         Operation::Join(..) => Right::Read,
         Operation::Configure(_)
         | Operation::Delete
-        | Operation::AcceptLoss(_)
         | Operation::Reset(..)
         | Operation::Leave(_) => Right::Both,
+        _ if operation.is_accept_loss() => Right::Both,
         _ => return Err(Error::invalid("malformed request")),
     })
 }
@@ -235,9 +235,10 @@ impl Host {
                         .into());
                     }
                 }
-                let outcome = match operation {
-                    Operation::AcceptLoss(_) => Box::pin(replica.accept_loss(turn)).await,
-                    operation => replica.execute(Some(turn), operation).await,
+                let outcome = if operation.is_accept_loss() {
+                    Box::pin(replica.accept_loss(turn)).await
+                } else {
+                    replica.execute(Some(turn), operation).await
                 };
                 Answer::Done(outcome?, Bytes::new())
             }

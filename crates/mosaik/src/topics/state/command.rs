@@ -1,4 +1,5 @@
-//! The commands in a topic's log, and their outcomes. Both are stored, so add variants only at the end.
+//! The commands in a topic's log, and their outcomes. Both are stored and sent, and the servers and clients of
+//! 0.6.0 refuse a peer that has further variants.
 
 use {
     crate::{
@@ -67,7 +68,8 @@ pub(crate) enum Operation {
     Leave(String),
     Claim(Claim, Listing),
     Settle(String, Vec<Settlement>),
-    /// Forgets the dead letters with these offsets and tokens, because their topic has them.
+    /// Forgets the dead letters with these offsets and tokens, because their topic has them. Without a group, see
+    /// [`Operation::accept_loss`].
     Buried(String, Vec<(u64, u64)>),
     /// Applies the limit on age, and ends leases.
     Tick,
@@ -75,8 +77,24 @@ pub(crate) enum Operation {
     Holds(Digest, Option<u64>),
     /// Makes the next item start a new segment.
     Roll,
-    /// Removes these segments, of which no copy is left. Clients leave the list to the keeper.
-    AcceptLoss(Vec<super::Segment>),
+}
+
+impl Operation {
+    /// Removes these segments, of which no copy is left. Clients leave the list to the keeper. The outcome is
+    /// `Published`, with the offsets that were given up.
+    pub(crate) fn accept_loss(lost: impl IntoIterator<Item = super::Segment>) -> Self {
+        // No group has an empty name, so no earlier log has this command.
+        Self::Buried(
+            String::new(),
+            lost.into_iter()
+                .map(|it| (it.start.offset, it.end.offset))
+                .collect(),
+        )
+    }
+
+    pub(crate) fn is_accept_loss(&self) -> bool {
+        matches!(self, Self::Buried(group, _) if group.is_empty())
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,8 +113,6 @@ pub(crate) enum Outcome {
     },
     /// The indices of the settlements that were stale.
     Settled(Vec<u32>),
-    /// The items that were given up, as runs of a first offset and the one after the last.
-    Lost(Vec<(u64, u64)>),
 }
 
 /// A declared item type.

@@ -1,31 +1,31 @@
 //! Holes in a topic, where an operator has given up segments of which no copy was left.
 
-use super::{Error, Outcome, Place, Segment, State};
+use super::{Error, Outcome, Place, State};
 
 impl State {
-    pub(super) fn accept_loss(&mut self, lost: &[Segment]) -> Outcome {
+    pub(super) fn accept_loss(&mut self, lost: &[(u64, u64)]) -> Outcome {
         let mut runs: Vec<(u64, u64)> = Vec::new();
         self.segments.retain(|segment| {
             // A segment that has grown since has items that no keeper was asked about.
-            let found = lost.binary_search_by_key(&segment.id(), Segment::id);
-            if !found.is_ok_and(|at| lost[at] == *segment) {
+            let offsets = (segment.start.offset, segment.end.offset);
+            if lost.binary_search(&offsets).is_err() {
                 return true;
             }
             self.is_open &= segment.end != self.end;
             for group in self.groups.values_mut() {
                 group.skip(segment.start.offset, segment.end);
             }
-            match runs.last_mut() {
-                Some((_, next)) if *next == segment.start.offset => *next = segment.end.offset,
-                _ => runs.push((segment.start.offset, segment.end.offset)),
-            }
+            runs.push(offsets);
             false
         });
         self.ids.forget(|offset| {
             let run = runs.get(runs.partition_point(|(_, next)| *next <= offset));
             run.is_some_and(|(first, _)| *first <= offset)
         });
-        Outcome::Lost(runs)
+        let counted = runs
+            .into_iter()
+            .map(|(first, next)| (first, (next - first) as u32));
+        Outcome::Published(counted.collect(), None)
     }
 
     /// Returns the offset after each hole.

@@ -259,13 +259,13 @@ impl State {
                     .filter_map(|(it, index)| (!group.settle(it, now)).then_some(index));
                 return Ok(Outcome::Settled(stale.collect()));
             }
+            Operation::Buried(name, lost) if name.is_empty() => return Ok(self.accept_loss(&lost)),
             Operation::Buried(name, letters) => {
                 let group = self.group(&name)?;
                 for (offset, token) in letters {
                     group.buried(offset, token, now);
                 }
             }
-            Operation::AcceptLoss(lost) => return Ok(self.accept_loss(&lost)),
             Operation::Tick => self.groups.values_mut().for_each(|group| group.expire(now)),
         }
         Ok(Outcome::Done)

@@ -26,7 +26,7 @@ fn weight(outcome: &Outcome) -> u64 {
         Outcome::Published(runs, _) => runs.len(),
         Outcome::Claimed { grants, .. } => grants.len(),
         Outcome::Settled(stale) => stale.len(),
-        Outcome::Lost(runs) => runs.len(),
+
         _ => 0,
     } as u64
 }

@@ -130,7 +130,7 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
                     .iter()
                     .copied()
                     .filter(|_| random.below(4) == 0);
-                topic.run(Operation::AcceptLoss(lost.collect()));
+                topic.run(Operation::accept_loss(lost));
             }
             match random.below(8) {
                 0..=2 if step < 800 => {
