@@ -124,7 +124,13 @@ impl Keeper {
 
 #[tokio::test]
 async fn only_a_halt_that_a_restart_ends_fails_the_liveness_probe() {
-    use crate::{Digest, Network, groups::Halted, network::Preset};
+    use {
+        crate::{
+            groups::Halted,
+            network::{Network, Preset},
+        },
+        mosaik_primitives::Digest,
+    };
     let directory = tempfile::tempdir().unwrap();
     let node = Network::builder(Digest::random())
         .with_preset(Preset::Isolated)
