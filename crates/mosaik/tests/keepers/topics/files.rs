@@ -268,23 +268,21 @@ async fn only_items_that_all_keepers_lack_are_given_up_and_become_a_gap() {
                 .send(),
         )
     };
-    for number in 0..8 {
+    for number in 0..6 {
+        send(number).await;
+    }
+    servers.pop().unwrap().stop().await;
+    let refusal = topic.accept_loss().await.unwrap_err().to_string();
+    assert!(refusal.contains("may have the items"), "{refusal}");
+    servers.push(Running::start(site.keeper("c", 3), Server::new()).await);
+    // A restarted keeper writes its files again from the log, which would undo the damage. It writes
+    // in order, so the file of these items shows that it has finished.
+    for number in 6..8 {
         send(number).await;
     }
     let segments = || ["a", "b", "c"].map(|name| files(&site.directory.file(name).join("topics")));
     until("all have the items", || {
         segments().iter().all(|it| it.len() == 4)
-    })
-    .await;
-
-    servers.pop().unwrap().stop().await;
-    let refusal = topic.accept_loss().await.unwrap_err().to_string();
-    assert!(refusal.contains("may have the items"), "{refusal}");
-    servers.push(Running::start(site.keeper("c", 3), Server::new()).await);
-    until("all have the items", || {
-        segments()
-            .iter()
-            .all(|it| it[..3].iter().all(|it| it.1 > 200 << 10))
     })
     .await;
     let [a, b, c] = segments();
