@@ -129,7 +129,7 @@ async fn keepers_repair_each_other_and_say_when_no_copy_is_left() {
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_under_load_and_retention_has_every_item_of_its_cut() {
-    use mosaik::network::control;
+    use {mosaik::network::control, mosaik_storage::segments};
     let (site, server, client) = one_server().await;
     let open =
         |client| Topic::with_config(client, "blobs", Config::default().with_max_bytes(12 << 20));
@@ -139,6 +139,19 @@ async fn a_backup_under_load_and_retention_has_every_item_of_its_cut() {
     );
     publish(&topic, blobs(0..150)).await;
     topic.reset_group("g", Start::Offset(149)).await.unwrap();
+    // The test later damages a sealed file. Sealing follows in the background, and skips items that retention has removed.
+    until("the complete files are sealed", || {
+        let is_sealed =
+            |bytes: Vec<u8>| bytes.ends_with(&segments::seal(segments::verify(&bytes).1));
+        let all = files(&data.join("topics"));
+        all.len() > 2
+            && all
+                .iter()
+                .rev()
+                .skip(1)
+                .all(|it| fs::read(&it.0).is_ok_and(is_sealed))
+    })
+    .await;
     tokio::join!(
         control::back_up(&data, &backup, || true),
         publish(&topic, blobs(150..250))
