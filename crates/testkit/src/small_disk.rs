@@ -11,13 +11,15 @@ pub fn run_test(test: &str, mebibytes: u32, variable: (&str, &str)) {
     if !programs::has("unshare") || !programs::has("mount") {
         return;
     }
-    let own = TempDir::new("full");
+    let (own, runtime) = (TempDir::new("full"), TempDir::new("run"));
     let script = format!("mount -t tmpfs -o size={mebibytes}m none \"$TMPDIR\" && exec \"$@\"");
     let unshare = || {
         let mut command = Command::new("unshare");
         command
             .args(["--user", "--map-root-user", "--mount"])
             .args(["sh", "-c", &script, "sh"])
+            // The process is root in its namespace, and would otherwise create the real root's directory.
+            .env("MOSAIK_RUNTIME_DIR", runtime.path())
             .env("TMPDIR", own.path());
         command
     };
