@@ -5,7 +5,10 @@
 //! running it. Types without a shape always match.
 
 use {
-    crate::primitives::Datum,
+    crate::{
+        dynamic::{Value, ValueError},
+        primitives::Datum,
+    },
     bytes::Bytes,
     core::error::Error,
     mosaik_primitives::{
@@ -78,7 +81,7 @@ pub(super) fn encode<D: Datum>(
 }
 
 /// The schemas of a function's request, response and error types, as defined on this node.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Types {
     request: Option<Arc<Shape>>,
     answer: Option<Arc<Shape>>,
@@ -108,6 +111,33 @@ pub(super) struct Readings {
     pub(super) error: Reading,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Peer {
+    Caller,
+    Handler,
+}
+
+/// Converts an encoded message to `form`, if that nests unions.
+pub(super) fn nest(message: Bytes, form: Option<&Arc<Shape>>) -> Result<Bytes, ValueError> {
+    match form {
+        Some(form) => form.nest(message),
+        None => Ok(message),
+    }
+}
+
+/// Encodes a function's types, or returns no bytes if they are too large.
+fn describe(shapes: [&Option<Arc<Shape>>; 3], to_wire: fn(&Shape) -> Bytes) -> Bytes {
+    let [request, answer, error] = shapes.map(|it| it.as_deref().map(to_wire).unwrap_or_default());
+    let wire = Described {
+        request,
+        answer,
+        error,
+    }
+    .to_versioned()
+    .ok();
+    wire.filter(|it| it.len() <= MAX_BYTES).unwrap_or_default()
+}
+
 impl Types {
     pub(super) fn of<Req: Datum, Res: Datum, E: Datum>(chosen: Shapes) -> Self {
         let shapes = [
@@ -115,21 +145,11 @@ impl Types {
             chosen.response.clone().or_else(Shape::of::<Res>),
             chosen.error.clone().or_else(Shape::of::<E>),
         ];
-        let [request, answer, error] = shapes.each_ref().map(|shape| {
-            let wire = shape.as_ref().map(|shape| shape.to_wire());
-            wire.unwrap_or_default()
-        });
-        let described = Described {
-            request,
-            answer,
-            error,
-        };
-        let wire = described.to_versioned().unwrap_or_default();
-        let wire = if wire.len() > MAX_BYTES {
-            Bytes::new()
-        } else {
-            wire
-        };
+        Self::new(shapes, chosen)
+    }
+
+    fn new(shapes: [Option<Arc<Shape>>; 3], chosen: Shapes) -> Self {
+        let wire = describe(shapes.each_ref(), Shape::to_wire);
         let digest = Digest::hash(&wire);
         let (first, _) = digest.as_bytes().split_first_chunk().expect("32 bytes");
         let [request, answer, error] = shapes;
@@ -149,6 +169,47 @@ impl Types {
 
     pub(super) fn to_wire(&self) -> Bytes {
         self.wire.clone()
+    }
+
+    /// Like [`Types::to_wire`], with the marks of UUIDs, for a caller that takes its types from the handler.
+    pub(super) fn to_marked_wire(&self) -> Bytes {
+        describe(
+            [&self.request, &self.answer, &self.error],
+            Shape::to_marked_wire,
+        )
+    }
+
+    pub(super) fn has_nested_forms(&self) -> bool {
+        let shapes = [&self.request, &self.answer, &self.error];
+        shapes
+            .into_iter()
+            .flatten()
+            .any(|it| it.forms().count() > 1)
+    }
+
+    /// Returns these types with unions nested as in the encoded types of a peer, if those nest any.
+    pub(super) fn nested_for(&self, peer: Peer, theirs: &[u8]) -> Option<Self> {
+        let theirs = self.has_nested_forms().then(|| Shapes::from_wire(theirs))?;
+        let mut chosen = self.chosen.clone();
+        for (ours, theirs, sender) in [
+            (&mut chosen.request, theirs.request, Peer::Caller),
+            (&mut chosen.response, theirs.response, Peer::Handler),
+            (&mut chosen.error, theirs.error, Peer::Handler),
+        ] {
+            if let Some((ours, theirs)) = ours.as_mut().zip(theirs)
+                && let Some(form) = ours.nested_form(|form| {
+                    if sender == peer {
+                        form.reads(&theirs)
+                    } else {
+                        theirs.reads(form)
+                    }
+                    .is_ok()
+                })
+            {
+                *ours = form;
+            }
+        }
+        (chosen != self.chosen).then(|| Self::of::<Value, Value, Value>(chosen))
     }
 
     /// Returns how to decode the requests of a caller that has the same types.

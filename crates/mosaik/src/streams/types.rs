@@ -144,6 +144,12 @@ impl Offered {
         reader.reads(self.shape()?).err()
     }
 
+    /// Returns the form with nested unions in which a consumer with the encoded schema `wanted` needs the items.
+    pub(super) fn nested_for(&self, wanted: &[u8]) -> Option<Arc<Shape>> {
+        self.shape()?
+            .nested_form(|form| Shape::from_wire(wanted).is_ok_and(|it| it.reads(form).is_ok()))
+    }
+
     /// Records that `consumer` has an incompatible type. Returns `true` if this has not been
     /// reported yet.
     pub(super) fn should_log(&self, consumer: PeerId) -> bool {
@@ -169,9 +175,19 @@ impl Wanted {
         self.chosen.clone().or_else(Shape::of::<D>)
     }
 
-    /// Returns the encoded schema, or no bytes if there is none or it exceeds `max` bytes.
-    pub(super) fn to_wire<D: Datum>(&self, max: usize) -> Bytes {
-        let shape = self.shape::<D>().map(|shape| shape.to_wire());
+    /// Returns the form with nested unions that a producer with the encoded schema `offered` sends.
+    pub(super) fn nested_for(&self, offered: &[u8]) -> Option<Arc<Shape>> {
+        let reads = |form: &Arc<Shape>| {
+            Shape::from_wire(offered).is_ok_and(|it| form.reads(&Arc::new(it)).is_ok())
+        };
+        self.chosen.as_ref()?.nested_form(reads)
+    }
+
+    /// Returns the encoded schema, or its `nested` form. Returns no bytes if there is none or it exceeds `max` bytes.
+    pub(super) fn to_wire<D: Datum>(&self, nested: Option<Arc<Shape>>, max: usize) -> Bytes {
+        let shape = nested
+            .or_else(|| self.shape::<D>())
+            .map(|shape| shape.to_marked_wire());
         shape.filter(|wire| wire.len() <= max).unwrap_or_default()
     }
 
@@ -181,10 +197,11 @@ impl Wanted {
         if TypeId::of::<D>() == TypeId::of::<Value>() {
             self.offered.lock().clone_from(&writer);
         }
-        let reading = match (self.shape::<D>(), writer) {
+        let chosen = self.nested_for(offered).or_else(|| self.chosen.clone());
+        let reading = match (chosen.clone().or_else(Shape::of::<D>), writer) {
             (Some(reader), Some(writer)) => reader.reads(&writer)?,
             _ => Reading::default(),
         };
-        Ok(reading.into_shape(self.chosen.clone()))
+        Ok(reading.into_shape(chosen))
     }
 }

@@ -28,8 +28,10 @@ pub(super) enum Purpose {
 }
 
 pub(super) fn fit(shape: &Shape, value: &Value, purpose: Purpose) -> Result<Value> {
+    let (shape, uuid) = shape.split_uuids();
     let mut fitter = Fitter {
         shape,
+        uuid: uuid.filter(|_| purpose != Purpose::Read),
         purpose,
         depth: 0,
         field_bytes: 0,
@@ -39,6 +41,8 @@ pub(super) fn fit(shape: &Shape, value: &Value, purpose: Purpose) -> Result<Valu
 
 struct Fitter<'s> {
     shape: &'s Shape,
+    /// The node whose values must be UUIDs.
+    uuid: Option<Id>,
     purpose: Purpose,
     depth: u16,
     /// The memory of the fields so far. A shape from a peer may add many to a small value.
@@ -61,6 +65,7 @@ impl Fitter<'_> {
         let is_read = self.purpose == Purpose::Read;
         let misfit = || expected(shape.part(id), value);
         Ok(match (shape.node(id), value) {
+            _ if self.uuid == Some(id) => uuid(value).ok_or_else(|| expected("a UUID", value))?,
             (Node::Any, _) if is_deeper(value, MAX_DEPTH - self.depth) => return Err(too_deep()),
             (Node::Any, _)
             | (Node::Bool, Value::Bool(_))
@@ -413,6 +418,17 @@ fn variant(value: &Value) -> Option<(&str, Option<&Value>)> {
         Value::Struct(all) if all.len() == 1 => Some((&all[0].0, Some(&all[0].1))),
         _ => None,
     }
+}
+
+fn uuid(value: &Value) -> Option<Value> {
+    let bytes = match value {
+        Value::Some(value) => return uuid(value),
+        Value::Seq(elements) => return uuid(&octets(elements).ok()?),
+        Value::Text(text) => spelling::uuid(text)?,
+        Value::Bytes(bytes) => bytes.clone(),
+        _ => return None,
+    };
+    (bytes.len() == 16).then_some(Value::Bytes(bytes))
 }
 
 fn octets(elements: impl IntoIterator<Item = impl Borrow<Value>>) -> Result<Value> {

@@ -15,6 +15,15 @@ pub(super) fn hex(text: &str) -> Option<Vec<u8>> {
     text.as_bytes().chunks(2).map(byte).collect()
 }
 
+/// Parses the forms of a UUID in RFC 9562, and those in braces or without hyphens.
+pub(super) fn uuid(text: &str) -> Option<Vec<u8>> {
+    let text = text.trim().to_ascii_lowercase();
+    let braced = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
+    let text = braced.or(text.strip_prefix("urn:uuid:")).unwrap_or(&text);
+    let lengths = || text.split('-').map(str::len);
+    (lengths().eq([8, 4, 4, 4, 12]) || lengths().eq([32])).then(|| hex(&text.replace('-', "")))?
+}
+
 /// Parses an IP or socket address, and returns the name and content of its variant.
 pub(super) fn address(text: &str) -> Option<(&'static str, Value)> {
     let (ip, port) = match text.parse::<SocketAddr>() {

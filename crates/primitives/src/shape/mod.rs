@@ -9,11 +9,13 @@
 
 mod compare;
 mod dummy;
+mod nested;
 mod node;
 mod probe;
 #[cfg(test)]
 mod tests;
 mod text;
+mod uuids;
 
 pub(crate) use probe::{Probed, probe};
 pub use {
@@ -27,7 +29,10 @@ use {
         datum::Datum,
     },
     bytes::Bytes,
-    core::fmt,
+    core::{
+        fmt,
+        hash::{Hash, Hasher},
+    },
     serde::{Deserialize, Serialize},
     std::{collections::HashSet, sync::Arc},
 };
@@ -46,9 +51,42 @@ pub struct ShapeError(String);
 /// Get one from a Rust type with [`Shape::of`], from text with `str::parse` (see
 /// [`Shape::to_text`]), or from its parts with [`Shape::from_nodes`]. `==` compares the nodes one by
 /// one. [`Shape::reads`] tells whether two types are compatible.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Shape {
     nodes: Vec<Node>,
+    #[serde(skip)]
+    notes: Notes,
+}
+
+/// Facts about a type that are no part of its identity. Comparisons, ids and [`Shape::to_wire`] ignore them.
+#[derive(Clone, Default)]
+struct Notes {
+    uuids: Option<Arc<uuids::Marks>>,
+    /// Whether the collection that holds values of this type has UUIDs as keys.
+    has_uuid_keys: bool,
+    /// The type's other forms, in which unions are nested.
+    nested: Vec<Arc<Shape>>,
+    /// If this shape is such a form, the shape that its values have in the program.
+    flat: Option<Arc<Shape>>,
+}
+
+impl PartialEq for Notes {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Notes {}
+
+impl Hash for Notes {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+#[expect(clippy::missing_fields_in_debug, reason = "equal shapes print alike")]
+impl fmt::Debug for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shape").field("nodes", &self.nodes).finish()
+    }
 }
 
 impl Versioned for Shape {
@@ -67,7 +105,7 @@ impl Shape {
     /// Fails if a node refers to a missing one, if a struct or enum repeats a name, or if there are
     /// more than 4,096 nodes or [`MAX_WIRE_BYTES`].
     pub fn from_nodes(nodes: Vec<Node>) -> Result<Self, ShapeError> {
-        let shape = Self { nodes };
+        let shape = Self::unchecked(nodes);
         if shape.nodes.len() > MAX_NODES || shape.to_wire().len() > MAX_WIRE_BYTES {
             return Err(ShapeError("the type is too large".to_owned()));
         }
@@ -94,6 +132,13 @@ impl Shape {
         Ok(shape)
     }
 
+    fn unchecked(nodes: Vec<Node>) -> Self {
+        Self {
+            nodes,
+            notes: Notes::default(),
+        }
+    }
+
     /// Returns the types within the shape, indexed by [`Id`]. The first is the root.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
@@ -114,7 +159,7 @@ impl Shape {
     pub fn from_wire(bytes: &[u8]) -> Result<Self, BoundedDecodeError> {
         let shape = Self::from_versioned(bytes, MAX_WIRE_BYTES)?;
         if shape.is_whole() {
-            Ok(shape)
+            Ok(shape.read_marks())
         } else {
             Err(DecodeError::DeserializeBadEncoding.into())
         }

@@ -114,6 +114,21 @@ impl Node {
         }
     }
 
+    /// Like [`Node::parts`], in the same order.
+    pub(super) fn parts_mut(&mut self) -> Vec<&mut Id> {
+        match self {
+            Self::Option(of) | Self::Seq(of) | Self::Array(_, of) => vec![of],
+            Self::Tuple(of) => of.iter_mut().collect(),
+            Self::Map(key, value) => vec![key, value],
+            Self::Struct(record) => record.fields.iter_mut().map(|it| &mut it.of).collect(),
+            Self::Enum(variants) => variants
+                .iter_mut()
+                .filter_map(|it| it.of.as_mut())
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the type of each element. The iterator is endless for a sequence or an array.
     pub(crate) fn elements(&self) -> Box<dyn Iterator<Item = Id> + '_> {
         match self {

@@ -44,29 +44,30 @@ pub(crate) enum Probed {
 }
 
 pub(crate) fn probe<T: DeserializeOwned>() -> Probed {
-    // User serde code may panic. Unwinding is safe because partial results are discarded.
-    catch_unwind(|| {
-        let mut prober = Prober::default();
-        for _ in 0..MAX_RUNS {
-            prober.last = None;
-            // Ignore the result: only the calls recorded in `prober` matter.
-            drop(T::deserialize(Probe {
-                prober: &mut prober,
-                depth: 0,
-            }));
-            let Some(root) = prober.last else {
-                return Probed::Nothing;
-            };
-            if prober.is_too_large {
-                return Probed::TooLarge;
+    // Ignore the result: only the calls recorded in the prober matter.
+    probe_with(|probe| drop(T::deserialize(probe)))
+}
+
+fn probe_with(deserialize: fn(Probe<'_>)) -> Probed {
+    let run = |splits_uuids| {
+        let prober = move || Prober {
+            splits_uuids,
+            ..Prober::default()
+        };
+        // User serde code may panic. Unwinding is safe because partial results are discarded.
+        catch_unwind(move || prober().run(deserialize)).unwrap_or(Err(Probed::Nothing))
+    };
+    match run(false) {
+        Ok((mut shape, uuid)) => {
+            if uuid.is_some()
+                && let Ok((twin, Some(uuid))) = run(true)
+            {
+                shape = shape.with_uuids_of(&twin, uuid);
             }
-            if prober.is_known(root) {
-                return prober.finish();
-            }
+            Probed::Shape(Arc::new(shape))
         }
-        Probed::TooLarge
-    })
-    .unwrap_or(Probed::Nothing)
+        Err(failure) => failure,
+    }
 }
 
 /// The error that ends a probing run.
@@ -176,9 +177,31 @@ struct Prober {
     /// The shape node of the type that most recently called the deserializer.
     last: Option<Id>,
     is_too_large: bool,
+    /// The node of UUIDs. Other byte strings share it, unless `splits_uuids` is set.
+    uuid: Option<Id>,
+    splits_uuids: bool,
 }
 
 impl Prober {
+    /// Returns the shape, and its node of UUIDs.
+    fn run(mut self, deserialize: fn(Probe<'_>)) -> Result<(Shape, Option<Id>), Probed> {
+        for _ in 0..MAX_RUNS {
+            self.last = None;
+            deserialize(Probe {
+                prober: &mut self,
+                depth: 0,
+            });
+            let root = self.last.ok_or(Probed::Nothing)?;
+            if self.is_too_large {
+                break;
+            }
+            if self.is_known(root) {
+                return self.finish();
+            }
+        }
+        Err(Probed::TooLarge)
+    }
+
     fn add(&mut self, draft: Draft) -> Id {
         if self.drafts.len() >= MAX_NODES {
             self.is_too_large = true;
@@ -223,19 +246,17 @@ impl Prober {
         }
     }
 
-    fn finish(self) -> Probed {
+    fn finish(self) -> Result<(Shape, Option<Id>), Probed> {
         let nodes = self.drafts.into_iter().map(|(draft, _)| match draft {
             Draft::Known(node) => node,
             // Treat a node that was never fully probed as an unknown type.
             _ => Node::Any,
         });
-        let shape = Shape {
-            nodes: nodes.collect(),
-        };
+        let shape = Shape::unchecked(nodes.collect());
         if shape.to_wire().len() > MAX_WIRE_BYTES {
-            return Probed::TooLarge;
+            return Err(Probed::TooLarge);
         }
-        Probed::Shape(Arc::new(shape))
+        Ok((shape, self.uuid))
     }
 }
 
@@ -321,10 +342,23 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         deserialize_char Node::Char,
         deserialize_str Node::Text,
         deserialize_string Node::Text,
-        deserialize_bytes Node::Bytes,
         deserialize_byte_buf Node::Bytes,
         deserialize_unit Node::Unit,
     );
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+        if type_name::<V::Value>() != "uuid::Uuid" {
+            return self.is(Node::Bytes);
+        }
+        let prober = self.prober;
+        prober.last = Some(match prober.uuid {
+            Some(known) => known,
+            None if prober.splits_uuids => prober.add(Draft::Known(Node::Bytes)),
+            None => prober.leaf(Node::Bytes),
+        });
+        prober.uuid = prober.last;
+        Err(Stop::Done)
+    }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(
         self,

@@ -234,12 +234,14 @@ fn fields_after_validating_types_are_discovered() {
 #[test]
 fn dangling_empty_and_oversized_shapes_are_refused() {
     let dangling = Shape {
+        notes: super::Notes::default(),
         nodes: vec![Node::Option(1)],
     };
     assert!(Shape::from_wire(&dangling.to_wire()).is_err());
-    assert!(Shape::from_wire(&Shape { nodes: vec![] }.to_wire()).is_err());
+    assert!(Shape::from_wire(&Shape::unchecked(vec![]).to_wire()).is_err());
     assert!(Shape::from_wire(&[]).is_err());
     let long = Shape {
+        notes: super::Notes::default(),
         nodes: vec![Node::Unit; MAX_NODES + 1],
     };
     assert!(Shape::from_wire(&long.to_wire()).is_err());
@@ -249,6 +251,7 @@ fn dangling_empty_and_oversized_shapes_are_refused() {
 #[test]
 fn hostile_shapes_are_compared_within_bounds() {
     let chain = |first: u16| Shape {
+        notes: super::Notes::default(),
         nodes: (0..MAX_NODES as u16)
             .map(|at| Node::Tuple(vec![(at + first) % MAX_NODES as u16; 2]))
             .collect(),

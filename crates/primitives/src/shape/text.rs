@@ -1,7 +1,7 @@
 //! The complete text form of a shape.
 //!
 //! ```text
-//! type    = anything | nothing | bool | char | text | bytes | u8 | ... | f64
+//! type    = anything | nothing | bool | char | text | bytes | uuid | u8 | ... | f64
 //!         | optional type | [type] | [type; length] | (type, ...) | map from type to type
 //!         | strict? { field, ... } | enum { variant, ... } | Label = type | Label
 //! field   = name (| alias)* : (default | required)? type
@@ -52,10 +52,11 @@ impl FromStr for Shape {
             scanner: Scanner::new(text),
             nodes: Vec::new(),
             labels: HashMap::new(),
+            uuids: Vec::new(),
         };
         parser.part(0).map_err(ShapeError)?;
         parser.scanner.end().map_err(ShapeError)?;
-        Self::from_nodes(parser.nodes)
+        Ok(Self::from_nodes(parser.nodes)?.with_uuids(&parser.uuids))
     }
 }
 
@@ -63,6 +64,7 @@ struct Parser<'t> {
     scanner: Scanner<'t>,
     nodes: Vec<Node>,
     labels: HashMap<&'t str, Id>,
+    uuids: Vec<Id>,
 }
 
 impl Parser<'_> {
@@ -83,6 +85,12 @@ impl Parser<'_> {
         if is_labelled {
             let unknown = self.scanner.expected(TYPES);
             if self.scanner.word().is_empty() || !self.scanner.eat('=') {
+                // Not a keyword, because `Uuid` is a valid label.
+                if word.eq_ignore_ascii_case("uuid") {
+                    self.nodes[usize::from(id)] = Node::Bytes;
+                    self.uuids.push(id);
+                    return Ok(id);
+                }
                 return Err(unknown);
             }
             self.labels.insert(word, id);
@@ -93,6 +101,7 @@ impl Parser<'_> {
         if !is_labelled
             && is_simple(&self.nodes, &node)
             && let Some(known) = self.nodes.iter().position(|known| *known == node)
+            && !self.uuids.contains(&(known as Id))
         {
             self.nodes.truncate(id.into());
             return Ok(known as Id);

@@ -224,7 +224,7 @@ impl Remote {
     }
 
     pub(in crate::collections) fn author(&self) -> Author {
-        let schema = &self.reader.schema;
+        let schema = self.value_type();
         Author {
             schema: schema.fingerprint,
             declared: (!self.store.read().schemas.has(schema)).then(|| Type::of(schema)),

@@ -133,6 +133,13 @@ pub(super) trait Edits {
         }
         let untyped = self.access().writing_as(undeclared());
         let whole = self.codec().decode_value(&untyped, Some(item))?;
+        // The stored value may nest unions that `current` has flat.
+        let nested = self
+            .access()
+            .value_type()
+            .shape()
+            .and_then(|it| it.fit(current).ok());
+        let current = nested.as_ref().unwrap_or(current);
         match whole
             .as_ref()
             .and_then(|whole| dropped_field(whole, current))

@@ -113,6 +113,16 @@ impl<S: State> Access<S> {
         mismatch.map(|(theirs, why)| Mismatch::new(schema, theirs, why))
     }
 
+    /// Returns the handle's value type, in the form that the collection uses.
+    pub(super) fn value_type(&self) -> &Schema {
+        let ours = &self.reader.schema;
+        if ours.has_nested_forms() {
+            self.store.read().schemas.form_of(ours)
+        } else {
+            ours
+        }
+    }
+
     pub(super) fn schema(&self) -> Fingerprint {
         self.reader.schema.fingerprint
     }
@@ -150,19 +160,18 @@ impl<S: State> Access<S> {
         written_as: Fingerprint,
         bytes: &[u8],
     ) -> Result<V, String> {
-        let reading = if written_as == self.schema() {
+        let ours = self.value_type();
+        let reading = if written_as == ours.fingerprint {
             Reading::default()
         } else {
             self.reading(written_as)?
         };
-        let reading = self.reader.schema.complete(reading);
+        let reading = ours.complete(reading);
         reading.decode(bytes).map_err(|why| why.to_string())
     }
 
     fn reading(&self, written_as: Fingerprint) -> Result<Reading, String> {
-        let Reader {
-            schema, readings, ..
-        } = &*self.reader;
+        let (schema, readings) = (self.value_type(), &self.reader.readings);
         if let Some(reading) = readings.lock().get(&written_as) {
             return reading.clone();
         }

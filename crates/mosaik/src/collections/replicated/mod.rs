@@ -260,7 +260,7 @@ impl<S: State> Replicated<S> {
         if let Some(mismatch) = self.lasting_mismatch() {
             return Err(Refusal::OtherType(mismatch));
         }
-        let schema = &self.reader.schema;
+        let schema = self.value_type();
         let pack = |command: &Command<'_, S::Operation<'_>>| {
             encode(command)
                 .map(|bytes| Packed(bytes.into()))

@@ -39,6 +39,7 @@ pub(in crate::collections) struct Opening {
     pub(in crate::collections) store: StoreId,
     pub(in crate::collections) name: Option<Arc<str>>,
     pub(in crate::collections) types: [String; 2],
+    pub(in crate::collections) has_uuid_keys: bool,
     /// The order of a queue's priorities, if a server can reproduce it.
     pub(in crate::collections) order: Option<Order>,
     /// Whether a server or a migration opens the collection, as opposed to a program that uses it.
@@ -60,6 +61,7 @@ impl Opening {
             is_internal: false,
             name: store.name(),
             types: Default::default(),
+            has_uuid_keys: false,
         }
     }
 
@@ -70,6 +72,7 @@ impl Opening {
         value: Option<&Shape>,
     ) -> Self {
         self.types = [key, value].map(|shape| shape.and_then(type_names::full).unwrap_or_default());
+        self.has_uuid_keys = key.is_some_and(Shape::is_uuid);
         self
     }
 
@@ -125,9 +128,12 @@ impl<S: State> Blueprint<S> {
     /// `of` describes the types, and `empty` is the initial state.
     pub(in crate::collections) fn new(
         opening: Opening,
-        (of, schema): (String, Schema),
+        (of, mut schema): (String, Schema),
         empty: S,
     ) -> Self {
+        if opening.has_uuid_keys {
+            schema.mark_uuid_keys();
+        }
         let difference = opening.config.sync.difference();
         let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
         let description = opening

@@ -31,6 +31,8 @@ pub(crate) struct Schema {
     wire: Vec<u8>,
     /// Whether the program's values are dynamic, so that decoding needs `shape`.
     pub(crate) is_dynamic: bool,
+    /// The forms of the type with nested unions. See [`Schemas::form_of`].
+    nested: Vec<Self>,
 }
 
 /// The serialized form of a [`Schema`].
@@ -53,11 +55,38 @@ impl Schema {
         Self::new(Some(Arc::new(shape)), &name)
     }
 
-    /// Returns the schema of a program whose dynamic values have this shape.
-    pub(crate) fn of_values(shape: Shape) -> Self {
-        Self {
+    /// Returns the schema of a program whose dynamic values have the first of these forms of one type.
+    pub(crate) fn of_values<'s>(forms: impl Iterator<Item = &'s Shape>) -> Option<Self> {
+        let mut forms = forms.map(|shape| Self {
             is_dynamic: true,
-            ..Self::of_shape(shape)
+            ..Self::of_shape(shape.clone())
+        });
+        let first = forms.next()?;
+        Some(Self {
+            nested: forms.collect(),
+            ..first
+        })
+    }
+
+    pub(crate) const fn has_nested_forms(&self) -> bool {
+        !self.nested.is_empty()
+    }
+
+    /// Returns this form alone. Values that have been encoded must keep their form if the declared types change.
+    pub(crate) fn alone(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            shape: self.shape.clone(),
+            wire: self.wire.clone(),
+            nested: Vec::new(),
+            ..*self
+        }
+    }
+
+    /// Makes the declaration of this type say that the collection's keys are UUIDs.
+    pub(crate) fn mark_uuid_keys(&mut self) {
+        if let Some(shape) = self.shape.as_deref().filter(|_| !self.is_undeclared()) {
+            self.wire = shape.clone().with_uuid_keys().to_marked_wire().into();
         }
     }
 
@@ -87,10 +116,10 @@ impl Schema {
     fn new(shape: Option<Arc<Shape>>, name: &str) -> Self {
         let wire = shape
             .as_ref()
-            .map_or_else(Vec::new, |shape| shape.to_wire().into());
+            .map_or_else(Vec::new, |shape| shape.to_marked_wire().into());
         // Hash the type's structure, or its name if a custom encoding hides the structure.
         let digest = match &shape {
-            Some(_) => Digest::hash(&wire),
+            Some(shape) => Digest::hash(&shape.to_wire()),
             None => Digest::hash(name.as_bytes()),
         };
         let fingerprint = digest.as_bytes().first_chunk().copied();
@@ -100,6 +129,7 @@ impl Schema {
             shape,
             wire,
             is_dynamic: false,
+            nested: Vec::new(),
         }
     }
 
@@ -111,6 +141,7 @@ impl Schema {
             shape: None,
             wire: Vec::new(),
             is_dynamic: false,
+            nested: Vec::new(),
         }
     }
 
@@ -125,6 +156,7 @@ impl Schema {
             shape: Shape::from_wire(declared.shape.0).ok().map(Arc::new),
             wire: declared.shape.0.to_owned(),
             is_dynamic: false,
+            nested: Vec::new(),
         }
     }
 
@@ -193,10 +225,26 @@ impl Schemas {
         self.0.iter()
     }
 
+    /// Returns the form of `ours` with which to read and write: the flat one, unless the declared types nest unions.
+    pub(crate) fn form_of<'s>(&self, ours: &'s Schema) -> &'s Schema {
+        let Some(first) = self.0.first().filter(|_| ours.has_nested_forms()) else {
+            return ours;
+        };
+        let forms = || core::iter::once(ours).chain(&ours.nested);
+        let declared = self
+            .0
+            .iter()
+            .find_map(|theirs| forms().find(|it| it.fingerprint == theirs.fingerprint));
+        declared
+            .or_else(|| forms().find(|it| it.reads(first).is_ok() || it.is_extended_by(first)))
+            .unwrap_or(ours)
+    }
+
     /// Returns the first type that was declared before `ours` and is incompatible with `ours`,
     /// together with the reason. A type with more variants is compatible, so that the previous
     /// version of a program can write to a collection that the next version has created.
     pub(crate) fn mismatch(&self, ours: &Schema) -> Option<(&Schema, String)> {
+        let ours = self.form_of(ours);
         let before = |one: &&Arc<Schema>| one.fingerprint != ours.fingerprint;
         let mut earlier = self.0.iter().take_while(before);
         earlier.find_map(|theirs| {

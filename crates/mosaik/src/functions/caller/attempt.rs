@@ -12,7 +12,7 @@ use {
             admission,
             handler::server,
             status::CandidateInfo,
-            types::Readings,
+            types::{Readings, Types, nest},
             wire::{self, Ask, Frame, FrameError, Frames, Reply},
         },
         peer::PeerInfo,
@@ -70,7 +70,7 @@ impl Pool {
     ) -> Ended {
         if encoded_call.asks_shapes {
             // Boxed, so that calls do not carry the size of this future.
-            return Box::pin(self.ask_shapes(to, encoded_call)).await;
+            return Box::pin(self.ask_shapes(to)).await;
         }
         let pending = Pending::new(slot, encoded_call.deadline);
         let mut ended = loop {
@@ -142,8 +142,19 @@ impl Pool {
     ) -> Ended {
         let settings = &self.settings;
         let links = &settings.functions.0.links;
+        let mut form = None;
+        if settings.types.has_nested_forms() {
+            match Box::pin(self.form_for(to, slot)).await {
+                Ok(chosen) => form = Some(chosen),
+                Err(ended) => return ended,
+            }
+        }
+        let types = form.as_deref().unwrap_or(&settings.types);
+        let Ok(request) = nest(encoded_call.request.clone(), types.chosen.request.as_ref()) else {
+            return Ended::Settled(Err(Failure::Encode(EncodeError::SerdeSerCustom)));
+        };
         let describes_types = slot.record.needs_types();
-        let Ok(request_bytes) = u32::try_from(encoded_call.request.len()) else {
+        let Ok(request_bytes) = u32::try_from(request.len()) else {
             return Ended::Settled(Err(Failure::Encode(EncodeError::SerializeBufferFull)));
         };
         let left = encoded_call
@@ -152,13 +163,13 @@ impl Pool {
         let ask = Ask {
             remaining_us: (!encoded_call.many).then_some(left.as_micros() as u64),
             request_bytes,
-            types: settings.types.fingerprint(),
-            described: describes_types.then(|| settings.types.to_wire()),
+            types: types.fingerprint(),
+            described: describes_types.then(|| types.to_wire()),
             key: encoded_call.key,
             trace: encoded_call.trace,
             many: encoded_call.many,
         };
-        let (greeting, body) = match ask.encode(&encoded_call.request) {
+        let (greeting, body) = match ask.encode(&request) {
             Ok(encoded) => encoded,
             Err(error) => return Ended::Settled(Err(Failure::Encode(error))),
         };
@@ -195,10 +206,14 @@ impl Pool {
             }
         };
         match answering {
-            Ok(answering) => self.answered(to, slot, encoded_call, answering).await,
+            Ok(answering) => {
+                self.answered(to, slot, encoded_call, types, answering)
+                    .await
+            }
             Err(Unanswered::NotSent(error)) => Ended::NotRun(Refusal::Unreachable(error)),
             Err(Unanswered::Refused(reason)) => {
                 if reason == close::functions::DifferentType::REASON {
+                    slot.record.set_form(None);
                     let why = "the handler has other types";
                     settings.functions.refused(
                         &settings.subject,
@@ -218,6 +233,7 @@ impl Pool {
         to: &CandidateInfo,
         slot: &Slot,
         encoded_call: &EncodedCall,
+        types: &Types,
         mut answering: Answering,
     ) -> Ended {
         let Some(reply) = Reply::decode(answering.reply.clone()) else {
@@ -225,9 +241,9 @@ impl Pool {
         };
         slot.record.answered(reply.load as usize);
         let readings = if reply.described.is_empty() {
-            self.settings.types.direct_readings()
+            types.direct_readings()
         } else {
-            match self.settings.types.readings(&reply.described) {
+            match types.readings(&reply.described) {
                 Ok(readings) => readings,
                 Err(mismatch) => return Ended::Settled(Err(Failure::DifferentType(mismatch))),
             }

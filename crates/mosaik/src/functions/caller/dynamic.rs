@@ -8,6 +8,7 @@ use {
         error::CallError,
         handle::{Caller, MAX_TIMEOUT},
         pool::Pool,
+        record::Slot,
     },
     crate::{
         dynamic::Value,
@@ -15,7 +16,7 @@ use {
             Shapes,
             handler::description::{self, DESCRIBE, Description},
             status::CandidateInfo,
-            types::Readings,
+            types::{Peer, Readings, Types},
         },
         primitives::Datum,
         transport::{
@@ -29,6 +30,7 @@ use {
     bytes::Bytes,
     core::{sync::atomic::AtomicBool, time::Duration},
     mosaik_primitives::codec::Versioned,
+    std::sync::Arc,
     tokio::time::Instant,
 };
 
@@ -64,7 +66,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     ) -> Result<Option<Shapes>, CallError<E>> {
         let config = self.config();
         let asked = EncodedCall {
-            request: Bytes::copy_from_slice(self.function_id().as_bytes()),
+            request: Bytes::new(),
             deadline: Instant::now() + timeout.min(MAX_TIMEOUT),
             key: None,
             trace: None,
@@ -92,9 +94,32 @@ impl<E> CallError<E> {
 }
 
 impl Pool {
+    /// Returns the form of this caller's types that a handler needs. Asks the handler before the first call.
+    pub(super) async fn form_for(
+        &self,
+        to: &CandidateInfo,
+        slot: &Slot,
+    ) -> Result<Arc<Types>, Ended> {
+        if let Some(known) = slot.record.form() {
+            return Ok(known);
+        }
+        let reply = match self.ask_shapes(to).await {
+            Ended::Settled(Ok(Answered::One(reply, _))) => reply.unwrap_or_default(),
+            failed => return Err(failed),
+        };
+        let (ours, theirs) = (
+            &self.settings.types,
+            Description::from_versioned(&reply, reply.len()).ok(),
+        );
+        let nested = theirs.and_then(|it| ours.nested_for(Peer::Handler, &it.types));
+        let form = Arc::new(nested.unwrap_or_else(|| ours.clone()));
+        slot.record.set_form(Some(Arc::clone(&form)));
+        Ok(form)
+    }
+
     /// Makes one attempt to get a handler's [`Description`]. A node that does not know the request
     /// yields an empty application error.
-    pub(super) async fn ask_shapes(&self, to: &CandidateInfo, asked: &EncodedCall) -> Ended {
+    pub(super) async fn ask_shapes(&self, to: &CandidateInfo) -> Ended {
         let functions = &self.settings.functions;
         let links = &functions.0.links;
         let reply = if *to.peer.id() == links.local_id() {
@@ -104,7 +129,7 @@ impl Pool {
             let request = Request {
                 protocol: Protocol::Function,
                 resource: DESCRIBE,
-                greeting: asked.request.clone(),
+                greeting: Bytes::copy_from_slice(self.settings.id.as_bytes()),
                 body: Bytes::new(),
                 // Nothing is executed, so it does not matter whether the request has arrived.
                 is_sent: &AtomicBool::new(false),

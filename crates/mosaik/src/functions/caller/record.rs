@@ -2,7 +2,7 @@
 
 use {
     super::health::Health,
-    crate::{transport::links::RequestStream, util::Backoff},
+    crate::{functions::types::Types, transport::links::RequestStream, util::Backoff},
     core::time::Duration,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
@@ -41,6 +41,8 @@ struct State {
     turn: u64,
     /// Whether requests must include the caller's type descriptions.
     needs_types: bool,
+    /// The caller's types in the form that this handler needs. Set only if they have several forms.
+    form: Option<Arc<Types>>,
     /// Idle sub-streams and when they became idle, oldest first.
     idle_streams: Vec<(Instant, RequestStream)>,
 }
@@ -77,6 +79,7 @@ impl Record {
             health: Health::new(now),
             turn: 0,
             needs_types: false,
+            form: None,
             idle_streams: Vec::new(),
         })))
     }
@@ -190,6 +193,14 @@ impl Record {
 
     pub(super) fn set_needs_types(&self) {
         self.0.lock().needs_types = true;
+    }
+
+    pub(super) fn form(&self) -> Option<Arc<Types>> {
+        self.0.lock().form.clone()
+    }
+
+    pub(super) fn set_form(&self, form: Option<Arc<Types>>) {
+        self.0.lock().form = form;
     }
 
     pub(super) fn needs_types(&self) -> bool {

@@ -72,7 +72,7 @@ pub(in crate::functions) async fn describe(
 
 fn encode(serving: &Serving) -> Bytes {
     let description = Description {
-        types: serving.types.to_wire(),
+        types: serving.types.to_marked_wire(),
         is_streaming: serving.many,
     };
     description.to_versioned().expect("bytes always encode")

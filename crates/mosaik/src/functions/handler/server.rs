@@ -19,7 +19,7 @@ use {
         shutdown::{OpenCall, Shutdown},
     },
     crate::{
-        functions::{Functions, context::CallContext, wire::Ask},
+        functions::{Functions, context::CallContext, types::Peer, wire::Ask},
         peer::PeerInfo,
         tickets,
         transport::{
@@ -174,7 +174,8 @@ fn reading(
         return Ok(serving.types.direct_request());
     }
     let described = ask.described.as_ref().ok_or(UnknownType::REASON)?;
-    serving.types.admit(described).map_err(|mismatch| {
+    let nested = serving.types.nested_for(Peer::Caller, described);
+    nested.as_ref().unwrap_or(&serving.types).admit(described).map_err(|mismatch| {
         functions.refused(&serving.subject, &peer, Cause::TheirType, &mismatch.to_string());
         if serving.logged.should_log(peer) {
             let (caller, function) = (peer.fmt_short(), serving.id.short());

@@ -366,6 +366,23 @@ impl<'s, D: Datum> Attempt<'s, D> {
         &self,
         resume: Option<Resume>,
     ) -> Result<crate::transport::links::Opened, LinkError> {
+        let mut nested = None;
+        loop {
+            let opened = self.greet(resume, nested.clone()).await?;
+            // A producer whose type nests unions has refused the flat form.
+            let reply = Reply::from_versioned(&opened.reply, opened.reply.len()).ok();
+            match reply.and_then(|it| self.shared.wanted.nested_for(&it.shape)) {
+                form @ Some(_) if nested.is_none() => nested = form,
+                _ => return Ok(opened),
+            }
+        }
+    }
+
+    async fn greet(
+        &self,
+        resume: Option<Resume>,
+        nested: Option<Arc<Shape>>,
+    ) -> Result<crate::transport::links::Opened, LinkError> {
         let config = &self.shared.config;
         let links = &self.shared.streams.0.links;
         let criteria = config.criteria.to_wire();
@@ -376,7 +393,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let greeting = Subscribe {
             criteria,
             resume,
-            shape: self.shared.wanted.to_wire::<D>(capacity),
+            shape: self.shared.wanted.to_wire::<D>(nested, capacity),
         };
         let greeting = match self.shared.share {
             Some(name) => Share {

@@ -27,7 +27,11 @@ use {
         util::inspection::Cause,
     },
     core::{convert::Infallible, future::pending},
-    mosaik_primitives::{Digest, ShortFmtExt, codec::Versioned, shape::Mismatch},
+    mosaik_primitives::{
+        Digest, ShortFmtExt,
+        codec::Versioned,
+        shape::{Mismatch, Shape},
+    },
     mosaik_protocol::subscription::Criteria,
     std::sync::Arc,
     tokio::sync::watch,
@@ -36,6 +40,8 @@ use {
 struct Admitted {
     shared: Arc<Shared>,
     offered: Arc<Offered>,
+    /// The form with nested unions in which the consumer needs the items.
+    nested: Option<Arc<Shape>>,
     peer: PeerInfo,
     criteria: Criteria,
     greeting: Subscribe,
@@ -49,7 +55,11 @@ pub(in crate::streams) async fn subscribe(streams: Streams, incoming: Incoming) 
         return incoming.refuse(TooManyConnections).await;
     };
     match admit(&streams, &incoming).await {
-        Ok(admitted) => match admitted.offered.differs(&admitted.greeting.shape) {
+        Ok(admitted) => match admitted
+            .offered
+            .differs(&admitted.greeting.shape)
+            .filter(|_| admitted.nested.is_none())
+        {
             None => serve(&streams, incoming, admitted).await,
             Some(mismatch) => reject_mismatch(&streams, incoming, &admitted, &mismatch).await,
         },
@@ -131,9 +141,16 @@ async fn admit(
     if !incoming.is_connected() {
         return Err(refuse(NotAllowed::REASON));
     }
+    // Criteria see flat values, so a path through a nested union would silently select nothing.
+    let nested = offered.nested_for(&greeting.shape).filter(|_| {
+        offered
+            .shape()
+            .is_some_and(|flat| criteria.unknown_field(flat).is_none())
+    });
     Ok(Admitted {
         shared,
         offered,
+        nested,
         peer,
         criteria,
         greeting,
@@ -235,6 +252,7 @@ async fn run_subscription(
     let Admitted {
         shared,
         offered,
+        nested,
         peer,
         criteria,
         share,
@@ -256,7 +274,9 @@ async fn run_subscription(
     let reply = Reply {
         subscribed,
         age: subscription.before.map(|_| shared.since.elapsed()),
-        shape: offered.to_wire(),
+        shape: nested
+            .as_ref()
+            .map_or_else(|| offered.to_wire(), |it| it.to_wire()),
     };
     let Ok(reply) = reply.to_versioned() else {
         return if_interrupted;
@@ -306,7 +326,7 @@ async fn run_subscription(
         pending::<Infallible>().await
     };
     tokio::select! {
-        ended = writer::run(subscription, &channel.stats, admission, substream) => ended,
+        ended = writer::run(subscription, &channel.stats, admission, substream, nested.as_deref()) => ended,
         never = far => match never {},
     }
 }

@@ -9,18 +9,22 @@ use {
     },
     crate::{
         streams::{
-            frame::{Control, Reset},
+            frame::{self, Control, Frame, Parsed, Reset},
             report::{FULL_WRITE_BYTES, Reported, SmallWrites},
             status::Stats,
         },
         transport::{
-            close::{GracefulShutdown, NotAllowed, Reason, Success, TooSlow, UnexpectedClose},
+            close::{
+                DifferentType, GracefulShutdown, NotAllowed, Reason, Success, TooSlow,
+                UnexpectedClose,
+            },
             links::{LinkUse, SendStream},
         },
     },
     bytes::{Bytes, BytesMut},
     core::{future::poll_fn, sync::atomic::Ordering, time::Duration},
     iroh::endpoint::{ApplicationClose, ConnectionError, VarInt},
+    mosaik_primitives::shape::Shape,
     std::time::Instant,
 };
 
@@ -53,6 +57,7 @@ pub(super) async fn run(
     stats: &Stats,
     mut admission: Admission,
     substream: Substream,
+    nested: Option<&Shape>,
 ) -> Ended {
     let Substream {
         mut send,
@@ -94,7 +99,7 @@ pub(super) async fn run(
         biased;
         ended = disconnect(subscription) => ended,
         () = link.expelled() => Ended::Disconnect(NotAllowed::REASON),
-        ended = serve(subscription, stats, &mut send, &reported, &link) => ended,
+        ended = serve(subscription, stats, &mut send, &reported, &link, nested) => ended,
         ended = listening => ended,
         ended = stopped => ended,
         ended = stuck(subscription) => ended,
@@ -168,8 +173,9 @@ async fn serve(
     send: &mut SendStream,
     reported: &Reported,
     link: &LinkUse,
+    nested: Option<&Shape>,
 ) -> Ended {
-    let Some(ended) = write(subscription, stats, send, reported).await else {
+    let Some(ended) = write(subscription, stats, send, reported, nested).await else {
         // The consumer stopped reading. Stay pending: `run` notices this too and finds out why.
         return core::future::pending().await;
     };
@@ -214,12 +220,30 @@ fn announcement(missed: Missed) -> Bytes {
     frames.freeze()
 }
 
+/// Converts the items in `frames` to a form of their type with nested unions.
+fn nest(form: &Shape, frames: &Bytes) -> Option<Bytes> {
+    let (mut rest, mut all, mut one) = (&frames[..], BytesMut::new(), BytesMut::new());
+    while let Parsed::Frame(frame, len) = frame::parse(rest, usize::MAX).ok()? {
+        if let Frame::Item(item) = frame {
+            frame::begin_item(&mut one);
+            one.extend_from_slice(&form.nest(frames.slice_ref(item)).ok()?);
+            let start = frame::finish_item(&mut one);
+            all.extend_from_slice(&one[start..]);
+        } else {
+            all.extend_from_slice(&rest[..len]);
+        }
+        rest = &rest[len..];
+    }
+    rest.is_empty().then(|| all.freeze())
+}
+
 /// Writes items until the subscription ends. Returns `None` if the consumer stopped reading.
 async fn write(
     subscription: &Subscription,
     stats: &Stats,
     send: &mut SendStream,
     reported: &Reported,
+    nested: Option<&Shape>,
 ) -> Option<Ended> {
     let Subscription {
         shared, id, missed, ..
@@ -245,6 +269,12 @@ async fn write(
             Next::Drained => return Some(Ended::Drained),
             Next::Replaced => return Some(Ended::Replaced),
         };
+        if let Some(form) = nested {
+            match nest(form, &chunks.concat().into()) {
+                Some(frames) => chunks = vec![frames],
+                None => return Some(Ended::Disconnect(DifferentType::REASON)),
+            }
+        }
         let mut rest = chunks.as_mut_slice();
         while !rest.is_empty() {
             let bytes = send.write_many_chunks(&mut rest).await.ok()?;

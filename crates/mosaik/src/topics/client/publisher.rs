@@ -259,6 +259,26 @@ fn fit(connection: &Connection, batch: &mut Vec<Queued<Outgoing, u64>>) {
     }
 }
 
+/// Encodes a batch, in the `nested` form of its type if there is one.
+fn drafts(batch: &[Queued<Outgoing, u64>], nested: Option<&Schema>) -> Result<Bytes, Error> {
+    let mut drafts = Vec::with_capacity(batch.iter().map(|item| item.0.value.len() + 16).sum());
+    for item in batch.iter().map(|item| &item.0) {
+        let value = nested
+            .and_then(Schema::shape)
+            .map(|it| it.nest(item.value.clone()));
+        let value = value.transpose().map_err(Error::invalid)?;
+        Draft {
+            id: item.id,
+            schema: nested.map_or(item.schema, |it| it.fingerprint),
+            key: Raw(&item.key),
+            note: Raw(&[]),
+            value: Raw(value.as_ref().unwrap_or(&item.value)),
+        }
+        .encode(&mut drafts);
+    }
+    Ok(drafts.into())
+}
+
 async fn send(
     session: &mut Session,
     ours: &Schema,
@@ -270,27 +290,13 @@ async fn send(
         }
         fit(&session.connection, batch);
     }
-    let mut drafts = Vec::with_capacity(batch.iter().map(|item| item.0.value.len() + 16).sum());
-    for Outgoing {
-        id,
-        key,
-        schema,
-        value,
-        ..
-    } in batch.iter().map(|item| &item.0)
-    {
-        Draft {
-            id: *id,
-            schema: *schema,
-            key: Raw(key),
-            note: Raw(&[]),
-            value: Raw(value),
-        }
-        .encode(&mut drafts);
-    }
-    let publish = Operation::Publish(drafts.into());
     loop {
-        match session.execute(publish.clone()).await? {
+        let form = session.connection.types().schemas.form_of(ours);
+        let nested = (form.fingerprint != ours.fingerprint).then_some(form);
+        match session
+            .execute(Operation::Publish(drafts(batch, nested)?))
+            .await?
+        {
             Outcome::Published(runs, refusal) => return Ok((runs, refusal)),
             Outcome::Undeclared if ours.is_undeclared() => {
                 return Err(Error::WrongType(
@@ -300,8 +306,9 @@ async fn send(
             Outcome::Undeclared => {
                 let types = session.connection.types();
                 types.check_publisher(ours)?;
+                let form = Type::of(types.schemas.form_of(ours));
                 session
-                    .execute(Operation::Declare(Type::of(ours), types.version))
+                    .execute(Operation::Declare(form, types.version))
                     .await?;
             }
             _ => return Err(unexpected()),

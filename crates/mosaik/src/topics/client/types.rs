@@ -7,7 +7,7 @@ use {
             dynamic::undeclared,
             state::{Schema, Schemas},
         },
-        dynamic::{Shape, Value},
+        dynamic::Value,
         topics::{Error, state::Type},
     },
     bytes::Bytes,
@@ -18,8 +18,8 @@ use {
 };
 
 pub(super) fn schema_of<T: Datum>(target: &Target) -> Schema {
-    if let Some(shape) = &target.shape {
-        Schema::of_values(Shape::clone(shape))
+    if let Some(schema) = Schema::of_values(target.shape.iter().flat_map(|it| it.forms())) {
+        schema
     } else if TypeId::of::<T>() == TypeId::of::<Value>() {
         undeclared()
     } else {
@@ -103,7 +103,7 @@ impl Decoder {
 
     pub(super) fn update(&mut self, types: Arc<Types>) -> Result<(), Error> {
         if types.version != self.types.version {
-            types.check_reader(&self.ours)?;
+            types.check_reader(types.schemas.form_of(&self.ours))?;
             (self.types, self.readings) = (types, Vec::new());
         }
         Ok(())
@@ -115,16 +115,17 @@ impl Decoder {
             .iter()
             .all(|(schema, _)| *schema != record.schema)
         {
+            let ours = self.types.schemas.form_of(&self.ours);
             let reading = if record.schema == 0 {
                 Some(Ok(Reading::default()))
             } else {
-                self.types.schemas.reading(record.schema, &self.ours)
+                self.types.schemas.reading(record.schema, ours)
             };
             self.readings.push((
                 record.schema,
                 reading
                     .ok_or("the topic does not have the item's type")?
-                    .map(|it| self.ours.complete(it)),
+                    .map(|it| ours.complete(it)),
             ));
         }
         let (_, reading) = self

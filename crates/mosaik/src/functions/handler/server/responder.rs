@@ -6,10 +6,14 @@ use {
         functions::{
             Functions,
             handler::{quota::QuotaPermit, run::Outcome, serving::Serving},
+            types::{Peer, Types, nest},
             wire::{Ask, Frame, Reply},
         },
         transport::{
-            close::{Cancelled, functions::AnswerTooLarge},
+            close::{
+                Cancelled,
+                functions::{AnswerTooLarge, HandlerFailure},
+            },
             links::{Begun, accepted},
         },
     },
@@ -26,6 +30,8 @@ pub(super) struct Responder<'f> {
     serving: Arc<Serving>,
     /// A description of the handler's types, to send to a caller that uses different types.
     described: Bytes,
+    /// The handler's types with nested unions, if the caller needs those.
+    nested: Option<Box<Types>>,
     /// Whether the caller expects a stream of responses, which must be closed with an end frame.
     many: bool,
     begun: Begun,
@@ -42,15 +48,20 @@ impl<'f> Responder<'f> {
         begun: Begun,
         quota_permit: QuotaPermit,
     ) -> Self {
+        let nested = ask
+            .described
+            .as_ref()
+            .and_then(|it| serving.types.nested_for(Peer::Caller, it));
         let described = if ask.types == serving.types.fingerprint() {
             Bytes::new()
         } else {
-            serving.types.to_wire()
+            nested.as_ref().unwrap_or(&serving.types).to_wire()
         };
         Self {
             functions,
             serving: Arc::clone(serving),
             described,
+            nested: nested.map(Box::new),
             many: ask.many,
             begun,
             has_begun: false,
@@ -101,8 +112,23 @@ impl<'f> Responder<'f> {
         self.begun.send.write_all(&mut chunks).await
     }
 
+    fn nest(&self, outcome: Outcome) -> Outcome {
+        let nested = match (self.nested.as_ref().map(|it| &it.chosen), outcome) {
+            (Some(forms), Outcome::Answer(it)) => {
+                nest(it, forms.response.as_ref()).map(Outcome::Answer)
+            }
+            (Some(forms), Outcome::Error(it)) => nest(it, forms.error.as_ref()).map(Outcome::Error),
+            (_, outcome) => return outcome,
+        };
+        nested.unwrap_or_else(|why| {
+            tracing::warn!(%why, "failed to encode a response");
+            Outcome::Failure(HandlerFailure::REASON)
+        })
+    }
+
     /// Sends one outcome. Returns `true` if more may follow.
     pub(super) async fn send_outcome(&mut self, outcome: Outcome) -> Result<bool, WriteError> {
+        let outcome = self.nest(outcome);
         let max = self.functions.0.links.limits().frame_bytes;
         self.quota_permit.resize(outcome.len().min(max));
         let frame = match outcome {
