@@ -17,7 +17,12 @@ use {
             },
         },
     },
-    std::{ffi::OsString, net::SocketAddr, path::PathBuf, sync::OnceLock},
+    std::{
+        ffi::OsString,
+        net::SocketAddr,
+        path::{Path, PathBuf},
+        sync::OnceLock,
+    },
     tokio::process::Command,
 };
 
@@ -91,6 +96,14 @@ pub(crate) fn external_addresses() -> Result<Vec<SocketAddr>, Failure> {
 /// Returns the data directory for `server` and `keep`.
 pub(crate) fn data_dir() -> Option<PathBuf> {
     library::path(DATA_DIR)
+}
+
+/// Checks the variable, unless an option has chosen another directory.
+pub(crate) fn check_data_dir(chosen: Option<&Path>) -> Result<(), Failure> {
+    let named = chosen.filter(|_| chosen == data_dir().as_deref());
+    named
+        .map_or(Ok(()), library::check_data_dir)
+        .map_err(|error| Failure::usage(error.to_string()))
 }
 
 /// Returns the role. A command beside a keeper is its client.

@@ -87,7 +87,14 @@ impl Settings {
             node = node.with_location(parse("location", location)?);
         }
         if let Some(file) = &self.identity_file {
-            node = node.with_secret_key(tickets::read_file(file, environment::parse_identity)?);
+            node = node.with_secret_key(tickets::read_file(file, |text| {
+                let variable = environment::path(environment::DATA_DIR).filter(|_| self.from_env);
+                let directory = self.data_dir.as_deref().or(variable.as_deref());
+                let key = environment::parse_identity(text)?;
+                environment::Mistake::in_identity(text)
+                    .check(&file.display(), directory)
+                    .map(|()| key)
+            })?);
         }
         for peer in &self.peers {
             node = node.with_seed(parse("peer", peer)?);

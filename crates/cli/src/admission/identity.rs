@@ -13,7 +13,7 @@ use {
     mosaik::{
         NetworkId, PeerId, SecretKey,
         discovery::Discovery,
-        network::environment::{IDENTITY, IDENTITY_FILE, derive_identity, parse_identity},
+        network::environment::{IDENTITY, IDENTITY_FILE, Mistake, derive_identity, parse_identity},
     },
     std::{
         fs::{File, TryLockError},
@@ -58,20 +58,34 @@ impl IdentityArgs {
         variable(IDENTITY_FILE).map(PathBuf::from)
     }
 
-    pub(crate) fn read(&self) -> Result<Option<Identity>, Failure> {
+    /// Reads the identity of the node that uses `data_dir`.
+    pub(crate) fn read(&self, data_dir: Option<&Path>) -> Result<Option<Identity>, Failure> {
         let text = variable(IDENTITY).filter(|_| !self.is_explicit());
         let file = self.file();
+        let parse = |text: &str, source: &dyn fmt::Display| {
+            let key = parse_identity(text)?;
+            Mistake::in_identity(text)
+                .check(source, data_dir)
+                .map(|()| key)
+        };
         let key = match (&self.secret, &file, text) {
-            (Some(secret), ..) => secret.0.clone(),
+            (Some(Secret(key, mistake)), ..) => {
+                let checked = mistake.check(&"--identity", data_dir);
+                checked.map_err(|why| Failure::usage(format!("--identity: {why}")))?;
+                key.clone()
+            }
             (None, Some(_), Some(_)) => {
                 let both = format!("{IDENTITY} and {IDENTITY_FILE} are both set; unset one");
                 return Err(Failure::usage(both));
             }
             (None, Some(file), None) => {
-                parse_identity(&read(file)?).map_err(|why| in_file(file, why))?
+                parse(&read(file)?, &file.display()).map_err(|why| in_file(file, why))?
             }
             (None, None, Some(text)) => {
-                let key = text.to_str().ok_or("not UTF-8").and_then(parse_identity);
+                let key = text
+                    .to_str()
+                    .ok_or("not UTF-8")
+                    .and_then(|text| parse(text, &IDENTITY));
                 key.map_err(|why| Failure::usage(format!("{IDENTITY}: {why}")))?
             }
             (None, None, None) => return Ok(None),
@@ -138,7 +152,7 @@ fn in_use(peer: PeerId) -> Failure {
 
 /// A secret key that is redacted in `Debug` output.
 #[derive(Clone)]
-pub(crate) struct Secret(pub(crate) SecretKey);
+pub(crate) struct Secret(pub(crate) SecretKey, Mistake);
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -147,5 +161,5 @@ impl fmt::Debug for Secret {
 }
 
 fn parse_secret(text: &str) -> Result<Secret, &'static str> {
-    derive_identity(text).map(Secret)
+    derive_identity(text).map(|key| Secret(key, Mistake::in_identity(text)))
 }

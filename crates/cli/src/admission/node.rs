@@ -87,6 +87,7 @@ impl AdmissionArgs {
         for rule in &self.allow_inspection {
             builder = builder.allow_inspection(rule.validator());
         }
+        crate::environment::check_data_dir(data_dir)?;
         // A variable that was exported for other commands must not turn a member into another node.
         let stored = match data_dir {
             Some(directory) if !self.identity.is_explicit() => {
@@ -96,7 +97,7 @@ impl AdmissionArgs {
         };
         let identity = match stored {
             Some(_) => None,
-            None => self.identity.read()?,
+            None => self.identity.read(data_dir)?,
         };
         let own = stored.or(identity.as_ref().map(|identity| identity.key.public()));
         let presented = Presented::read(self.ticket_files(), own)?;

@@ -57,9 +57,11 @@ fn of_identity(args: &IdentityArgs, create: bool) -> Result<Digest, Failure> {
         }
         None => {}
     }
-    let identity = args.read()?.ok_or_else(|| {
-        Failure::usage("name an identity with --identity-file, --data-dir or --identity")
-    })?;
+    let identity = args
+        .read(crate::environment::data_dir().as_deref())?
+        .ok_or_else(|| {
+            Failure::usage("name an identity with --identity-file, --data-dir or --identity")
+        })?;
     Ok(Digest::from_bytes(*identity.key.public().as_bytes()))
 }
 

@@ -389,6 +389,7 @@ impl NetworkBuilder {
         self.keepers.validate(self.data_dir.is_some(), is_gated)?;
         self.from_env
             .check_requirement(!self.validators.0.is_empty())?;
+        self.from_env.check_data_dir(self.data_dir.as_deref())?;
         if self.secret_key.is_none() {
             self.secret_key = self.from_env.identity(self.data_dir.as_deref())?;
         }

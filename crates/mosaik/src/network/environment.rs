@@ -1,6 +1,8 @@
 //! The `MOSAIK_*` variables that `NetworkBuilder::from_env` and the tool read. Not a stable API.
 
-pub use super::ticket_file::bare_token;
+mod mistakes;
+
+pub use {super::ticket_file::bare_token, mistakes::Mistake};
 use {
     super::{
         Error, identity,
@@ -108,6 +110,12 @@ pub fn parse_external_address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
+/// Checks the value of [`DATA_DIR`].
+pub fn check_data_dir(directory: &Path) -> Result<(), Error> {
+    let checked = Mistake::in_directory(directory).check(&DATA_DIR, Some(directory));
+    checked.map_err(|why| invalid(DATA_DIR, format_args!("{why}: {}", directory.display())))
+}
+
 pub fn derive_identity(text: &str) -> Result<SecretKey, &'static str> {
     if text.trim().is_empty() {
         // Reject empty text, or all nodes started with an unset shell variable would share a key.
@@ -139,7 +147,9 @@ pub fn parse_identity(text: &str) -> Result<SecretKey, &'static str> {
 /// The variables whose effect depends on a builder's other settings.
 #[derive(Debug, Default)]
 pub(super) struct Admission {
-    identity: Option<SecretKey>,
+    /// With its variable.
+    identity: Option<(SecretKey, Mistake, &'static str)>,
+    data_dir: Option<PathBuf>,
     pub(super) tickets: Vec<TicketFile>,
     has_rule: bool,
 }
@@ -149,7 +159,13 @@ impl Admission {
         let in_file = |variable, file: &Path, why: String| {
             invalid(variable, format_args!("{}: {why}", file.display()))
         };
-        let identity = match (parse(IDENTITY, parse_identity)?, path(IDENTITY_FILE)) {
+        let read = |variable, text: &str| {
+            parse_identity(text).map(|key| (key, Mistake::in_identity(text), variable))
+        };
+        let identity = match (
+            parse(IDENTITY, |text| read(IDENTITY, text))?,
+            path(IDENTITY_FILE),
+        ) {
             (Some(_), Some(_)) => {
                 return Err(invalid(
                     IDENTITY,
@@ -158,7 +174,7 @@ impl Admission {
             }
             (None, Some(file)) => Some(
                 read_text(&file)
-                    .and_then(|text| Ok(parse_identity(&text)?))
+                    .and_then(|text| Ok(read(IDENTITY_FILE, &text)?))
                     .map_err(|why| in_file(IDENTITY_FILE, &file, why))?,
             ),
             (key, None) => key,
@@ -169,6 +185,7 @@ impl Admission {
             .map(|file| TicketFile::read(&file).map_err(|why| in_file(TICKET_FILE, &file, why)));
         Ok(Self {
             identity,
+            data_dir: path(DATA_DIR),
             tickets: tickets.collect::<Result<_, _>>()?,
             has_rule: path(TICKET_RULE).is_some(),
         })
@@ -184,6 +201,14 @@ impl Admission {
         Ok(())
     }
 
+    /// Checks the variable, unless the program has chosen another directory.
+    pub(super) fn check_data_dir(&self, chosen: Option<&Path>) -> Result<(), Error> {
+        self.data_dir
+            .as_deref()
+            .filter(|it| chosen == Some(it))
+            .map_or(Ok(()), check_data_dir)
+    }
+
     /// A variable must not turn the member in `data_dir` into another node.
     pub(super) fn identity(&self, data_dir: Option<&Path>) -> Result<Option<SecretKey>, Error> {
         match (&self.identity, data_dir) {
@@ -194,7 +219,13 @@ impl Admission {
             {
                 Ok(None)
             }
-            (key, _) => Ok(key.clone()),
+            (Some((key, mistake, variable)), _) => {
+                mistake
+                    .check(variable, data_dir)
+                    .map_err(|why| invalid(variable, why))?;
+                Ok(Some(key.clone()))
+            }
+            (None, _) => Ok(None),
         }
     }
 }

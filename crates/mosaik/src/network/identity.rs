@@ -15,7 +15,7 @@ use {
 };
 
 /// The database file, which exists if anything was ever stored.
-const STORE_FILE: &str = "groups.redb";
+pub(super) const STORE_FILE: &str = "groups.redb";
 
 /// Loads the node's secret key from `directory`. If the key is missing, generates one and syncs it
 /// to an owner-only file, unless the directory already has a database, which is an error.

@@ -107,6 +107,8 @@ fn only_a_program_that_opts_in_reads_the_variables() {
         ("MOSAIK_PORT", "70000"),
         ("MOSAIK_EXTERNAL_ADDRESS", "0.0.0.0:1"),
         ("MOSAIK_ROLE", "keeper"),
+        ("MOSAIK_IDENTITY", "${IDENTITY}"),
+        ("MOSAIK_DATA_DIR", "'data'"),
         ("MOSAIK_LOCATION", "eu,us"),
         ("MOSAIK_IDENTITY_FILE", "node.jwt"),
         ("MOSAIK_TICKET_FILE", "node.id"),
