@@ -120,11 +120,11 @@ tests:
   - name: a consumer group fires once for all servers, and a burst does not
     interval: 1m
     input_series:
-      - { series: 'mosaik_topics_lag{instance="a",topic="t",consumer_group="slow"}', values: 20000x10 }
-      - { series: 'mosaik_topics_lag{instance="b",topic="t",consumer_group="slow"}', values: 20000x10 }
-      - { series: 'mosaik_topics_lag{instance="a",topic="t",consumer_group="burst"}', values: 0x7 20000x2 }
-      - { series: 'mosaik_problems{instance="a",kind="stalled_consumer_group"}', values: 1x5 0x4 }
-      - { series: 'mosaik_problems{instance="b",kind="stalled_consumer_group"}', values: 0x5 1x4 }
+      - { series: 'mosaik_topics_lag{instance="a",pod="a",topic="t",consumer_group="slow"}', values: 20000x10 }
+      - { series: 'mosaik_topics_lag{instance="b",pod="b",topic="t",consumer_group="slow"}', values: 20000x10 }
+      - { series: 'mosaik_topics_lag{instance="a",pod="a",topic="t",consumer_group="burst"}', values: 0x7 20000x2 }
+      - { series: 'mosaik_problems{instance="a",pod="a",kind="stalled_consumer_group"}', values: 1x5 0x4 }
+      - { series: 'mosaik_problems{instance="b",pod="b",kind="stalled_consumer_group"}', values: 0x5 1x4 }
     alert_rule_test:
       - alertname: MosaikConsumerGroupLag
         eval_time: 10m

@@ -61,7 +61,7 @@ groups:
           summary: "Consumers of stream {{ $labels.stream }} missed items from {{ $labels.instance }}."
 
       - alert: MosaikConsumerGroupLag
-        expr: max without (instance) (mosaik_topics_lag) > 10000
+        expr: max by (job, namespace, network, topic, consumer_group) (mosaik_topics_lag) > 10000
         for: 10m
         labels:
           severity: warning
@@ -69,7 +69,7 @@ groups:
           summary: "Consumer group {{ $labels.consumer_group }} of topic {{ $labels.topic }} is {{ $value }} items behind."
 
       - alert: MosaikConsumerGroupStalled
-        expr: max without (instance) (mosaik_problems{kind="stalled_consumer_group"}) > 0
+        expr: max by (job, namespace, network, kind) (mosaik_problems{kind="stalled_consumer_group"}) > 0
         for: 10m
         labels:
           severity: warning

@@ -107,6 +107,11 @@ impl Recorder {
             }
             write_type_line(&mut page, &shown, None, None, family[0].1.kind());
             for (key, value) in family {
+                // The exporter takes some backslashes for escapes, and passes a pair on unchanged.
+                let labels = key
+                    .labels()
+                    .map(|it| Label::new(it.key().to_owned(), it.value().replace('\\', r"\\")));
+                let key = Key::from_parts(name.clone(), labels.collect::<Vec<_>>());
                 let labels = LabelSet::from_key_and_global(&key, &[].into());
                 value.write(&mut page, &shown, &labels);
             }
@@ -277,6 +282,22 @@ mod tests {
             lines
         });
         assert_eq!(ours, standard);
+    }
+
+    #[test]
+    fn every_label_is_escaped_exactly() {
+        let (recorder, letters) = (Recorder::new("n".into()), ['\\', '"', '\n', 'n']);
+        let _recording = metrics::set_default_local_recorder(&recorder);
+        for number in 0..64 {
+            let name = String::from_iter([0, 2, 4].map(|shift| letters[(number >> shift) & 3]));
+            metrics::counter!("a", "topic" => name.clone()).increment(number as u64);
+            assert!(
+                recorder
+                    .render()
+                    .contains(&format!("a{{topic={name:?}}} {number}\n")),
+                "{name:?}"
+            );
+        }
     }
 
     #[test]
