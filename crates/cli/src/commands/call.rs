@@ -19,7 +19,7 @@ use {
         primitives::text,
     },
     std::{
-        io::{self, Read, Write},
+        io::{self, Write},
         time::Instant,
     },
 };
@@ -64,17 +64,15 @@ pub(crate) struct CallArgs {
     request: Option<String>,
 }
 
+/// The largest frame, of 64 MiB, takes up to four times as much in JSON.
+const MAX_INPUT_MEBIBYTES: u64 = 256;
+
 pub(crate) async fn run(mut args: CallArgs) -> Result<(), Failure> {
     session::warn_odd_names([args.function.as_str()]);
     let request = match args.request.take() {
         Some(request) => request.into_bytes(),
         None if args.show_types => Vec::new(),
-        None => tokio::task::spawn_blocking(|| {
-            let mut request = Vec::new();
-            io::stdin().read_to_end(&mut request).map(|_| request)
-        })
-        .await
-        .map_err(|error| Failure::new(error.to_string()))??,
+        None => crate::io::input::read_all("a request", MAX_INPUT_MEBIBYTES).await?,
     };
     // Text is passed on unchanged if it is UTF-8, so a byte-order mark stays.
     let request = String::from_utf8(request)

@@ -330,7 +330,7 @@ async fn send<I: Datum>(
 ) -> Result<(), Failure> {
     let mut line = 0_u64;
     while let Some(batch) = batches.recv().await {
-        let batch = batch?;
+        let batch = batch.map_err(input::advise_frames)?;
         let sending = async {
             for bytes in batch {
                 let size = bytes.len() as u64;

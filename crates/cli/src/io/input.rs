@@ -3,9 +3,12 @@
 //! Items are forwarded as soon as they are read, in batches that share one allocation.
 
 use {
-    crate::io::text::Decoder,
+    crate::{failure::Failure, io::text::Decoder, session::say},
     bytes::{Bytes, BytesMut},
-    std::io::{self, Read},
+    std::{
+        io::{self, Read},
+        sync::Once,
+    },
     tokio::sync::mpsc,
 };
 
@@ -13,6 +16,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// The capacity of the channel from the reading thread.
 const BATCHES: usize = 4;
 const MAX_LINE_BYTES: usize = 16 << 20;
+const LONG_LINE: io::ErrorKind = io::ErrorKind::FileTooLarge;
 const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// How the input is split into items.
@@ -33,6 +37,43 @@ pub(crate) fn read(
         Framing::Lines => spawn(Decoder::new(reader), framing),
         Framing::Frames(_) => spawn(reader, framing),
     }
+}
+
+/// Adds advice to an error of [`read`], for a command that has `--frames`.
+pub(crate) fn advise_frames(error: io::Error) -> io::Error {
+    match error.kind() {
+        LONG_LINE => io::Error::other(format!("{error}; --frames sends any bytes")),
+        _ => error,
+    }
+}
+
+/// Warns once if `line` seems to be several lines, as classic Mac OS and some spreadsheets end them.
+pub(crate) fn warn_of_carriage_returns(line: &[u8]) {
+    static WARNED: Once = Once::new();
+    if line.trim_ascii().contains(&b'\r') {
+        WARNED.call_once(|| {
+            say!(r"warning: a carriage return (CR) alone does not end a line; to split there, pipe the input through tr '\r' '\n'");
+        });
+    }
+}
+
+/// Reads all of standard input, up to a limit. `what` names the expected input.
+pub(crate) async fn read_all(what: &str, max_mebibytes: u64) -> Result<Vec<u8>, Failure> {
+    let max = max_mebibytes << 20;
+    let read = tokio::task::spawn_blocking(move || {
+        let mut bytes = Vec::new();
+        io::stdin()
+            .take(max + 1)
+            .read_to_end(&mut bytes)
+            .map(|_| bytes)
+    });
+    let bytes = read.await.map_err(io::Error::other)??;
+    if bytes.len() as u64 > max {
+        return Err(Failure::usage(format!(
+            "standard input exceeds the limit of {max_mebibytes} MiB for {what}; nothing was sent"
+        )));
+    }
+    Ok(bytes)
 }
 
 fn spawn(
@@ -84,6 +125,9 @@ impl Splitter {
                 Ok(0) if self.pending.is_empty() => return Ok(None),
                 Ok(0) => {
                     let last = self.pending.split().freeze();
+                    if self.framing == Framing::Lines && self.is_text {
+                        warn_of_carriage_returns(&last);
+                    }
                     return Ok(Some(self.items(&last)));
                 }
                 Ok(_) => {
@@ -94,9 +138,10 @@ impl Splitter {
                         return Ok(Some(self.items(&whole)));
                     }
                     if self.framing == Framing::Lines && self.pending.len() > MAX_LINE_BYTES {
-                        return Err(io::Error::other(format!(
-                            "a line is longer than {MAX_LINE_BYTES} bytes; --frames sends any bytes"
-                        )));
+                        return Err(io::Error::new(
+                            LONG_LINE,
+                            format!("a line is longer than {MAX_LINE_BYTES} bytes"),
+                        ));
                     }
                 }
             }
@@ -208,7 +253,8 @@ pub(super) mod tests {
     fn an_endless_line_fails_before_memory_runs_out() {
         let mut batches = read(io::repeat(b'x'), Framing::Lines).expect("a thread");
         let error = batches.blocking_recv().expect("an answer").unwrap_err();
-        assert!(error.to_string().contains("--frames"), "{error}");
+        assert!(!error.to_string().contains("--frames"), "{error}");
+        assert!(advise_frames(error).to_string().contains("--frames"));
         assert!(batches.blocking_recv().is_none());
     }
 }

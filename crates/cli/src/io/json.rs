@@ -1,7 +1,7 @@
 //! JSON input for the typed streams and functions of programs.
 
 use {
-    super::numbers,
+    super::{numbers, uuids},
     crate::session::say,
     clap::Args,
     mosaik::dynamic::{Node, Shape, ShapeError, Value, ValueError},
@@ -41,6 +41,7 @@ pub(crate) fn takes_text(shape: &Shape) -> bool {
 /// the name of a variant or an id usually does in a shell.
 pub(crate) fn parse(input: &str, shape: &Shape, is_strict: bool) -> Result<Value, String> {
     warn_if_fenced(input);
+    uuids::warn_if_unmarked(input, |probe| shape.fit(probe).is_ok());
     let value = fit(input, shape, is_strict).map_err(|why| why.to_string())?;
     if shape.nodes().contains(&Node::Any) && !matches!(value, Value::Text(_)) {
         numbers::check(input, |probe| shape.fit(probe).is_ok())?;

@@ -11,3 +11,4 @@ pub(crate) mod shown;
 pub(crate) mod stderr;
 pub(crate) mod text;
 pub(crate) mod units;
+pub(crate) mod uuids;

@@ -18,6 +18,7 @@ mod failures;
 mod finding;
 mod functions;
 mod groups;
+mod input;
 mod inspect;
 mod lan;
 mod lifecycles;

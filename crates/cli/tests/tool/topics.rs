@@ -190,3 +190,48 @@ fn the_only_keeper_can_be_replaced() {
     old.kill();
     assert!(shell.output("topic sub -n shop t --until-end") == lines);
 }
+
+#[test]
+fn a_refusal_names_the_claim_that_the_operation_needs() {
+    let shell = Shell(Place::new());
+    let save = |file: &str, command: &str| {
+        fs::write(shell.0.file(file), shell.output(command).concat()).unwrap();
+    };
+    save("ca.jwks", "ticket key --id k ca.key");
+    let keeper = shell.output("id --create --data-dir data").concat();
+    let [admin, guest] = [
+        ("admin", " --claim api=true --claim worker=true"),
+        ("guest", ""),
+    ]
+    .map(|(name, claims)| {
+        let id = shell
+            .output(&format!("id --create --identity-file {name}.id"))
+            .concat();
+        save(
+            name,
+            &format!("ticket issue --key ca.key --peer {id}{claims}"),
+        );
+        format!(
+            "t -n shop --role client --keeper-id {keeper} --identity-file {name}.id --ticket {name}"
+        )
+    });
+    let [api, worker] = ["api", "worker"].map(|it| format!("keys=ca.jwks,claim={it}=true"));
+    let _server = shell.start(&format!(
+        "server -n shop --role keeper:1 --data-dir data --keeper-id {keeper} --validator {api} --validator {worker}"
+    ));
+    shell.output(&format!(
+        "topic configure {admin} --require-publisher-ticket {api} --require-reader-ticket {worker}"
+    ));
+    for (command, purpose, claim) in [("pub", "to publish", "api"), ("sub", "to read", "worker")] {
+        let refusal = says(
+            &shell.feed(&format!("topic {command} {guest}"), "x", 1),
+            purpose,
+        );
+        assert!(
+            refusal
+                .split(';')
+                .any(|it| it.contains(purpose) && it.contains(claim)),
+            "{refusal}"
+        );
+    }
+}

@@ -139,3 +139,9 @@ pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Delete(args) => manage::delete(args).await,
     }
 }
+
+/// Returns the hex digits of an ordering key, unless it is text.
+fn binary_key(key: &[u8]) -> Option<String> {
+    let digits = key.iter().map(|byte| format!("{byte:02x}"));
+    (str::from_utf8(key).is_err() || key.contains(&0)).then(|| digits.collect())
+}

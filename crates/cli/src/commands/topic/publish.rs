@@ -8,7 +8,7 @@ use {
         io::{
             input::{self, Framing},
             json::warn_if_fenced,
-            numbers,
+            numbers, uuids,
         },
         session::say,
     },
@@ -19,7 +19,10 @@ use {
         dynamic::Value,
         topics::{Publish, Publisher},
     },
-    std::io::{self, IsTerminal, Write},
+    std::{
+        io::{self, IsTerminal, Write},
+        sync::Once,
+    },
 };
 
 pub(super) const HELP: &str = "\
@@ -73,6 +76,31 @@ fn field(item: &Value, path: &str) -> Result<String, Failure> {
     found.ok_or_else(|| Failure::usage(format!("the field {path:?} is missing or empty")))
 }
 
+/// Returns whether the text after an opening bracket is more like a broken array than a log line, which goes on after its bracket.
+fn is_like_array(inside: &str) -> bool {
+    let after = inside.split_once(']').map_or("", |it| it.1.trim());
+    after.is_empty() || after.starts_with([',', ']'])
+}
+
+/// Counts the acknowledged items.
+#[derive(Default)]
+struct Tally {
+    acknowledged: Cell<u64>,
+    repeats: Cell<u64>,
+    /// If items have ids, the lowest offset that a new one can get. A repeat gets its original's.
+    next: Cell<Option<u64>>,
+}
+
+impl Tally {
+    fn add(&self, offset: u64) {
+        self.acknowledged.update(|it| it + 1);
+        if let Some(next) = self.next.get() {
+            self.repeats.update(|it| it + u64::from(offset < next));
+            self.next.set(Some(next.max(offset.saturating_add(1))));
+        }
+    }
+}
+
 impl PubArgs {
     fn value(&self, line: &str, publisher: &Publisher<Value>) -> Result<Value, Failure> {
         let fitting = |value: Value| publisher.check(&value).map(|()| value);
@@ -81,6 +109,7 @@ impl PubArgs {
             return Ok(as_text()?);
         }
         warn_if_fenced(line);
+        uuids::warn_if_unmarked(line, |probe| publisher.check(probe).is_ok());
         let is_structured = line.trim_start().starts_with(['{', '[']);
         // A log line may well start with a bracket, as in `[INFO]`.
         let inside = line.trim_start_matches(['[', ' ', '\t']);
@@ -95,7 +124,17 @@ impl PubArgs {
                     "{why}. Put each item on one line (`jq -c`), or pass --text"
                 )));
             }
-            Err(_) => return Ok(as_text()?),
+            Err(why) => {
+                static WARNED: Once = Once::new();
+                if is_structured && is_like_array(inside) {
+                    WARNED.call_once(|| say!(
+                        "warning: {:?} looks like a JSON array, but is not: {why}. Such items are taken as text; \
+                         --json refuses them, --text accepts them",
+                        format!("{line:.60}")
+                    ));
+                }
+                return Ok(as_text()?);
+            }
         };
         // Text such as 1.10 must come back as it was written.
         if !self.format.json
@@ -123,6 +162,7 @@ impl PubArgs {
                 "it has a zero byte; is it UTF-16 without a byte-order mark?",
             ));
         }
+        input::warn_of_carriage_returns(line.as_bytes());
         let value = self.value(line, publisher)?;
         let of = |path: &Option<String>| path.as_ref().map(|path| field(&value, path)).transpose();
         let (key, id) = (
@@ -141,7 +181,7 @@ impl PubArgs {
         &self,
         publisher: &Publisher<Value>,
         lines: &[(Bytes, u64)],
-        stored: &Cell<u64>,
+        tally: &Tally,
     ) -> Result<Vec<u64>, Failure> {
         let (mut items, mut outcome, mut offsets) = (Vec::new(), Ok(()), Vec::new());
         for (line, number) in lines {
@@ -159,8 +199,7 @@ impl PubArgs {
             }
         }
         for sent in items.into_iter().map(Publish::send).collect::<Vec<_>>() {
-            offsets.push(sent.await?);
-            stored.set(stored.get() + 1);
+            offsets.push(sent.await.inspect(|offset| tally.add(*offset))?);
         }
         outcome.map(|()| offsets)
     }
@@ -172,10 +211,13 @@ pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
             "--id takes one item as an argument; for several, use --id-field",
         ));
     }
-    let stored = Cell::new(0);
+    let tally = Tally::default();
     let outcome = args.target.run(async |topic| {
         let publisher = topic.publisher();
         publisher.online().await?;
+        if args.id.is_some() || args.id_field.is_some() {
+            tally.next.set(Some(topic.status().await?.next));
+        }
         if !args.items.is_empty() {
             let items: Vec<_> = args
                 .items
@@ -184,7 +226,7 @@ pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
                 .map(Bytes::from)
                 .zip(1..)
                 .collect();
-            let offsets = args.publish(&publisher, &items, &stored).await?;
+            let offsets = args.publish(&publisher, &items, &tally).await?;
             return Ok(offsets
                 .iter()
                 .try_for_each(|offset| writeln!(io::stdout(), "{offset}"))?);
@@ -205,15 +247,18 @@ pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
                 .filter(|(line, _)| !line.trim_ascii().is_empty())
                 .collect();
             for batch in lines.chunks(BATCH) {
-                args.publish(&publisher, batch, &stored).await?;
+                args.publish(&publisher, batch, &tally).await?;
             }
             more?;
         }
         Ok(())
     });
     let outcome = outcome.await;
-    if args.items.is_empty() || outcome.is_err() && stored.get() > 0 {
-        say!("items acknowledged: {}", stored.get());
+    if args.items.is_empty() || outcome.is_err() && tally.acknowledged.get() > 0 {
+        say!("items acknowledged: {}", tally.acknowledged.get());
+    }
+    if let repeats @ 1.. = tally.repeats.get() {
+        say!("items that repeat an id, and were not stored again: {repeats}");
     }
     outcome
 }

@@ -48,7 +48,7 @@ pub(crate) struct ReadArgs {
     /// Print every item as JSON, even if it is text. Text with control characters always is.
     #[arg(long)]
     json: bool,
-    /// Print JSON objects with the item's offset, time, key and value, and the origin of a dead letter.
+    /// Print JSON objects with the item's offset, time, key and value, and the origin of a dead letter. A binary key is also in `key_hex`.
     #[arg(long)]
     details: bool,
 }
@@ -68,12 +68,15 @@ impl ReadArgs {
                     json!(time),
                     json!(String::from_utf8_lossy(item.key())),
                 );
+                let exact_key = super::binary_key(item.key())
+                    .map(|it| format!(r#","key_hex":"{it}""#))
+                    .unwrap_or_default();
                 let origin = item
                     .dead_letter()
                     .map(|it| format!(r#","dead_letter":{}"#, json!(it)))
                     .unwrap_or_default();
                 escape_controls(&format!(
-                    r#"{{"offset":{offset},"time":{time},"key":{key},"value":{}{origin}}}"#,
+                    r#"{{"offset":{offset},"time":{time},"key":{key}{exact_key},"value":{}{origin}}}"#,
                     value.to_json()
                 ))
             }

@@ -144,6 +144,10 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
             "MOSAIK_JOB_KEY",
             String::from_utf8_lossy(item.key()).replace('\0', "\\0"),
         )
+        .env(
+            "MOSAIK_JOB_KEY_HEX",
+            super::binary_key(item.key()).unwrap_or_default(),
+        )
         .env("MOSAIK_JOB_ATTEMPT", number.to_string());
     let mut process = match job::Job::start_leased(&mut command, args.lease, None) {
         Ok(process) => process,

@@ -69,8 +69,25 @@ impl Host {
     async fn check_rules(&self, rules: &Rules, right: Right, peer: &PeerId) -> Result<(), Fault> {
         match right {
             Right::Publish => self.check_tickets(&rules.publishers, peer).await,
-            Right::Either if self.check_tickets(&rules.publishers, peer).await.is_ok() => Ok(()),
-            Right::Read | Right::Either => self.check_tickets(&rules.readers, peer).await,
+            Right::Read => self.check_tickets(&rules.readers, peer).await,
+            Right::Either => {
+                let Err(to_publish) = self.check_tickets(&rules.publishers, peer).await else {
+                    return Ok(());
+                };
+                // A greeting does not say which operation follows, so the refusal explains both.
+                self.check_tickets(&rules.readers, peer)
+                    .await
+                    .map_err(|to_read| match (to_publish, to_read) {
+                        (
+                            Fault::Refused(Error::NotAllowed(publish)),
+                            Fault::Refused(Error::NotAllowed(read)),
+                        ) if publish != read => {
+                            Error::NotAllowed(format!("to publish, {publish}; to read, {read}"))
+                                .into()
+                        }
+                        (fault @ Fault::Offline(_), _) | (_, fault) => fault,
+                    })
+            }
             Right::Both => {
                 self.check_tickets(&(&rules.publishers | &rules.readers), peer)
                     .await
