@@ -25,6 +25,7 @@ class Session:
 
     def __init__(self, name: str, settings: dict[str, object]) -> None:
         global _process
+        check_threads()
         _logs.start()
         _process = os.getpid()
         self.node = _native.Node.start(name, settings).wait()
@@ -46,6 +47,19 @@ running: set[Session] = set()
 _process: int | None = None
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_native.note_fork)
+
+
+def check_threads() -> None:
+    """Refuses green threads, because one that waits in the native module stops all others."""
+    for module, test, patched in [
+        ("gevent.monkey", "is_module_patched", "threading"),
+        ("eventlet.patcher", "is_monkey_patched", "thread"),
+    ]:
+        if module in sys.modules and getattr(sys.modules[module], test)(patched):
+            raise _errors.Error(
+                f"mosaik needs real threads, but {module.split('.')[0]} has replaced them. Patch "
+                "with thread=False, or use threaded or asyncio workers, such as gunicorn's gthread"
+            )
 
 
 def is_forked() -> bool:

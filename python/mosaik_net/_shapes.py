@@ -4,24 +4,26 @@ Parts are numbered in the order of their first use, and equal types share one, a
 A collection's id hashes the table of its keys, so both languages must arrive at the same one.
 """
 
+import contextlib
 import enum
 import functools
+import itertools
 import operator
-import re
 import sys
 import types
 import typing
 from collections import abc
 from dataclasses import dataclass, field
-from datetime import date, datetime
-from decimal import Decimal
-from typing import Annotated, Any, Literal
-from uuid import UUID
+from typing import Any, Literal
 
-from . import _classes, _native
+from . import _classes, _conversions, _native
+from ._aliases import alternatives, flattened, is_union, unwrap
+from ._conversions import FROZEN_DICT, Convert, ordered
+from ._errors import InvalidValueError
 from ._hints import Length, Name, Wire, u8
 
-Convert = abc.Callable[[Any], Any]
+# Up to this many nested unions in a hint, every combination of their two names is recognized.
+_MAX_COMBINED_UNIONS = 6
 
 
 @dataclass
@@ -35,6 +37,7 @@ class Member:
     is_required: bool = True
     constant: object = None
     """The object that a variant without content stands for, or the class of another's content."""
+    substitute: Convert | None = None
 
 
 @dataclass
@@ -48,36 +51,19 @@ class Part:
     """The class that values must have."""
     is_positional: bool = False
     """Whether `cls` takes the fields in order, which is faster than `lift`."""
+    may_change: bool = False
+    """Whether a sender must try out that the value would arrive unchanged."""
+    uses_enum_values: bool = False
     lower: Convert | None = None
     """Converts a value to the built-in type of `kind`."""
     lift: Convert | None = None
     """Reverses `lower`."""
 
 
-def _datetime(text: str) -> datetime:
-    # Python 3.10 reads neither `Z` nor nanoseconds.
-    text = re.sub(r"\.(\d+)", lambda digits: f".{digits[1]:0<6.6}", text)
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
-
-
-def _day(day: date) -> str:
-    if isinstance(day, datetime):
-        raise TypeError("expected a date, found a datetime")
-    return day.isoformat()
-
-
 def _one_of(allowed: tuple[object, ...], value: object) -> object:
     if value not in allowed:
         raise ValueError(f"expected one of {allowed}, found {value!r}")
     return value
-
-
-def _ordered(elements: abc.Set[Any]) -> list[Any]:
-    """Gives equal sets equal bytes, which are those of a `BTreeSet` where possible."""
-    try:
-        return sorted(elements)
-    except TypeError:
-        return sorted(elements, key=repr)
 
 
 _LEAVES: dict[object, str] = {
@@ -97,33 +83,6 @@ _LABELS = {
     "text": "str",
     "raw": "bytes",
 }
-# The forms that chrono, rust_decimal and uuid have in Rust.
-_CONVERTED: dict[type, tuple[str, Convert, Convert]] = {
-    datetime: ("text", datetime.isoformat, _datetime),
-    date: ("text", _day, date.fromisoformat),
-    Decimal: ("text", str, Decimal),
-    UUID: ("bytes", lambda it: it.bytes, lambda it: UUID(bytes=it)),
-}
-
-
-def _unwrap(hint: Any) -> tuple[Any, dict[type, Any]]:
-    """Strips annotations and aliases, and returns our markers by their class."""
-    markers: dict[type, Any] = {}
-    while True:
-        if typing.get_origin(hint) in (Annotated, typing.Final):
-            hint, *extras = typing.get_args(hint)
-            markers = {type(it): it for it in extras} | markers
-        elif type(hint).__name__ == "TypeAliasType":
-            hint = hint.__value__
-        elif hasattr(hint, "__supertype__"):
-            hint = hint.__supertype__
-        else:
-            return types.NoneType if hint is None else hint, markers
-
-
-def _alternatives(hint: Any) -> tuple[Any, ...]:
-    is_union = typing.get_origin(hint) in (typing.Union, types.UnionType)
-    return typing.get_args(hint) if is_union else (hint,)
 
 
 def _variant_name(constant: object) -> str:
@@ -135,13 +94,17 @@ def _variant_name(constant: object) -> str:
 
 
 class _Table:
-    def __init__(self) -> None:
+    """Flattens unions, unless `name_union` names the variant for each nested one."""
+
+    def __init__(self, name_union: abc.Callable[[Any], str] | None = None) -> None:
+        self._name_union = name_union
+        self._alternatives = alternatives if name_union else flattened
         self.parts: list[Part] = []
         # A list, because annotations need not be hashable.
         self._keys: list[object] = []
 
     def add(self, hint: Any) -> int:
-        hint, markers = _unwrap(hint)
+        hint, markers = unwrap(hint)
         if not isinstance(hint, abc.Hashable):
             raise TypeError(f"expected a type, found {hint!r}")
         kind = (
@@ -182,10 +145,12 @@ class _Table:
         if cls is Literal and {type(it) for it in arguments} in ({int}, {bool}):
             check = functools.partial(_one_of, arguments)
             return Part(_LEAVES[type(arguments[0])], str(hint), lower=check, lift=check)
-        if len(_alternatives(hint)) > 1 or cls is Literal or isinstance(cls, enum.EnumMeta):
-            return self._union(_alternatives(hint))
+        if len(self._alternatives(hint)) > 1 or cls is Literal or isinstance(cls, enum.EnumMeta):
+            return self._union(self._alternatives(hint))
         if cls in (dict, abc.Mapping, abc.MutableMapping):
             return Part("map", "dict", self._members(*arguments or (Any, Any)))
+        if cls is FROZEN_DICT:
+            return Part("map", "dict", self._members(*arguments or (Any, Any)), lift=cls)
         if cls is tuple and arguments and arguments[-1] is not ...:
             members = self._members(*arguments)
             kind = "array" if all(it == members[0] for it in members) else "tuple"
@@ -198,17 +163,19 @@ class _Table:
                 lift=tuple if cls is tuple else list,
             )
         if cls in (set, frozenset):
+            members = self._members(*arguments or [Any])
             return Part(
                 "list",
                 "set",
-                self._members(*arguments or [Any]),
+                members,
+                # Without a hint, a tuple arrives as a list, which no set can hold.
+                may_change=any(it.kind == it.label == "anything" for it in self.parts),
                 cls=abc.Set,
-                lower=_ordered,
+                lower=ordered,
                 lift=cls,
             )
-        if cls in _CONVERTED:
-            kind, lower, lift = _CONVERTED[cls]
-            return Part(kind, cls.__name__, cls=cls, lower=lower, lift=lift)
+        if isinstance(cls, type) and (way := _conversions.of_hint(cls)):
+            return Part(way.kind, cls.__name__, cls=way.cls, lower=way.lower, lift=way.lift)
         if isinstance(cls, type) and not arguments and (record := _classes.record(cls)):
             return self._struct(cls, record)
         raise TypeError(
@@ -218,44 +185,48 @@ class _Table:
 
     def _struct(self, cls: type, record: _classes.Record) -> Part:
         members = []
-        for attribute, hint, is_required in record.fields:
+        for attribute, hint, is_required, substitute in record.fields:
             try:
                 part = self.add(hint)
             except TypeError as error:
                 raise TypeError(f"{cls.__name__}.{attribute}: {error}") from None
-            bare, markers = _unwrap(hint)
+            bare, markers = unwrap(hint)
             name = markers.get(Name, Name(attribute)).name
-            is_optional = bare is not types.NoneType and types.NoneType in _alternatives(bare)
-            members.append(
-                Member(part, name, sys.intern(attribute), is_required and not is_optional)
-            )
+            is_optional = bare is not types.NoneType and types.NoneType in self._alternatives(bare)
+            is_required = is_required and not is_optional
+            members.append(Member(part, name, sys.intern(attribute), is_required, None, substitute))
         return Part(
             "struct",
             cls.__name__,
             members,
             cls=cls if record.build else None,
             is_positional=record.is_positional,
+            may_change=record.may_change,
+            uses_enum_values=bool(_classes.setting(cls, "use_enum_values")),
+            lower=_classes.without_extras if _classes.setting(cls, "extra") == "allow" else None,
             lift=record.build,
         )
 
-    def _union(self, alternatives: tuple[Any, ...]) -> Part:
-        if types.NoneType in alternatives:
-            others: Any = tuple(it for it in alternatives if it is not types.NoneType)
+    def _union(self, choices: tuple[Any, ...]) -> Part:
+        if types.NoneType in choices:
+            others: Any = tuple(it for it in choices if it is not types.NoneType)
             return Part("optional", members=self._members(functools.reduce(operator.or_, others)))
-        members = [member for it in alternatives for member in self._variants(it)]
+        members = [member for it in choices for member in self._variants(it)]
         if len({it.name for it in members}) < len(members):
-            raise TypeError(f"two of {alternatives} have the same name; give one a mosaik.Name")
+            raise TypeError(f"two of {choices} have the same name; give one a mosaik.Name")
         labels = (repr(it.constant) if it.part is None else it.name for it in members)
         return Part("enum", "one of " + ", ".join(labels), members)
 
     def _variants(self, alternative: Any) -> list[Member]:
-        hint, markers = _unwrap(alternative)
+        hint, markers = unwrap(alternative)
         cls = typing.get_origin(hint) or hint
         if Name not in markers and (cls is Literal or isinstance(cls, enum.EnumMeta)):
             return [
                 Member(None, _variant_name(it), constant=it) for it in typing.get_args(hint) or hint
             ]
         name = markers.get(Name, Name(getattr(cls, "__name__", ""))).name
+        if self._name_union and is_union(hint) and Name not in markers:
+            name = self._name_union(hint)
         record = _classes.record(cls) if isinstance(cls, type) else None
         if record and record.build and not record.fields:
             return [Member(None, name, constant=record.build({}))]
@@ -274,25 +245,77 @@ def _simplify(value: Any) -> object:
     if isinstance(value, enum.Enum):
         return _variant_name(value)
     if isinstance(value, abc.Set):
-        return _ordered(value)
-    for cls, (_, lower, _) in _CONVERTED.items():
-        if isinstance(value, cls):
-            return lower(value)
+        return ordered(value)
+    if conversion := _conversions.of_instances(value.__class__):
+        return conversion.lower(value)
     if record := _cached_record(value.__class__):
-        return {
-            _unwrap(hint)[1].get(Name, Name(it)).name: getattr(value, it)
-            for it, hint, _ in record.fields
+        return _classes.extras(value) | {
+            unwrap(hint)[1].get(Name, Name(it)).name: other(value) if other else getattr(value, it)
+            for it, hint, _, other in record.fields
         }
-    # The arrays and scalars of NumPy.
+    if isinstance(value, FROZEN_DICT):
+        return dict(value)
     if hasattr(value, "tolist"):
-        return value.tolist()
+        return _conversions.as_list(value)
     raise TypeError(f"cannot send an object of the class {type(value).__name__}")
 
 
-def codec(hint: object) -> _native.Codec:
-    table = _Table()
+def _parts(hint: object, name_union: abc.Callable[[Any], str] | None = None) -> list[Part]:
+    table = _Table(name_union)
     table.add(hint)
-    return _native.Codec(table.parts, _simplify)
+    return table.parts
+
+
+def _nested_forms(hint: object) -> abc.Iterator[list[Part]]:
+    """Yields the tables that release 0.6 gives a hint under any version of Python.
+
+    That release names a nested union after its class. Since Python 3.14 that is `Union`. Before,
+    it was `UnionType` for `A | B` of plain classes, and 3.14 no longer tells the spellings apart.
+    """
+    unions: list[Any] = []
+
+    def number(union: Any) -> str:
+        if union not in unions:
+            unions.append(union)
+        return str(unions.index(union))
+
+    def usual(union: Any) -> str:
+        is_special = (type(it).__module__ == "typing" for it in alternatives(union))
+        return "Union" if any(is_special) else "UnionType"
+
+    def chosen(names: abc.Sequence[str], union: Any) -> str:
+        return names[unions.index(union)]
+
+    with contextlib.suppress(TypeError):
+        numbered = _parts(hint, number)
+        if not unions:
+            # Optionals may still be nested.
+            yield numbered
+            return
+        choices: list[abc.Sequence[str]] = [[*map(usual, unions)], ["Union"] * len(unions)]
+        if len(unions) <= _MAX_COMBINED_UNIONS:
+            choices = [*itertools.product(["UnionType", "Union"], repeat=len(unions))]
+        namings: list[Convert] = [functools.partial(chosen, it) for it in choices]
+        for naming in [*namings, lambda it: typing.get_origin(it).__name__]:
+            # Two variants may get the same name.
+            with contextlib.suppress(TypeError):
+                yield _parts(hint, naming)
+
+
+def codec(hint: object) -> _native.Codec:
+    forms, nested = list(_nested_forms(hint)), []
+    for form in forms:
+        # No peer can have a form that is too large.
+        with contextlib.suppress(InvalidValueError):
+            nested.append(_native.Codec(form, _simplify, []))
+    try:
+        parts = _parts(hint)
+    except TypeError:
+        # Members of different unions can have the same name, and must then stay nested.
+        if not forms:
+            raise
+        parts = forms[0]
+    return _native.Codec(parts, _simplify, nested)
 
 
 def shape(hint: object) -> str:

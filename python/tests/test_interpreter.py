@@ -281,3 +281,17 @@ def test_closing_frees_the_port_and_prefetched_jobs_while_handles_exist(world: W
     world.node(port=port)
     with other.topic("t").worker("g").recv(TIMEOUT) as job:
         assert (job.value, job.attempt) == (1, 1)
+
+
+@pytest.mark.parametrize("thread", [True, False])
+def test_gevent_works_with_real_threads_and_is_named_otherwise(world: World, thread: bool) -> None:
+    code = f"""if True:
+        from gevent import monkey
+        monkey.patch_all(thread={thread})
+        import mosaik_net as mosaik
+        with mosaik.blocking.Network({world.name!r}) as net:
+            net.serve("f", lambda it: it + 1)
+            print(net.caller("f").call(1))"""
+    script = world.start("python", "-c", code)
+    assert script.finish(int(thread)) == ([] if thread else ["2"])
+    assert ("gevent has replaced" in script.log.read_text()) == thread

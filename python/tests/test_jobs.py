@@ -1,5 +1,6 @@
 """Queues and topics."""
 
+import json
 import signal
 from datetime import datetime, timezone
 
@@ -67,19 +68,25 @@ class Positive(pydantic.BaseModel):
     number: pydantic.PositiveInt
 
 
+class Unchecked(pydantic.BaseModel):
+    number: int
+
+
 async def test_a_value_that_fails_validation_holds_no_other_up(world: World) -> None:
     net = world.client()
     queue, topic = await net.queue("q", Positive), net.topic("t", Positive)
+    with pytest.raises(mosaik.InvalidValueError, match=r"^number: "):
+        await queue.push(Positive.model_construct(number=0))
     for number in (0, 1):
-        await queue.push(Positive.model_construct(number=number))
-        await topic.publish(Positive.model_construct(number=number))
+        await (await net.queue("q", Unchecked)).push(Unchecked(number=number))
+        await net.topic("t", Unchecked).publish(Unchecked(number=number))
     for worker in (queue.worker(), topic.worker("g")):
         async with await worker.recv(TIMEOUT) as job:
             assert job.value.number == 1
     assert await queue.size() == 1
     assert (await net.topic("t.dead").reader().recv(TIMEOUT)).value == {"number": 0}
     table = await net.map("m", int, Positive)
-    await table.extend({it: Positive.model_construct(number=it) for it in (0, 1)})
+    await (await net.map("m", int, Unchecked)).extend({it: Unchecked(number=it) for it in (0, 1)})
     watch = table.watch()
     with pytest.raises(mosaik.UnreadableError, match="greater than 0"):
         await watch.recv(TIMEOUT)
@@ -153,3 +160,13 @@ def test_killed_workers_lose_no_job(world: World, worker: str) -> None:
     world.script(script.format(None))
     eventually(lambda: sum(runs for _, runs in results.items()) == 31)
     assert sorted(key for key, _ in results.items()) == list(range(30))
+
+
+def test_the_tool_tells_binary_keys_apart(world: World) -> None:
+    topic = world.client().topic("t", str)
+    for key in (b"\xfe", b"\xff", b"text"):
+        topic.publish("x", key=key)
+    lines = world.tool("topic sub {n} t --details --until-end").finish()
+    assert [json.loads(it).get("key_hex") for it in lines] == ["fe", "ff", None]
+    work = "topic work {n} t --group g --until-empty -- printenv MOSAIK_JOB_KEY_HEX"
+    assert sorted(world.tool(work).finish()) == ["", "fe", "ff"]

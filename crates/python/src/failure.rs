@@ -40,7 +40,7 @@ pub(crate) struct Failure {
     /// Whether the operation has taken effect, or `None` if that is unknown.
     has_run: Option<bool>,
     missed: Option<u64>,
-    path: String,
+    pub(crate) path: String,
 }
 
 impl Kind {

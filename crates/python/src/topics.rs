@@ -156,6 +156,27 @@ impl Topic {
         Ok(Self::of(&self.node, self.topic()?.dead_letters()))
     }
 
+    /// Fails if one of `items` is too large, or if it has no hint and does not fit the topic's types.
+    fn check(&self, codec: &Codec, items: Vec<Py<Data>>) -> Result<Operation> {
+        let (_runtime, needs_types) = (
+            self.node.enter()?,
+            codec.shape().is_none() && !items.is_empty(),
+        );
+        let publisher = self
+            .publisher
+            .get_or_init(|| self.handle.publisher())
+            .clone();
+        Ok(self.node.read("a server", async move {
+            if needs_types {
+                publisher.online().await?;
+            }
+            items.iter().enumerate().try_for_each(|(at, item)| {
+                let checked = publisher.check(&item.get().0);
+                checked.map_err(|why| Failure::from(why).within(format_args!("[{at}]")))
+            })
+        }))
+    }
+
     /// Submits an item at once, so that items keep the order of the calls.
     fn publish(&self, data: &Data, id: Option<&[u8]>, key: &[u8]) -> Result<Operation> {
         let _runtime = self.node.enter()?;

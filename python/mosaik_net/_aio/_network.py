@@ -196,6 +196,7 @@ class Network:
         generator answers with a stream. `error` is the type of an `ApplicationError`'s value.
         """
         at_least(1, concurrency=concurrency)
+        _session.check_threads()
         code = Function(function)
         signature = Signature(
             name,

@@ -58,6 +58,7 @@ class Topic(Generic[T]):
     def publish_many(self, items: Iterable[T]) -> list[int]:
         """Checks all items, and publishes them in order with shared commits. It is not atomic."""
         checked = [self._values.encode(item) for item in items]
+        run(self._handle.check(self._values, checked))
         offsets: list[int] = []
         try:
             for first in range(0, len(checked), _IN_FLIGHT):

@@ -1,7 +1,8 @@
 //! Checks a Python object against its hint, and converts it to a dynamic value.
 
 use {
-    super::{Codec, Converted, Member, Misfit, Part},
+    super::{Codec, Converted, Member, Misfit, Part, compare},
+    core::cell::Cell,
     mosaik::dynamic::{Id, Node, Number, Value},
     pyo3::{
         prelude::*,
@@ -14,18 +15,18 @@ use {
 
 /// Below the library's limit, so that the error has a path. It also ends a cycle.
 const MAX_DEPTH: u16 = 200;
-const QUOTED_CHARS: usize = 48;
+/// The most text and bytes that any handle accepts in one value.
+const MAX_BYTES: usize = 64 << 20;
+/// The most memory that a receiver spends on a value's parts.
+const MAX_MEMORY: usize = 256 << 20;
 
 type Object<'py> = Bound<'py, PyAny>;
 
+/// Describes an object briefly. Its own `repr` can be endless if its parts are shared.
 fn quoted(object: &Object<'_>) -> String {
-    let text = object
-        .repr()
-        .map_or_else(|_| "an unprintable object".to_owned(), |it| it.to_string());
-    match text.char_indices().nth(QUOTED_CHARS) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
-    }
+    let module = object.py().import("mosaik_net._conversions");
+    let text = module.and_then(|it| it.call_method1("shown", (object,)));
+    text.map_or_else(|_| "an unprintable object".to_owned(), |it| it.to_string())
 }
 
 fn expected(part: &Part, found: &Object<'_>) -> Misfit {
@@ -58,6 +59,25 @@ fn is_sequence(object: &Object<'_>) -> bool {
     object.is_instance_of::<PyList>() || object.is_instance_of::<PyTuple>()
 }
 
+/// Returns `None` for a number that no float equals, such as a long integer or most decimals.
+fn float(object: &Object<'_>) -> Option<f64> {
+    let float: f64 = object.extract().ok()?;
+    (object.is_instance_of::<PyFloat>() || float.is_nan() || object.eq(float).ok()?)
+        .then_some(float)
+}
+
+/// Copies a dictionary, because another thread may change it whenever a conversion runs Python code.
+fn mapping<'py>(object: &Object<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {
+    if let Ok(dict) = object.cast_exact::<PyDict>() {
+        return dict.copy().map(Some);
+    }
+    let copy = object
+        .py()
+        .import("mosaik_net._conversions")?
+        .call_method1("as_dict", (object,))?;
+    Ok(copy.cast_into().ok())
+}
+
 fn number(kind: Number, object: &Object<'_>) -> Option<Value> {
     macro_rules! integer {
         ($variant:ident, $type:ty) => {
@@ -79,10 +99,10 @@ fn number(kind: Number, object: &Object<'_>) -> Option<Value> {
         Number::U64 => integer!(Unsigned, u64),
         Number::U128 => integer!(Unsigned, u128),
         Number::F32 => {
-            let wide: f64 = object.extract().ok()?;
+            let wide = float(object)?;
             Value::F32(Some(wide as f32).filter(|it| it.is_finite() == wide.is_finite())?)
         }
-        _ => Value::F64(object.extract().ok()?),
+        _ => Value::F64(float(object)?),
     })
 }
 
@@ -100,21 +120,91 @@ fn entries(
     dict: &Bound<'_, PyDict>,
     convert: impl Fn(&Object<'_>, &Object<'_>) -> Converted<(Value, Value)>,
 ) -> Converted<Value> {
-    // Another thread may change the original whenever a conversion runs Python code.
-    let all = dict.copy()?.into_iter().map(|(key, value)| {
+    let all = dict.iter().map(|(key, value)| {
         convert(&key, &value).map_err(|why| why.within(format_args!("[{}]", quoted(&key))))
     });
     all.collect::<Converted<_>>().map(Value::Map)
 }
 
-impl Codec {
-    pub(super) fn lower(&self, id: Id, given: &Object<'_>, depth: u16) -> Converted<Value> {
-        let (py, (node, part), depth) = (given.py(), self.part(id), deeper(depth)?);
+/// Converts an object. If the program's own code takes part in receiving it, also checks that it would arrive unchanged.
+pub(super) fn checked(codec: &Codec, object: &Object<'_>) -> Converted<Value> {
+    let encoder = Encoder::new(codec, false);
+    let value = encoder.lower(0, object, 0)?;
+    if encoder.may_change.get() {
+        let received = codec.lift(object.py(), 0, &value);
+        let received = received.and_then(|it| Encoder::new(codec, true).lower(0, &it, 0));
+        compare::same(
+            &value,
+            &received.map_err(|why| compare::unreadable(object.py(), why))?,
+        )?;
+    }
+    Ok(value)
+}
+
+/// The conversion of one value.
+struct Encoder<'c> {
+    codec: &'c Codec,
+    omits_excluded: bool,
+    /// The size so far. Shared references let a small object stand for a huge value.
+    bytes: Cell<usize>,
+    memory: Cell<usize>,
+    may_change: Cell<bool>,
+    /// Whether the innermost class holds the values of enums instead of their members.
+    uses_enum_values: Cell<bool>,
+}
+
+impl<'c> Encoder<'c> {
+    const fn new(codec: &'c Codec, omits_excluded: bool) -> Self {
+        Self {
+            codec,
+            omits_excluded,
+            bytes: Cell::new(0),
+            memory: Cell::new(0),
+            may_change: Cell::new(false),
+            uses_enum_values: Cell::new(false),
+        }
+    }
+
+    const fn is_too_large(&self) -> bool {
+        self.bytes.get() > MAX_BYTES || self.memory.get() > MAX_MEMORY
+    }
+
+    /// Adds the size of `value`, without that of its parts.
+    fn counted(&self, value: Value) -> Converted<Value> {
+        const PART: usize = size_of::<Value>();
+        let (bytes, names) = match &value {
+            Value::Text(text) => (text.len(), 0),
+            Value::Bytes(bytes) => (bytes.len(), 0),
+            Value::Variant(name, _) => (0, PART + name.len()),
+            Value::Struct(fields) => (0, fields.iter().map(|it| PART + it.0.len()).sum()),
+            _ => (0, 0),
+        };
+        self.bytes.set(self.bytes.get() + bytes);
+        self.memory.set(self.memory.get() + PART + names);
+        if self.is_too_large() {
+            return Err(Misfit::new(
+                "the value exceeds the limit of 64 MiB or 8 million parts; a shared object counts each time it occurs",
+            ));
+        }
+        Ok(value)
+    }
+
+    fn lower(&self, id: Id, given: &Object<'_>, depth: u16) -> Converted<Value> {
+        let (py, (node, part), depth) = (given.py(), self.codec.part(id), deeper(depth)?);
         let misfit = || expected(part, given);
         if let Some(class) = &part.cls
-            && !given.is_instance(class.bind(py))?
+            && !given.is_exact_instance(class.bind(py))
         {
-            return Err(misfit());
+            if !given.is_instance(class.bind(py))? {
+                return Err(misfit());
+            }
+            if matches!(node, Node::Struct(_)) {
+                py.import("mosaik_net._classes")?
+                    .call_method1("check_subclass", (class, given))?;
+            }
+        }
+        if part.may_change {
+            self.may_change.set(true);
         }
         let lowered = part
             .lower
@@ -122,8 +212,8 @@ impl Codec {
             .map(|it| it.bind(py).call1((given,)))
             .transpose()?;
         let object = lowered.as_ref().unwrap_or(given);
-        Ok(match node {
-            Node::Any => self.lower_any(object, depth)?,
+        self.counted(match node {
+            Node::Any => return self.lower_any(object, depth),
             Node::Unit if object.is_none() => Value::Unit,
             Node::Bool => Value::Bool(object.extract().map_err(|_| misfit())?),
             Node::Number(kind) => number(*kind, object).ok_or_else(misfit)?,
@@ -138,43 +228,53 @@ impl Codec {
             Node::Seq(of) | Node::Array(_, of) if is_sequence(object) => {
                 elements(object, |_, it| self.lower(*of, it, depth))?
             }
-            Node::Seq(of) | Node::Array(_, of) if *self.part(*of).0 == Node::Number(Number::U8) => {
+            Node::Seq(of) | Node::Array(_, of)
+                if *self.codec.part(*of).0 == Node::Number(Number::U8) =>
+            {
                 Value::Bytes(bytes(object).ok_or_else(misfit)?)
             }
             // An array of NumPy or of the standard library.
             Node::Seq(_) | Node::Array(..) if object.hasattr("tolist")? => {
-                self.lower(id, &object.call_method0("tolist")?, depth)?
+                return self.lower(id, &self.codec.simplify.bind(py).call1((object,))?, depth);
             }
             Node::Tuple(of) if is_sequence(object) => elements(object, |at, it| {
                 self.lower(*of.get(at).ok_or_else(misfit)?, it, depth)
             })?,
             Node::Map(keys, values) => {
-                entries(object.cast().map_err(|_| misfit())?, |key, value| {
+                entries(&mapping(object)?.ok_or_else(misfit)?, |key, value| {
                     Ok((
                         self.lower(*keys, key, depth)?,
                         self.lower(*values, value, depth)?,
                     ))
                 })?
             }
-            Node::Struct(_) => self.lower_struct(part, object, depth)?,
+            Node::Struct(_) if part.cls.is_none() => self.lower_struct(part, object, depth)?,
+            Node::Struct(_) => {
+                let outer = self.uses_enum_values.replace(part.uses_enum_values);
+                let lowered = self.lower_struct(part, object, depth);
+                self.uses_enum_values.set(outer);
+                lowered?
+            }
             Node::Enum(_) => self.lower_variant(part, object, depth)?,
             _ => return Err(misfit()),
         })
     }
 
     fn lower_struct(&self, part: &Part, object: &Object<'_>, depth: u16) -> Converted<Value> {
-        let dict = part
-            .cls
-            .is_none()
-            .then(|| object.cast::<PyDict>())
-            .transpose()
-            .map_err(|_| expected(part, object))?;
+        let dict = match part.cls {
+            None => Some(mapping(object)?.ok_or_else(|| expected(part, object))?),
+            Some(_) => None,
+        };
         let mut fields = Vec::with_capacity(part.members.len());
         for member in &part.members {
             let mut convert = || {
-                let given = match dict {
-                    Some(dict) => dict.get_item(&member.attribute)?,
-                    None => Some(object.getattr(&member.attribute)?),
+                let given = match (&dict, &member.substitute) {
+                    (Some(dict), _) => dict.get_item(&member.attribute)?,
+                    (None, None) => Some(object.getattr(&member.attribute)?),
+                    (None, Some(_)) if self.omits_excluded => return Ok(()),
+                    (None, Some(substitute)) => {
+                        Some(substitute.bind(object.py()).call1((object,))?)
+                    }
                 };
                 match given.zip(member.part) {
                     Some((given, of)) => {
@@ -214,15 +314,29 @@ impl Codec {
         }
         let is_exact = |member: &Member| member.constant.is(&class);
         let has_exact = part.members.iter().any(is_exact);
-        let mut refusal = None;
+        let (mut refusal, bytes) = (None, self.bytes.get());
         for member in part.members.iter().filter(|it| !has_exact || is_exact(it)) {
             match member.part.map(|of| self.lower(of, object, depth)) {
                 Some(Ok(content)) => {
                     return Ok(Value::Variant(member.name.clone(), Some(Box::new(content))));
                 }
-                Some(Err(why)) if why.is_interrupt(py) => return Err(why),
+                Some(Err(why)) if why.is_interrupt(py) || self.is_too_large() => return Err(why),
                 Some(Err(why)) => refusal = refusal.or(Some(why)),
                 None => {}
+            }
+            // The parts of a failed attempt stay counted, which bounds the time for all attempts.
+            self.bytes.set(bytes);
+        }
+        for member in part
+            .members
+            .iter()
+            .filter(|it| it.part.is_none() && self.uses_enum_values.get())
+        {
+            if let Some(value) = member.constant.bind(py).getattr_opt("value")?
+                && value.get_type().is(&class)
+                && value.eq(object)?
+            {
+                return Ok(Value::Variant(member.name.clone(), None));
             }
         }
         Err(refusal
@@ -232,7 +346,7 @@ impl Codec {
 
     fn lower_any(&self, object: &Object<'_>, depth: u16) -> Converted<Value> {
         let depth = deeper(depth)?;
-        Ok(if object.is_none() {
+        self.counted(if object.is_none() {
             Value::Unit
         } else if object.is_instance_of::<PyString>() {
             Value::Text(object.extract()?)
@@ -245,8 +359,10 @@ impl Codec {
             integer.ok_or_else(|| Misfit::new("the integer has more than 128 bits"))?
         } else if object.is_instance_of::<PyFloat>() {
             Value::F64(object.extract()?)
-        } else if let Ok(dict) = object.cast() {
-            entries(dict, |key, value| {
+        } else if object.is_instance_of::<PyDict>()
+            && let Some(dict) = mapping(object)?
+        {
+            entries(&dict, |key, value| {
                 Ok((self.lower_any(key, depth)?, self.lower_any(value, depth)?))
             })?
         } else if is_sequence(object) {
@@ -254,7 +370,10 @@ impl Codec {
         } else if let Some(bytes) = bytes(object) {
             Value::Bytes(bytes)
         } else {
-            self.lower_any(&self.simplify.bind(object.py()).call1((object,))?, depth)?
+            return self.lower_any(
+                &self.codec.simplify.bind(object.py()).call1((object,))?,
+                depth,
+            );
         })
     }
 }

@@ -1,5 +1,6 @@
 //! [`Codec`]: converts between Python objects and dynamic values, by a table that `_shapes.py` derives from a type hint.
 
+mod compare;
 mod decode;
 mod encode;
 mod payload;
@@ -26,6 +27,8 @@ struct Part {
     members: Vec<Member>,
     cls: Option<Py<PyAny>>,
     is_positional: bool,
+    may_change: bool,
+    uses_enum_values: bool,
     lower: Option<Py<PyAny>>,
     lift: Option<Py<PyAny>>,
 }
@@ -38,6 +41,7 @@ struct Member {
     attribute: Py<PyString>,
     is_required: bool,
     constant: Py<PyAny>,
+    substitute: Option<Py<PyAny>>,
 }
 
 impl Part {
@@ -93,7 +97,7 @@ impl Codec {
 
     /// Returns whether the hint is `bytes` itself, and not a class such as `UUID` that is sent as bytes.
     pub(crate) fn is_bytes(&self) -> bool {
-        self.parts[0].kind == "bytes" && self.parts[0].cls.is_none()
+        self.parts[0].kind == "bytes"
     }
 
     fn part(&self, id: Id) -> (&Node, &Part) {
@@ -104,8 +108,7 @@ impl Codec {
     }
 
     pub(crate) fn value(&self, object: &Bound<'_, PyAny>) -> PyResult<Value> {
-        self.lower(0, object, 0)
-            .map_err(|why| why.raise(object.py(), Kind::InvalidValue))
+        encode::checked(self, object).map_err(|why| why.raise(object.py(), Kind::InvalidValue))
     }
 
     pub(crate) fn object<'py>(
@@ -121,14 +124,18 @@ impl Codec {
 #[pymethods]
 impl Codec {
     #[new]
-    fn new(parts: Vec<Part>, simplify: Py<PyAny>) -> Result<Self> {
+    fn new(parts: Vec<Part>, simplify: Py<PyAny>, nested: Vec<Py<Self>>) -> Result<Self> {
         let nodes = parts
             .iter()
             .map(Part::node)
             .collect::<Option<_>>()
             .ok_or_else(|| Failure::invalid("malformed table of types"))?;
+        let shape = Shape::from_nodes(nodes).map_err(Failure::invalid)?;
+        let uuids = (0..).zip(&parts).filter(|(_, it)| it.kind == "uuid");
+        let shape = shape.with_uuids(&uuids.map(|it| it.0).collect::<Vec<_>>());
+        let nested = nested.iter().map(|it| Shape::clone(&it.get().shape));
         Ok(Self {
-            shape: Arc::new(Shape::from_nodes(nodes).map_err(Failure::invalid)?),
+            shape: Arc::new(shape.with_nested(nested.collect())),
             parts,
             simplify,
         })

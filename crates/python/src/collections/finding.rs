@@ -5,6 +5,7 @@
 
 use {
     crate::{
+        codec::Codec,
         failure::{Failure, Kind, Result},
         node::Node,
         operation::Seconds,
@@ -19,9 +20,11 @@ use {
             CollectionConfig, Error,
             dynamic::{CollectionType, Found, Search},
         },
-        dynamic::Shape,
+        dynamic::{Shape, Value},
         groups::ConsensusConfig,
+        network::control,
     },
+    std::path::Path,
     tokio::time::{Instant, sleep, timeout},
 };
 
@@ -63,9 +66,11 @@ pub(super) trait Client: Clone + Send + Sync + 'static {
 /// The collections that a program's hints allow.
 pub(super) struct Wanted {
     /// The collection to create if there is none.
-    pub(super) new: CollectionType,
-    pub(super) key: Option<Shape>,
-    pub(super) value: Option<Shape>,
+    new: CollectionType,
+    /// The ids that the same hints give if their unions are nested.
+    nested: Vec<CollectionType>,
+    key: Option<Shape>,
+    value: Option<Shape>,
 }
 
 /// A type, and the voter limits.
@@ -75,7 +80,64 @@ pub(super) fn shape<T: mosaik::Datum>() -> Shape {
     Shape::clone(&Shape::of::<T>().expect("the built-in types have shapes"))
 }
 
+impl From<CollectionType> for Wanted {
+    fn from(new: CollectionType) -> Self {
+        Self {
+            new,
+            nested: Vec::new(),
+            key: None,
+            value: None,
+        }
+    }
+}
+
 impl Wanted {
+    /// `of` gives the collection's type for the shapes of its keys and values.
+    pub(super) fn keyed(
+        key: &Codec,
+        value: &Codec,
+        of: fn(&Shape, &Shape) -> CollectionType,
+    ) -> Result<Self> {
+        let (key, value) = (key.stored_shape()?, value.stored_shape()?);
+        let keys = key.clone().unwrap_or_else(shape::<String>);
+        let values = value.clone().unwrap_or_else(shape::<Value>);
+        let (new, mut nested) = (of(&keys, &values), Vec::new());
+        for form in keys
+            .forms()
+            .flat_map(|key| values.forms().map(move |value| of(key, value)))
+        {
+            if form != new && !nested.contains(&form) {
+                nested.push(form);
+            }
+        }
+        Ok(Self {
+            new,
+            nested,
+            key,
+            value,
+        })
+    }
+
+    fn forms(&self) -> impl Iterator<Item = &CollectionType> {
+        [&self.new].into_iter().chain(&self.nested)
+    }
+
+    /// Returns the collection to open if no peer has one: the form that this node has stored, or else the new one.
+    async fn own(&self, node: &Node, settings: &Settings) -> Result<&CollectionType> {
+        let directory = node.with(|network| Ok(network.data_dir().map(Path::to_owned)))?;
+        let Some(directory) = directory.filter(|_| settings.keep && !self.nested.is_empty()) else {
+            return Ok(&self.new);
+        };
+        let stored = control::status(&directory)
+            .await
+            .map_err(|why| Kind::Other.of(why))?;
+        let is_stored = |form: &&CollectionType| {
+            let id = form.group_id(&*settings.name, &settings.config());
+            stored.groups.iter().any(|it| it.id == id)
+        };
+        Ok(self.forms().find(is_stored).unwrap_or(&self.new))
+    }
+
     fn allows(&self, of: &CollectionType) -> bool {
         // A key that is a struct or enum is described by its outline and a hash.
         let hash = |of: &CollectionType| {
@@ -88,9 +150,10 @@ impl Wanted {
                     .to_owned(),
             )
         };
-        (self.key.is_none()
-            || of.key_outline() == self.new.key_outline() && hash(of) == hash(&self.new))
-            && (self.value.is_none() || of.value_outline() == self.new.value_outline())
+        self.forms().any(|form| {
+            (self.key.is_none() || of.key_outline() == form.key_outline() && hash(of) == hash(form))
+                && (self.value.is_none() || of.value_outline() == form.value_outline())
+        })
     }
 
     /// Returns the collections of the wanted kind that are in use.
@@ -158,7 +221,8 @@ impl Wanted {
     ) -> Result<(Node, C, CollectionType)> {
         let name = settings.name.clone();
         let search = node.with(|network| {
-            Ok(Search::new(network, &*name, settings.config()).with_hint(self.new.clone()))
+            let search = Search::new(network, &*name, settings.config());
+            Ok(self.forms().cloned().fold(search, Search::with_hint))
         })?;
         let (client, choice) = self.find::<C>(node, settings, &search).await?;
         let of = choice.0.clone();
@@ -228,6 +292,7 @@ impl Wanted {
             }
         };
         let connecting = async {
+            let own = self.own(node, settings).await?;
             let mut chosen = tokio::select! {
                 biased;
                 found = other_than(None) => found?,
@@ -235,8 +300,8 @@ impl Wanted {
             };
             loop {
                 let usual = ConsensusConfig::default();
-                let choice = chosen
-                    .unwrap_or_else(|| (self.new.clone(), usual.min_voters, usual.max_voters));
+                let choice =
+                    chosen.unwrap_or_else(|| (own.clone(), usual.min_voters, usual.max_voters));
                 let (client, replica) = self.open::<C>(node, settings, choice.clone())?;
                 let group = choice
                     .0
@@ -250,6 +315,13 @@ impl Wanted {
                     }
                     online = client.online() => online,
                 };
+                if online.is_err()
+                    && let Ok(Some(found)) = existing()
+                    && found != choice
+                {
+                    chosen = Some(found);
+                    continue;
+                }
                 online.map_err(|why| existing().err().unwrap_or_else(|| why.into()))?;
                 if let Some(replica) = replica {
                     node.keep(replica)?;
@@ -327,4 +399,16 @@ impl Settings {
             CollectionConfig::require_writer_ticket,
         )
     }
+}
+
+/// Repeats a write that was refused for its type. The refusal has told the client the collection's types, which another
+/// form of the hint may fit.
+pub(super) async fn in_any_form<T, F: Future<Output = Opened<T>>>(
+    write: impl Fn() -> F,
+) -> Opened<T> {
+    match write().await {
+        Err(Error::OtherType(..)) => {}
+        outcome => return outcome,
+    }
+    write().await
 }

@@ -88,11 +88,7 @@ pub(crate) struct Lock {
 impl Lock {
     #[staticmethod]
     fn open(node: &Node, is_many: bool, lease: Seconds, settings: Settings) -> Operation {
-        let (owner, wanted) = (node.clone(), |new| Wanted {
-            new,
-            key: None,
-            value: None,
-        });
+        let (owner, wanted) = (node.clone(), Wanted::from);
         node.read(
             "a server",
             in_background(async move {

@@ -1,7 +1,7 @@
 //! [`Map`], and its listings and watches.
 
 use {
-    super::finding::{Client, Opened, Settings, Wanted, shape},
+    super::finding::{Client, Opened, Settings, Wanted, in_any_form},
     crate::{
         codec::{Codec, Data},
         exclusive::Exclusive,
@@ -73,15 +73,13 @@ impl Map {
 impl Map {
     #[staticmethod]
     fn open(node: &Node, key: &Codec, value: &Codec, settings: Settings) -> Result<Operation> {
-        let (key, value, owner) = (key.stored_shape()?, value.stored_shape()?, node.clone());
-        let new = CollectionType::map(
-            &key.clone().unwrap_or_else(shape::<String>),
-            &value.clone().unwrap_or_else(shape::<Value>),
+        let (wanted, owner) = (
+            Wanted::keyed(key, value, CollectionType::map)?,
+            node.clone(),
         );
         Ok(node.read(
             "a server",
             in_background(async move {
-                let wanted = Wanted { new, key, value };
                 let (node, client, _) = wanted.connect(&owner, &settings).await?;
                 Ok(Self::of(&node, client))
             }),
@@ -123,8 +121,8 @@ impl Map {
             .collect();
         self.node.write(async move {
             match &entries[..] {
-                [(key, value)] => map.insert(key, value, ttl).await?,
-                all => map.extend(all, ttl).await?,
+                [(key, value)] => in_any_form(|| map.insert(key, value, ttl)).await?,
+                all => in_any_form(|| map.extend(all, ttl)).await?,
             };
             Ok(())
         })
@@ -132,8 +130,10 @@ impl Map {
 
     fn remove(&self, key: Data) -> Operation {
         let map = Arc::clone(&self.client);
-        self.node
-            .write(async move { Ok(map.remove(&[key.0]).await?.applied()) })
+        self.node.write(async move {
+            let keys = [key.0];
+            Ok(in_any_form(|| map.remove(&keys)).await?.applied())
+        })
     }
 
     fn add(&self, key: Data, delta: Data, ttl: Option<Seconds>) -> Operation {

@@ -1,7 +1,7 @@
 //! [`Queue`], and the claims on its jobs.
 
 use {
-    super::finding::{Client, Opened, Settings, Wanted, shape},
+    super::finding::{Client, Opened, Settings, Wanted, in_any_form, shape},
     crate::{
         codec::{Codec, Data},
         exclusive::Exclusive,
@@ -18,7 +18,6 @@ use {
             CollectionConfig, Error, RetryPolicy,
             dynamic::{CollectionType, DynamicClaim, DynamicQueue, DynamicQueueClient},
         },
-        dynamic::Value,
     },
     pyo3::prelude::*,
     std::sync::Arc,
@@ -127,18 +126,14 @@ pub(crate) struct Queue {
 impl Queue {
     #[staticmethod]
     fn open(node: &Node, key: &Codec, value: &Codec, settings: Settings) -> Result<Operation> {
-        let (key, value, owner) = (key.stored_shape()?, value.stored_shape()?, node.clone());
-        let new = CollectionType::queue(
-            &shape::<i64>(),
-            &key.clone().unwrap_or_else(shape::<String>),
-            &value.clone().unwrap_or_else(shape::<Value>),
-        );
+        let wanted = Wanted::keyed(key, value, |key, value| {
+            CollectionType::queue(&shape::<i64>(), key, value)
+        })?;
+        let owner = node.clone();
         Ok(node.read(
             "a server",
             in_background(async move {
-                let (node, client, of) = Wanted { new, key, value }
-                    .connect(&owner, &settings)
-                    .await?;
+                let (node, client, of) = wanted.connect(&owner, &settings).await?;
                 Ok(Self {
                     node,
                     client: Arc::new(Owned::new(client)),
@@ -153,8 +148,7 @@ impl Queue {
     fn push(&self, priority: i128, key: Data, value: Data) -> Operation {
         let (queue, is_bounded) = (Arc::clone(&self.client), self.is_bounded);
         self.node.write(async move {
-            let is_added = queue
-                .insert_if_absent(priority, &key.0, &value.0)
+            let is_added = in_any_form(|| queue.insert_if_absent(priority, &key.0, &value.0))
                 .await?
                 .applied();
             if !is_added && is_bounded && !queue.contains_key(&key.0).await? {
@@ -173,13 +167,13 @@ impl Queue {
     fn remove(&self, key: Data) -> Operation {
         let queue = Arc::clone(&self.client);
         self.node
-            .write(async move { Ok(queue.remove(&key.0).await?.applied()) })
+            .write(async move { Ok(in_any_form(|| queue.remove(&key.0)).await?.applied()) })
     }
 
     fn requeue(&self, key: Data) -> Operation {
         let queue = Arc::clone(&self.client);
         self.node
-            .write(async move { Ok(queue.requeue(&key.0).await?.applied()) })
+            .write(async move { Ok(in_any_form(|| queue.requeue(&key.0)).await?.applied()) })
     }
 
     fn worker(&self, terms: Terms, until_idle: bool) -> Result<Claims> {
@@ -213,9 +207,9 @@ impl Claims {
         let next = self.queue.turn(move |queue| {
             Box::pin(async move {
                 let claim = if until_idle {
-                    queue.claim(lease, policy).await?
+                    in_any_form(|| queue.claim(lease, policy)).await?
                 } else {
-                    Some(queue.claim_next(lease, policy).await?)
+                    Some(in_any_form(|| queue.claim_next(lease, policy)).await?)
                 };
                 Ok(claim.map(|claim| {
                     (
