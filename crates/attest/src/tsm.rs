@@ -2,7 +2,7 @@
 //!
 //! Linux has one interface for all platforms, `/sys/kernel/config/tsm/report`. A program creates a
 //! subdirectory there, writes 64 bytes to `inblob` and reads the signed evidence from `outblob`.
-//! This requires root privileges, Linux 6.7 or newer, and a mounted configfs. A TDX guest also
+//! This requires root privileges, Linux 6.7 or newer (6.13 for CCA), and a mounted configfs. A TDX guest also
 //! needs its host to run Intel's quote generation service (QGS), which signs the evidence.
 //!
 //! The interface exists whenever the kernel module is loaded, even without suitable hardware. In
@@ -33,7 +33,7 @@ pub(crate) const NEEDS_SERVICE: &str = "a TDX guest gets quotes only if its host
 pub enum Error {
     /// The program does not run in a confidential virtual machine, or the kernel lacks support.
     #[error(
-        "this machine does not support attestation ({0}); it takes a confidential guest with Linux 6.7 or newer, \
+        "this machine does not support attestation ({0}); it takes a confidential guest with Linux 6.7 or newer (6.13 for CCA), \
          the driver tdx_guest, sev_guest or arm_cca_guest loaded, and configfs mounted at /sys/kernel/config"
     )]
     Unsupported(io::Error),

@@ -35,6 +35,11 @@ pub(crate) mod label {
 const FIRST_PROFILE: &str = "http://arm.com/CCA-SSD/1.0.0";
 pub(crate) const PLATFORM_PROFILE: &str = "tag:arm.com,2023:cca_platform#1.0.0";
 pub(crate) const REALM_PROFILE: &str = "tag:arm.com,2023:realm#1.0.0";
+/// The platform's and the realm's profile in Arm's reference firmware after version 0.9. They only add claims.
+pub(crate) const PROFILES_OF_2024: [&str; 2] = [
+    "tag:arm.com,2024:cca_platform#2.0.0",
+    "tag:arm.com,2024:realm#2.0.0",
+];
 /// How much of an unknown profile's name an error repeats.
 const MAX_PROFILE_CHARS: usize = 100;
 
@@ -95,7 +100,7 @@ pub struct Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    /// Parses a token of the first or the 2023 profile, in a wrapper with the tag 399 or 907.
+    /// Parses a token of the first profile or that of 2023 or 2024, in a wrapper with the tag 399 or 907.
     pub fn parse(token: &'a [u8]) -> Result<Self, Refusal> {
         if token.len() > MAX_EVIDENCE {
             return Err(Refusal::TooLarge(token.len()));
@@ -195,8 +200,11 @@ fn profile<'a>(claims: &Value<'a>, known: &[&str]) -> Result<Option<&'a str>, Re
 
 impl Claims {
     fn read(platform: &Value<'_>, realm: &Value<'_>) -> Result<Self, Refusal> {
-        let stated = profile(platform, &[FIRST_PROFILE, PLATFORM_PROFILE])?;
-        profile(realm, &[REALM_PROFILE])?;
+        let stated = profile(
+            platform,
+            &[FIRST_PROFILE, PLATFORM_PROFILE, PROFILES_OF_2024[0]],
+        )?;
+        profile(realm, &[REALM_PROFILE, PROFILES_OF_2024[1]])?;
         let report_data = bytes(realm, label::CHALLENGE, "the realm's challenge")?;
         let extensible = realm.get(label::EXTENSIBLE).and_then(Value::array);
         let extensible = extensible.and_then(|all| {

@@ -107,6 +107,16 @@ impl Device {
 
     /// Produces a token that carries `report_data`.
     pub fn token(&self, report_data: &[u8; 64]) -> Vec<u8> {
+        self.token_in([PLATFORM_PROFILE, REALM_PROFILE], &[], report_data)
+    }
+
+    /// `more` are further claims of the realm.
+    fn token_in(
+        &self,
+        profiles: [&str; 2],
+        more: &[(i64, Value<'_>)],
+        report_data: &[u8; 64],
+    ) -> Vec<u8> {
         let ([platform_key, realm_key], ids) = (&*self.keys, self.platform_key());
         let (x, y) = realm_key.public_key().as_ref()[1..].split_at(48);
         let key = map([
@@ -122,7 +132,7 @@ impl Device {
             .iter()
             .map(|one| map([(label::COMPONENT_MEASUREMENT, Bytes(&one.0))]));
         let platform = map([
-            (label::PROFILE, Text(PLATFORM_PROFILE)),
+            (label::PROFILE, Text(profiles[0])),
             (label::CHALLENGE, Bytes(binding.as_ref())),
             (label::IMPLEMENTATION, Bytes(&ids.implementation)),
             (label::INSTANCE, Bytes(&ids.instance)),
@@ -131,14 +141,16 @@ impl Device {
         ]);
         let extensible = self.extensible.iter().map(|one| Bytes(&one.0));
         let realm = map([
-            (label::PROFILE, Text(REALM_PROFILE)),
+            (label::PROFILE, Text(profiles[1])),
             (label::CHALLENGE, Bytes(report_data)),
             (label::KEY_HASH, Text("sha-256")),
             (label::PERSONALIZATION, Bytes(&[0; 64])),
             (label::KEY, Bytes(&key)),
             (label::INITIAL, Bytes(&self.initial.0)),
             (label::EXTENSIBLE, Array(extensible.collect())),
-        ]);
+        ]
+        .into_iter()
+        .chain(more.iter().cloned()));
         let signed = [sign(platform_key, &platform), sign(realm_key, &realm)];
         let parts = signed.each_ref().map(|part| Bytes(part));
         let (tag, [platform, realm]) = if self.has_content_types {
@@ -157,8 +169,13 @@ impl Device {
     }
 }
 
-fn map<const N: usize>(entries: [(i64, Value<'_>); N]) -> Value<'_> {
-    Value::Map(entries.map(|(key, value)| (Integer(key), value)).into())
+fn map<'a>(entries: impl IntoIterator<Item = (i64, Value<'a>)>) -> Value<'a> {
+    Value::Map(
+        entries
+            .into_iter()
+            .map(|(key, value)| (Integer(key), value))
+            .collect(),
+    )
 }
 
 fn sign(key: &EcdsaKeyPair, claims: &Value<'_>) -> Vec<u8> {
@@ -182,5 +199,22 @@ impl Source for Device {
 
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, Error> {
         Ok(self.token(report_data))
+    }
+}
+
+#[test]
+fn the_profiles_of_2024_are_accepted_in_both_wrappers() {
+    use crate::cca::{token::PROFILES_OF_2024, verify};
+    // The realm's instance, and its policy of memory encryption.
+    let more = [(label::INSTANCE, Bytes(&[1; 33])), (44_243, Integer(0))];
+    for device in [Device::new(), Device::new().with_content_types()] {
+        for profiles in [PROFILES_OF_2024, [PLATFORM_PROFILE, PROFILES_OF_2024[1]]] {
+            let token = device.token_in(profiles, &more, &[7; 64]);
+            let claims = verify(&token, &[device.platform_key()]).unwrap();
+            assert_eq!(
+                (&*claims.profile, claims.report_data),
+                (profiles[0], [7; 64])
+            );
+        }
     }
 }
