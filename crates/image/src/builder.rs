@@ -30,19 +30,19 @@ pub fn debian() -> ImageBuilder<Debian> {
     ImageBuilder::on(Debian)
 }
 
-/// Returns a builder for an image based on Alpine's root file system (3.21.0 by default).
+/// Returns a builder for an image based on Alpine's root file system (3.23.3 by default).
 pub fn alpine() -> ImageBuilder<Alpine> {
     ImageBuilder::on(Alpine {
-        major: "3.21".to_owned(),
-        minor: "0".to_owned(),
+        major: String::new(),
+        minor: String::new(),
         path: None,
     })
 }
 
-/// Returns a builder for an image based on Ubuntu Base (24.04.4 by default).
+/// Returns a builder for an image based on Ubuntu Base (24.04.5 by default).
 pub fn ubuntu() -> ImageBuilder<Ubuntu> {
     ImageBuilder::on(Ubuntu {
-        version: "24.04.4".to_owned(),
+        version: String::new(),
         path: None,
     })
 }
@@ -94,7 +94,7 @@ pub struct ImageBuilder<R> {
 }
 
 impl ImageBuilder<Alpine> {
-    /// Sets the Alpine release, such as `3.21`.
+    /// Sets the Alpine release, such as `3.23`.
     pub fn with_major_version(mut self, version: impl Into<String>) -> Self {
         self.root.major = version.into();
         self
@@ -115,7 +115,7 @@ impl ImageBuilder<Alpine> {
 }
 
 impl ImageBuilder<Ubuntu> {
-    /// Sets the Ubuntu version, such as `24.04.4`.
+    /// Sets the Ubuntu version, such as `24.04.5`.
     pub fn with_ubuntu_version(mut self, version: impl Into<String>) -> Self {
         self.root.version = version.into();
         self

@@ -60,9 +60,16 @@ pub(crate) fn fetch(
         }
         None => {
             let whose = format!("{server}/{list}");
-            published(&output(&mut curl(&whose))?, name).ok_or_else(|| Error::Missing {
-                whose,
-                path: format!("digest of {name}"),
+            let list = output(&mut curl(&whose))?;
+            published(&list, name).ok_or_else(|| {
+                let names = list
+                    .split(['*', ' ', '\r', '\n'])
+                    .filter(|it| it.ends_with("amd64.tar.gz"));
+                let names: Vec<_> = names.take(8).collect();
+                Error::Missing {
+                    whose,
+                    path: format!("digest of {name}; it lists {names:?}"),
+                }
             })?
         }
     };

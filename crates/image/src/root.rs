@@ -29,11 +29,13 @@ pub(crate) mod sealed {
 }
 
 /// An archive with a root file system.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Archive {
     /// The distribution's name.
     pub(crate) distribution: &'static str,
     pub(crate) name: String,
+    /// The default of earlier releases, unless a version has been chosen.
+    earlier: Option<String>,
     /// The path of a custom archive, if set.
     pub(crate) path: Option<PathBuf>,
     /// The builder method that sets `path`, for error messages.
@@ -71,10 +73,17 @@ impl sealed::Root for Alpine {
     const NAME: &'static str = "alpine";
 
     fn archive(&self) -> Option<Archive> {
-        let (major, minor) = (&self.major, &self.minor);
+        let name = |major, minor| format!("alpine-minirootfs-{major}.{minor}-x86_64.tar.gz");
+        let (name, earlier) = match (&*self.major, &*self.minor) {
+            ("", "") => (name("3.23", "3"), Some(name("3.21", "0"))),
+            ("", minor) => (name("3.21", minor), None),
+            (major, "") => (name(major, "0"), None),
+            (major, minor) => (name(major, minor), None),
+        };
         Some(Archive {
             distribution: "Alpine Linux",
-            name: format!("alpine-minirootfs-{major}.{minor}-x86_64.tar.gz"),
+            name,
+            earlier,
             path: self.path.clone(),
             call: "with_custom_minirootfs",
         })
@@ -90,9 +99,15 @@ impl sealed::Root for Ubuntu {
     const NAME: &'static str = "ubuntu";
 
     fn archive(&self) -> Option<Archive> {
+        let name = |version| format!("ubuntu-base-{version}-base-amd64.tar.gz");
+        let (name, earlier) = match &*self.version {
+            "" => (name("24.04.5"), Some(name("24.04.4"))),
+            version => (name(version), None),
+        };
         Some(Archive {
             distribution: "Ubuntu",
-            name: format!("ubuntu-base-{}-base-amd64.tar.gz", self.version),
+            name,
+            earlier,
             path: self.path.clone(),
             call: "with_custom_rootfs",
         })
@@ -116,6 +131,29 @@ impl Archive {
     /// archive against `digest`, or else against a checksum file next to it. If neither exists,
     /// fails unless the user set the archive's path explicitly.
     pub(crate) fn unpack(
+        self,
+        downloads: Option<&Path>,
+        mirror: Option<&str>,
+        cache: &Path,
+        digest: Option<&str>,
+        files: &mut Files,
+    ) -> Result<PathBuf, Error> {
+        let mut unpack =
+            |archive: Self| archive.unpack_named(downloads, mirror, cache, digest, files);
+        // A build that brings its own digest, mirror or directory may have prepared it for the earlier default.
+        match self.earlier.clone().map(|name| Self {
+            name,
+            ..self.clone()
+        }) {
+            Some(earlier) if digest.is_some() => unpack(earlier).or_else(|_| unpack(self)),
+            Some(earlier) if downloads.is_some() || mirror.is_some() => {
+                unpack(self).or_else(|why| unpack(earlier).map_err(|_| why))
+            }
+            _ => unpack(self),
+        }
+    }
+
+    fn unpack_named(
         self,
         downloads: Option<&Path>,
         mirror: Option<&str>,

@@ -191,7 +191,7 @@ fn a_guest_has_the_program_its_libraries_and_a_distributions_files() {
 #[test]
 fn downloads_must_match_their_published_digest() {
     let shop = Workshop::open("digest");
-    let name = "ubuntu-base-24.04.4-base-amd64.tar.gz";
+    let name = "ubuntu-base-24.04.5-base-amd64.tar.gz";
     let image = || shop.fit(ubuntu(), "ubuntu").with_downloads(shop.0.path());
     let refused = image().try_build().unwrap_err();
     assert!(matches!(refused, Error::NoRoot { .. }), "{refused}");
@@ -212,6 +212,20 @@ fn downloads_must_match_their_published_digest() {
             .with_rootfs_sha256(digest.to_uppercase())
             .try_build(),
     );
+}
+
+#[test]
+fn a_build_that_was_prepared_for_an_earlier_default_keeps_it() {
+    fn check<R: mosaik_image::Root>(builder: fn() -> ImageBuilder<R>, name: &str) {
+        let shop = Workshop::open("earlier");
+        let image = || shop.fit(builder(), "out").with_downloads(shop.0.path());
+        let digest = sha256(&shop.root(name));
+        let pinned = files(&built(image().with_rootfs_sha256(&digest).try_build()));
+        shop.file("SHA256SUMS", format!("{digest} *{name}\n").as_bytes());
+        assert_eq!(files(&built(image().try_build())), pinned);
+    }
+    check(alpine, "alpine-minirootfs-3.21.0-x86_64.tar.gz");
+    check(ubuntu, "ubuntu-base-24.04.4-base-amd64.tar.gz");
 }
 
 fn assert_downloads<R: mosaik_image::Root>(builder: fn() -> ImageBuilder<R>) {
