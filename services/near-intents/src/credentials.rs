@@ -68,8 +68,11 @@ impl Credentials {
         let account = match (account, field("account_id")) {
             (Some(account), _) => account.clone(),
             (None, Some(id)) => id.parse().map_err(|_| "`account_id` is not valid")?,
+            // A name such as `key.json` is a valid account, but more likely that of a mounted secret.
             (None, None) => account_in(path)
+                .filter(|it| it.as_str().contains('.') || it.as_str().len() == 64)
                 .or_else(|| field("implicit_account_id")?.parse().ok())
+                .or_else(|| account_in(path))
                 .ok_or("the file has no `account_id`, and is not named after an account")?,
         };
         Ok(Self { account, wallet })
@@ -105,6 +108,13 @@ mod tests {
             (&named, "b.near.json", None, "a.near"),
             (&unnamed, "mainnet/b.near.json", None, "b.near"),
             (&unnamed, "c.near/ed25519_Ab.json", None, "c.near"),
+            (&unnamed, "secrets/key.json", None, "abcd"),
+            (
+                &json!({ "secret_key": secret }),
+                "relayer.json",
+                None,
+                "relayer",
+            ),
             (&unnamed, "My key.json", None, "abcd"),
         ] {
             let read = Credentials::parse(&fields.to_string(), path.as_ref(), account).unwrap();
