@@ -2,7 +2,7 @@
 name: shop
 
 x-node: &node
-  image: localhost/mosaik:latest
+  image: localhost/mosaik:0.7.0
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s
@@ -17,7 +17,8 @@ x-server: &server
       # One name for the addresses of all servers.
       aliases: [servers]
   healthcheck:
-    test: [CMD, wget, -q, -O, "-", "http://127.0.0.1:8080/readyz"]
+    # BusyBox ignores `no_proxy`, so `-Y` turns the proxy off.
+    test: [CMD, wget, -q, -Y, "off", -O, "-", "http://127.0.0.1:8080/readyz"]
     interval: 5s
     start_period: 1m
 

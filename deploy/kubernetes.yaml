@@ -18,9 +18,10 @@ metadata:
 spec:
   serviceName: servers
   replicas: 3
-  # At the first start, no server is ready before all three run. Updates still go one at a time.
+  # At the first start, no server is ready before all three run.
   podManagementPolicy: Parallel
-  minReadySeconds: 5
+  # A rolling update of such pods stops a server even while another is down. restart-servers.sh applies changes instead.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: { app: mosaik-server }
   template:
@@ -43,7 +44,7 @@ spec:
             matchLabels: { app: mosaik-server }
       containers:
         - name: server
-          image: localhost/mosaik:latest
+          image: localhost/mosaik:0.7.0
           imagePullPolicy: IfNotPresent
           args: [server, --network=shop, --node-name=$(POD), "--health=[::]:8080", "--metrics=[::]:9464"]
           env:
@@ -123,7 +124,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: worker
-          image: localhost/mosaik:latest
+          image: localhost/mosaik:0.7.0
           imagePullPolicy: IfNotPresent
           args: [queue, work, --network=shop, jobs, --, cat]
           env:
