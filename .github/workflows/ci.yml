@@ -36,8 +36,8 @@ jobs:
           - python outside test demo examples sdk
           - simulator
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
         with:
           node-version: 22
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
@@ -63,13 +63,26 @@ jobs:
     env:
       ARCHIVE: ${{ vars.MOSAIK_VECTORS_URL }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: |
           export MOSAIK_VECTORS="$RUNNER_TEMP/vectors"
           mkdir "$MOSAIK_VECTORS"
           curl --fail --location "$ARCHIVE" | tar --extract --gzip --directory "$MOSAIK_VECTORS"
           .ci/run vectors
+
+  python-versions:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: |
+            3.10
+            3.15
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo xtask python versions
 
   other-systems:
     runs-on: ${{ matrix.system }}
@@ -80,7 +93,7 @@ jobs:
         system: [macos-15, windows-2025]
     steps:
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo run --locked -- demo --seconds 5
       - run: cargo xtask test

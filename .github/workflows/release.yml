@@ -20,13 +20,19 @@ jobs:
     timeout-minutes: 60
     strategy:
       matrix:
-        # A binary needs at least the C library of the system that built it.
-        system: [ubuntu-22.04, ubuntu-22.04-arm, macos-15, windows-2025]
+        system: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, windows-2025]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - name: Link against an older C library than the runner's
+        if: runner.os == 'Linux'
+        run: |
+          python3 -m venv "$RUNNER_TEMP/zig"
+          "$RUNNER_TEMP/zig/bin/pip" install cargo-zigbuild ziglang
+          echo "$RUNNER_TEMP/zig/bin" >>"$GITHUB_PATH"
+          echo GLIBC=2.28 >>"$GITHUB_ENV"
       - run: .ci/archive
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.system }}
           path: target/archive/*.tar.gz
@@ -37,12 +43,16 @@ jobs:
     timeout-minutes: 60
     strategy:
       matrix:
-        system: [ubuntu-22.04, ubuntu-22.04-arm, macos-15]
+        system: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: pipx run 'maturin>=1.16,<2' build --out dist
-      - uses: actions/upload-artifact@v4
+      - run: |
+          python3 -m venv "$RUNNER_TEMP/maturin"
+          PATH="$RUNNER_TEMP/maturin/bin:$PATH"
+          pip install 'maturin[zig]>=1.16,<2'
+          maturin build --out dist ${{ runner.os == 'Linux' && '--zig --compatibility manylinux_2_28' || '' }}
+      - uses: actions/upload-artifact@v6
         with:
           name: wheel-${{ matrix.system }}
           path: dist/*.whl
@@ -57,7 +67,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
       - run: |

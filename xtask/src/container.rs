@@ -1,7 +1,7 @@
 //! `cargo xtask container`: packs the tool into an OCI image, without a base image or a registry.
 
 use {
-    crate::{cargo::call, compare::build},
+    crate::{cargo::call, compare::build, notices},
     serde_json::{Value, json},
     std::{
         env, fs,
@@ -11,7 +11,9 @@ use {
     },
 };
 
-const NAME: &str = "localhost/mosaik:latest";
+const NAME: &str = "localhost/mosaik";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const TAGS: [&str; 2] = [VERSION, "latest"];
 const USER: u32 = 65_532;
 /// Makes an archive depend only on its files' names and contents.
 const TAR_OPTIONS: [&str; 4] = [
@@ -32,6 +34,21 @@ pub(crate) fn run(root: &Path, tool: Option<&str>) -> Result<()> {
             ));
         }
     };
+    if cfg!(target_env = "gnu") {
+        let glibc = output(Command::new("getconf").arg("GNU_LIBC_VERSION"))?;
+        // Older ones load their resolver at run time, so `ldd` does not list it.
+        if glibc
+            .trim()
+            .split([' ', '.'])
+            .flat_map(str::parse::<u32>)
+            .lt([2, 34])
+        {
+            return Err(Error::other(format!(
+                "an image with {} cannot resolve names; build it on a system with glibc 2.34 or later",
+                glibc.trim()
+            )));
+        }
+    }
     // The commands that run jobs need a shell.
     let busybox = env::split_paths(&env::var_os("PATH").unwrap_or_default())
         .map(|it| it.join("busybox"))
@@ -70,7 +87,7 @@ pub(crate) fn run(root: &Path, tool: Option<&str>) -> Result<()> {
             "Entrypoint": ["/usr/local/bin/mosaik"],
             "Env": ["PATH=/usr/local/bin:/bin", "MOSAIK_PRESET=lan"],
             "WorkingDir": "/data",
-            "Labels": {"org.opencontainers.image.version": env!("CARGO_PKG_VERSION")},
+            "Labels": {"org.opencontainers.image.version": VERSION},
         },
         "rootfs": {"type": "layers", "diff_ids": [digest(&layer)?]},
     });
@@ -87,19 +104,23 @@ pub(crate) fn run(root: &Path, tool: Option<&str>) -> Result<()> {
         "config": config,
         "layers": [layer],
     });
-    let (mut manifest, _) = blob(&image, "manifest.v1+json", manifest.to_string().as_bytes())?;
-    manifest["annotations"] =
-        json!({"io.containerd.image.name": NAME, "org.opencontainers.image.ref.name": "latest"});
+    let (manifest, _) = blob(&image, "manifest.v1+json", manifest.to_string().as_bytes())?;
+    let named = |tag| format!("{NAME}:{tag}");
+    let manifests = TAGS.map(|tag| {
+        let mut manifest = manifest.clone();
+        manifest["annotations"] = json!({"io.containerd.image.name": named(tag), "org.opencontainers.image.ref.name": tag});
+        manifest
+    });
     for (name, content) in [
         ("oci-layout", json!({"imageLayoutVersion": "1.0.0"})),
         (
             "index.json",
-            json!({"schemaVersion": 2, "manifests": [manifest]}),
+            json!({"schemaVersion": 2, "manifests": manifests}),
         ),
         // Docker's classic image store reads only this file.
         (
             "manifest.json",
-            json!([{"Config": config_path, "RepoTags": [NAME], "Layers": [layer_path]}]),
+            json!([{"Config": config_path, "RepoTags": TAGS.map(named), "Layers": [layer_path]}]),
         ),
     ] {
         fs::write(image.join(name), content.to_string())?;
@@ -109,7 +130,7 @@ pub(crate) fn run(root: &Path, tool: Option<&str>) -> Result<()> {
         append(&archive, &image, name, 0, "u=rwX,go=rX")?;
     }
     println!(
-        "wrote {NAME} to {} ({:.1} MB)",
+        "wrote {NAME}:{VERSION} to {} ({:.1} MB)",
         archive.display(),
         archive.metadata()?.len() as f64 / 1e6
     );
@@ -125,7 +146,9 @@ fn collect(files: &Path, root: &Path, tool: &Path, busybox: &Path) -> Result<()>
         Ok(to)
     };
     call(Command::new("strip").arg(copy(tool, "usr/local/bin/mosaik")?))?;
-    copy(&root.join("LICENSE"), "usr/share/doc/mosaik/LICENSE")?;
+    for name in ["LICENSE", notices::FILE] {
+        copy(&root.join(name), &format!("usr/share/doc/mosaik/{name}"))?;
+    }
     let shell = copy(busybox, "bin/busybox")?;
     for applet in output(Command::new(busybox).arg("--list"))?
         .lines()
@@ -203,4 +226,65 @@ fn output(command: &mut Command) -> Result<String> {
         )));
     }
     String::from_utf8(output.stdout).map_err(Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
+    /// A pod's file has the states that it still goes through, one for each listing.
+    #[cfg(unix)]
+    const CLUSTER: &str = r#"
+        sleep() { :; }
+        kubectl() {
+            case "$1 $2" in
+            "get statefulset") echo 3 ;;
+            "get pods")
+                for pod in server-*; do
+                    read -r state later <$pod
+                    [[ $state == missing ]] || printf ',%s %s,' $pod "${state:-True}"
+                    echo "$later" >$pod
+                done ;;
+            "delete pod")
+                for other in server-*; do [[ $other == "$3" || -z $(<$other) ]] || exit 9; done
+                echo missing missing False False >$3
+                echo "deleted $3" ;;
+            *) exit 8 ;;
+            esac
+        }
+        source "$0""#;
+
+    #[test]
+    fn the_deployments_name_this_version() {
+        for file in ["compose.yaml", "kubernetes.yaml"] {
+            let text = fs::read_to_string(Path::new(DEPLOY).join(file)).unwrap();
+            let current = format!("image: {NAME}:{VERSION}");
+            assert_eq!(
+                text.matches("image: ").count(),
+                text.matches(&current).count(),
+                "{file}"
+            );
+        }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_restart_stops_no_server_while_another_is_down() {
+        let states = ["", "missing ", "False ", "True2026-01-01T00:00:00Z "];
+        for case in 0..64 {
+            let cluster = testkit::TempDir::new("pods");
+            for pod in 0..3 {
+                let states = states[(case >> (2 * pod)) & 3].repeat(4 + 5 * pod);
+                fs::write(cluster.file(format!("server-{pod}")), states + "\n").unwrap();
+            }
+            let mut bash = Command::new("bash");
+            bash.args(["-c", CLUSTER, &format!("{DEPLOY}/restart-servers.sh")]);
+            let said = output(bash.current_dir(cluster.path())).unwrap();
+            assert!(
+                (0..3).all(|pod| said.matches(&format!("deleted server-{pod}")).count() == 1),
+                "{said}"
+            );
+        }
+    }
 }

@@ -19,6 +19,7 @@ mod image;
 mod long_runs;
 mod manual;
 mod mixed;
+mod notices;
 mod outside;
 mod python;
 mod release;
@@ -36,7 +37,7 @@ use std::{
 const USAGE: &str = "usage: cargo xtask \
      <test [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
      | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | upgrade OLD_TOOL \
-     | python <lint  | bench> | container [TOOL] | release [CHECK] | compare [OPTION...]>";
+     | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
 const SOAK_RUNS: u32 = 20;
@@ -69,7 +70,11 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         ["container"] | ["container", _] => container::run(root, first),
         ["confidential"] => confidential::run(root),
         ["python", "lint"] => python::lint(root),
-
+        ["python", "versions", ref interpreters @ ..] => python::versions(root, interpreters),
+        ["notices"] => std::fs::write(
+            root.join(notices::FILE),
+            notices::text(root).map_err(Error::other)?,
+        ),
         ["python", "bench", ref options @ ..] => python::bench(root, options),
         ["tidy"] => run_tidy(root),
         ["outside"] => outside::check(root, false).map_err(Error::other),

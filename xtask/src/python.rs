@@ -1,4 +1,4 @@
-//! The Python package: its tests, `cargo xtask python lint` and `bench`, and `cargo xtask release python`.
+//! The Python package: its tests, `cargo xtask python lint`, `versions` and `bench`, and `cargo xtask release python`.
 //!
 //! The tests and checks use the module from the workspace's build, so they compile no dependency again.
 
@@ -19,6 +19,8 @@ use {
 };
 
 const BENCH_PACKAGES: [&str; 2] = ["eclipse-zenoh==1.10.2", "nats-py==2.17.0"];
+/// The oldest and the newest supported version.
+const INTERPRETERS: [&str; 2] = ["python3.10", "python3.15"];
 const REQUIREMENTS: &str = "python/requirements.txt";
 
 /// A virtual environment.
@@ -30,10 +32,18 @@ pub(crate) struct Environment {
 
 impl Environment {
     fn create(root: &Path, directory: PathBuf) -> Result<Self> {
+        Self::of(
+            &env::var_os("PYTHON").unwrap_or_else(|| "python3".into()),
+            root,
+            directory,
+        )
+    }
+
+    fn of(interpreter: &OsStr, root: &Path, directory: PathBuf) -> Result<Self> {
         if cfg!(windows) {
             return Err(Error::other("the package's tests need Unix"));
         }
-        let python = || Command::new(env::var_os("PYTHON").unwrap_or_else(|| "python3".into()));
+        let python = || Command::new(interpreter);
         call(python().args(["-c", "import sys; sys.exit(sys.version_info < (3, 10))"]))?;
         call(python().args(["-m", "venv", "--clear"]).arg(&directory))?;
         Ok(Self {
@@ -137,6 +147,23 @@ pub(crate) fn lint(root: &Path) -> Result<()> {
         "mypy.stubtest --mypy-config-file=pyproject.toml mosaik_net._native",
     ] {
         call(tools.python(&["-m"]).args(check.split(' ')))?;
+    }
+    Ok(())
+}
+
+/// Runs the package's tests with each interpreter, or else with [`INTERPRETERS`].
+pub(crate) fn versions(root: &Path, interpreters: &[&str]) -> Result<()> {
+    for interpreter in if interpreters.is_empty() {
+        &INTERPRETERS
+    } else {
+        interpreters
+    } {
+        println!("== {interpreter}");
+        let outside = TempDir::new("python");
+        let fresh = Environment::of(interpreter.as_ref(), root, outside.file("venv"))?;
+        fresh.install(["gevent", "pydantic", "pytest", "-c", REQUIREMENTS])?;
+        fresh.develop()?;
+        call(&mut fresh.python(&["-m", "pytest", "--quiet"]))?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use {
     crate::{
         cargo,
         files::{read, read_all},
+        notices,
     },
     std::{fmt, path::Path},
 };
@@ -53,6 +54,12 @@ pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
     let reference = read(&root.join(metrics::FILE))?;
     let alerts = read(&root.join(metrics::ALERTS))?;
     violations.extend(metrics::check(&reference, &alerts, &sources));
+    if read(&root.join(notices::FILE))? != notices::text(root)? {
+        violations.push(Violation::new(
+            notices::FILE,
+            "out of date; run `cargo xtask notices`",
+        ));
+    }
     let metadata = cargo::run(
         root,
         &[
