@@ -26,7 +26,10 @@ fn every_command_warns_of_lines_that_it_reads_literally() {
             ("one\rtwo\r", "(CR)"),
             ("one\rtwo\r\n", "(CR)"),
         ] {
-            says(&shell.feed(&command, [key, input].concat(), 0), warning);
+            // The tool's queues hold text, so they never read JSON.
+            if warning == "(CR)" || !command.starts_with("queue") {
+                says(&shell.feed(&command, [key, input].concat(), 0), warning);
+            }
         }
         let said = shell.feed(&command, [key, "[1.5]\r\n"].concat(), 0).said();
         assert!(!said.concat().contains("warning"), "{said:?}");
