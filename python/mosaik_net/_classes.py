@@ -10,7 +10,7 @@ import typing
 from collections.abc import Callable, Collection
 from typing import Annotated, Any, NamedTuple
 
-from ._aliases import special_name, substitute
+from ._aliases import special_name, substitute, unwrap
 
 if sys.version_info >= (3, 14):
     from annotationlib import Format
@@ -26,7 +26,7 @@ class Field(NamedTuple):
     hint: Any
     is_required: bool
     substitute: Callable[[Any], object] | None = None
-    """Returns the value to send for an instance, if the class can exclude the field."""
+    """Returns the value to send in place of the actual one, if the class can exclude the field."""
 
 
 class Record(NamedTuple):
@@ -80,20 +80,29 @@ def record(cls: type[Any]) -> Record | None:
 
 def _field(cls: type[Any], name: str, hint: Any, is_required: bool) -> Field:
     hint = substitute(hint, lambda it: cls if special_name(it) == "Self" else it)
-    info = (getattr(cls, "model_fields", None) or getattr(cls, "__pydantic_fields__", {})).get(name)
-    if info and (info.exclude or getattr(info, "exclude_if", None)):
-        return Field(name, hint, is_required, functools.partial(_unless_excluded, name, info))
+    own = (getattr(cls, "model_fields", None) or getattr(cls, "__pydantic_fields__", {})).get(name)
+    # Pydantic also heeds its `Field` in the other classes that a model contains.
+    declared = getattr(cls, "__dataclass_fields__", {}).get(name)
+    others = [*getattr(hint, "__metadata__", ()), *unwrap(hint)[1].values()]
+    others.append(getattr(declared, "default", None))
+    for info in [own] if own else others:
+        if hasattr(info, "get_default") and (info.exclude or getattr(info, "exclude_if", None)):
+            return Field(name, hint, is_required, functools.partial(_sent, name, info, declared))
     return Field(name, hint, is_required)
 
 
-def _unless_excluded(name: str, info: Any, instance: Any) -> object:
-    if not info.exclude and not info.exclude_if(value := getattr(instance, name)):
+def _sent(name: str, info: Any, declared: Any, value: object) -> object:
+    if not info.exclude and not info.exclude_if(value):
         return value
-    if info.is_required():
-        raise ValueError(f"{name!r} is excluded, and has no default to send in its place")
     if getattr(info, "default_factory_takes_validated_data", False):
         raise ValueError(f"{name!r} is excluded, and its default depends on other fields")
-    return info.get_default(call_default_factory=True)
+    if not info.is_required():
+        return info.get_default(call_default_factory=True)
+    if declared and declared.default_factory is not dataclasses.MISSING:
+        return declared.default_factory()
+    if declared and not isinstance(declared.default, (type(info), type(dataclasses.MISSING))):
+        return declared.default
+    raise ValueError(f"{name!r} is excluded, and has no default to send in its place")
 
 
 def setting(cls: type, name: str) -> object:

@@ -240,6 +240,16 @@ class _Table:
 _cached_record = functools.lru_cache(_classes.record)
 
 
+def _same(value: object) -> object:
+    return value
+
+
+def _unchanged(substitute: Convert, value: object) -> object:
+    if substitute(value) != value:
+        raise ValueError("a key cannot exclude a field, because different keys would become equal")
+    return value
+
+
 def _simplify(value: Any) -> object:
     """Converts one level of a value without a hint to built-in types."""
     if isinstance(value, enum.Enum):
@@ -250,7 +260,7 @@ def _simplify(value: Any) -> object:
         return conversion.lower(value)
     if record := _cached_record(value.__class__):
         return _classes.extras(value) | {
-            unwrap(hint)[1].get(Name, Name(it)).name: other(value) if other else getattr(value, it)
+            unwrap(hint)[1].get(Name, Name(it)).name: (other or _same)(getattr(value, it))
             for it, hint, _, other in record.fields
         }
     if isinstance(value, FROZEN_DICT):
@@ -302,12 +312,18 @@ def _nested_forms(hint: object) -> abc.Iterator[list[Part]]:
                 yield _parts(hint, naming)
 
 
-def codec(hint: object) -> _native.Codec:
+def codec(hint: object, is_key: bool = False) -> _native.Codec:
+    def build(parts: list[Part], nested: list[_native.Codec]) -> _native.Codec:
+        for member in (member for part in parts for member in part.members):
+            if is_key and member.substitute:
+                member.substitute = functools.partial(_unchanged, member.substitute)
+        return _native.Codec(parts, _simplify, nested)
+
     forms, nested = list(_nested_forms(hint)), []
     for form in forms:
         # No peer can have a form that is too large.
         with contextlib.suppress(InvalidValueError):
-            nested.append(_native.Codec(form, _simplify, []))
+            nested.append(build(form, []))
     try:
         parts = _parts(hint)
     except TypeError:
@@ -315,7 +331,7 @@ def codec(hint: object) -> _native.Codec:
         if not forms:
             raise
         parts = forms[0]
-    return _native.Codec(parts, _simplify, nested)
+    return build(parts, nested)
 
 
 def shape(hint: object) -> str:

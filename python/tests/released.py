@@ -78,6 +78,7 @@ CASES = {
     "values": (str, Spot | str, {"a": Point(1), "b": PLACE, "c": "rome"}),
     "keys": (Trip, Trip, dict(zip(TRIPS, reversed(TRIPS), strict=True))),
     "optionals": (Maybe | None, Maybe | str, {None: 1, 1: None, 2: "a"}),
+    "overlaps": (float | Annotated[int | str, ""] | str, Maybe | int, {1: None, "a": 1}),
 }
 
 if __name__ == "__main__":

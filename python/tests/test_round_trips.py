@@ -14,6 +14,7 @@ from uuid import UUID, uuid4
 
 import pydantic
 import pytest
+from typing_extensions import TypedDict
 
 import mosaik_net as mosaik
 from generated import Generator
@@ -21,6 +22,7 @@ from models import Colour, NewReading, Reading
 from mosaik_net import _classes
 from support import TIMEOUT, World
 
+SECRET = Annotated[str, pydantic.Field(exclude=True)]
 SEEDS = range(int(os.environ.get("MOSAIK_PYTHON_SEEDS", "25")))
 
 
@@ -139,6 +141,9 @@ def test_a_value_that_would_change_is_refused_by_every_handle(world: World) -> N
         model(dict[str, list[doubled]], {"a": [0, 1]}),
         model(str, "secret", pydantic.Field(exclude=True)),
         pydantic.dataclasses.dataclass(make_dataclass("Checked", [("x", doubled)]))(1),
+        model(TypedDict("Login", {"pw": SECRET}), {"pw": "secret"}),
+        holder(SECRET, "secret"),
+        model(str, "secret", pydantic.Field(None, exclude=True)),
         holder(Reading, NewReading("oslo", 1.0)),
         holder(float, 2**60 + 1),
         holder(float, Decimal("0.1")),
@@ -164,6 +169,9 @@ def test_a_value_that_would_change_is_refused_by_every_handle(world: World) -> N
                 send(hint(**{f"f{at}": value}))
             assert "secret" not in str(refused.value)
     assert table.size() == jobs.size() == 0
+    key = model(str, "tenant", pydantic.Field("", exclude=True))
+    with pytest.raises(mosaik.InvalidValueError, match=r"^x: .*different keys"):
+        net.map("keys", type(key)).get(key)
     for options in ({}, {"frozen": True, "slots": True, "kw_only": True}):
         assert not _classes.record(make_dataclass("Plain", [("x", int)], **options)).may_change
 
@@ -204,6 +212,8 @@ def test_real_models_arrive_unchanged_without_their_excluded_fields(world: World
         login = model(str, "secret", default)
         for hint in (type(login), Any):
             assert net.caller("echo", hint).call(login)["x"].startswith("none")
+    plain = make_dataclass("Login", [("x", SECRET, "none")])
+    assert net.caller("echo", plain).call(plain("secret")) == {"x": "none"}
     assert net.caller("echo").call(Open(x=1)) == {"cents": 0, "x": 1}
 
 
@@ -267,10 +277,13 @@ async def test_publish_many_checks_every_limit_first(world: World) -> None:
     assert await net.topic("t", str).publish("second") == 1
 
 
-def test_the_tool_converts_the_text_of_uuids_for_every_handle(world: World) -> None:
+@pytest.mark.parametrize("is_field", [True, False])
+def test_the_tool_converts_the_text_of_uuids_for_every_handle(world: World, is_field: bool) -> None:
     net, text = world.client(), str(ref := uuid4())
     hint = make_dataclass("Order", [("ref", UUID), ("blob", bytes)])
     order, line = hint(ref, b"a"), f'{{"ref":"{text}","blob":"a"}}'
+    if not is_field:
+        hint, order, line = UUID, ref, text
 
     def run(arguments: str, *more: str) -> str:
         tool = world.start("mosaik", *arguments.split(), *more, "-n", world.name)
@@ -293,5 +306,6 @@ def test_the_tool_converts_the_text_of_uuids_for_every_handle(world: World) -> N
     seen += [it.value for it in topic.reader(until_end=True)]
     seen += [it.value for it in jobs.worker(until_idle=True, backoff=(600, 600))]
     assert [*seen, table.get(ref), consumer.recv(TIMEOUT)] == [order] * 7
-    assert "36 bytes" in run("topic pub t", line.replace('"a"', f'"{text}"'))
-    assert topic.reader(2).recv(TIMEOUT).value == hint(ref, text.encode())
+    if is_field:
+        assert "36 bytes" in run("topic pub t", line.replace('"a"', f'"{text}"'))
+        assert topic.reader(2).recv(TIMEOUT).value == hint(ref, text.encode())

@@ -42,7 +42,7 @@ def test_released_data_opens_unchanged_and_takes_writes(world: World) -> None:
             with queue.worker() as worker, worker.recv(TIMEOUT) as job:
                 assert (job.key, job.value) == (place, last)
 
-    # Each group of a copied directory first waits a few seconds for its original.
+    # The groups of a copied directory wait before they serve, so the cases run at the same time.
     with ThreadPoolExecutor(2 * len(CASES)) as pool:
         for outcome in [pool.submit(check, case, it) for case in CASES for it in (13, 14)]:
             outcome.result()

@@ -261,9 +261,10 @@ class Network:
         Types that are left out are those of the existing map. With `keep`, this node holds a
         replica and serves it, so that no server is needed.
         """
-        keys, values = codec(key), codec(value)
+        keys, values = codec(key, is_key=True), codec(value)
         settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
-        return Map(run(_native.Map.open(self._node, keys, values, settings)), keys, values)
+        handle, form = run(_native.Map.open(self._node, keys, values, settings))
+        return Map(handle, [keys, *keys.nested][form], values)
 
     def queue(
         self,
@@ -278,11 +279,10 @@ class Network:
         timeout: float = 30,
     ) -> Queue[T, K]:
         """Opens a queue. The settings are those of `map`."""
-        keys, values = codec(key), codec(job)
+        keys, values = codec(key, is_key=True), codec(job)
         settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
-        return Queue(
-            run(_native.Queue.open(self._node, keys, values, settings)), keys, values
-        )
+        handle, form = run(_native.Queue.open(self._node, keys, values, settings))
+        return Queue(handle, [keys, *keys.nested][form], values)
 
     def lock(
         self,

@@ -82,6 +82,12 @@ impl<'s> Leaf<'s> {
 
     /// Returns the leaf of `theirs` for the same alternative as this one of `ours`.
     fn counterpart<'l>(&self, ours: &'l [Self], theirs: &'l [Self]) -> Option<&'l Self> {
+        // Of a member that occurs twice, release 0.6 writes the outer one.
+        let depth = |leaf: &&Self| leaf.path.len();
+        let members = |all: &'l [Self]| all.iter().filter(|it| it.name() != Step::None);
+        if self.name() != Step::None && members(ours).count() == 1 {
+            return members(theirs).min_by_key(depth);
+        }
         let has = |all: &[Self], leaf: &Self| all.iter().any(|it| it.name() == leaf.name());
         // The only member of an optional has no name. All forms keep the members in order.
         let is_named = has(theirs, self);
@@ -99,7 +105,7 @@ impl<'s> Leaf<'s> {
         if ours.len() == theirs.len() {
             return Some(theirs[ours.iter().position(|it| it.path == self.path)?]);
         }
-        theirs.first().copied().filter(|_| is_named)
+        theirs.into_iter().min_by_key(depth).filter(|_| is_named)
     }
 }
 
@@ -119,7 +125,9 @@ impl Forms<'_> {
     fn union(&self, from: Id, to: Id, value: &Value) -> Option<Value> {
         let (ours, theirs) = (Leaf::all(self.from, from, &[]), Leaf::all(self.to, to, &[]));
         let (leaf, content) = ours.iter().find_map(|it| Some((it, it.open(value)?)))?;
-        let target = leaf.counterpart(&ours, &theirs)?;
+        let target = leaf
+            .counterpart(&ours, &theirs)
+            .or_else(|| self.repeated(leaf, &theirs))?;
         target.wrap(match (leaf.content, target.content) {
             (Some(from), Some(to)) if leaf.path.is_empty() => Some(self.parts(from, to, content)?),
             (Some(from), Some(to)) => Some(self.union(from, to, content)?),
@@ -127,6 +135,17 @@ impl Forms<'_> {
             (None, Some(_)) => Some(Value::Struct(Vec::new())),
             (_, None) => None,
         })
+    }
+
+    /// Finds a member that a nested form has twice, once without its name, as in `Annotated[int | None, ...] | int`.
+    fn repeated<'l, 's>(&self, leaf: &Leaf<'_>, theirs: &'l [Leaf<'s>]) -> Option<&'l Leaf<'s>> {
+        let text =
+            |shape: &Shape, leaf: &Leaf<'_>| leaf.content.map(|id| shape.part(id).to_string());
+        let mut members: Vec<_> = theirs.iter().filter(|it| it.name() != Step::None).collect();
+        if members.len() > 1 {
+            members.retain(|it| text(self.to, it) == text(self.from, leaf));
+        }
+        members.pop().filter(|_| members.is_empty())
     }
 
     fn parts(&self, from: Id, to: Id, value: &Value) -> Option<Value> {

@@ -59,12 +59,18 @@ pub(super) fn same(sent: &Value, received: &Value) -> Converted<()> {
 
 /// Explains that a value cannot be rebuilt, and adds the field that Pydantic's error names to the path.
 pub(super) fn unreadable(py: Python<'_>, mut why: Misfit) -> Misfit {
-    let field = |cause: &PyErr| {
+    let details = |cause: &PyErr| -> PyResult<(String, Option<String>)> {
         let first = cause.value(py).call_method0("errors")?.get_item(0)?;
-        first.get_item("loc")?.get_item(0)?.extract::<String>()
+        let field = first
+            .get_item("loc")?
+            .get_item(0)
+            .and_then(|it| it.extract());
+        Ok((first.get_item("msg")?.extract()?, field.ok()))
     };
-    if let Some(Ok(field)) = why.1.as_ref().map(field) {
-        why.0.path.extend([".", &field]);
+    // The error's own text would quote the input.
+    if let Some(Ok((message, field))) = why.1.as_ref().map(details) {
+        why.0.message = message;
+        why.0.path.extend(field.map(|it| format!(".{it}")));
     }
     why.0
         .message

@@ -62,8 +62,14 @@ fn is_sequence(object: &Object<'_>) -> bool {
 /// Returns `None` for a number that no float equals, such as a long integer or most decimals.
 fn float(object: &Object<'_>) -> Option<f64> {
     let float: f64 = object.extract().ok()?;
-    (object.is_instance_of::<PyFloat>() || float.is_nan() || object.eq(float).ok()?)
-        .then_some(float)
+    if object.is_instance_of::<PyFloat>() || float.is_nan() {
+        return Some(float);
+    }
+    // NumPy rounds an integer before it compares that with a float.
+    let is_equal = object
+        .extract::<i128>()
+        .map_or_else(|_| object.eq(float), |it| Ok(float as i128 == it));
+    is_equal.ok()?.then_some(float)
 }
 
 /// Copies a dictionary, because another thread may change it whenever a conversion runs Python code.
@@ -268,17 +274,22 @@ impl<'c> Encoder<'c> {
         let mut fields = Vec::with_capacity(part.members.len());
         for member in &part.members {
             let mut convert = || {
-                let given = match (&dict, &member.substitute) {
-                    (Some(dict), _) => dict.get_item(&member.attribute)?,
-                    (None, None) => Some(object.getattr(&member.attribute)?),
-                    (None, Some(_)) if self.omits_excluded => return Ok(()),
-                    (None, Some(substitute)) => {
-                        Some(substitute.bind(object.py()).call1((object,))?)
-                    }
+                let given = match &dict {
+                    Some(dict) => dict.get_item(&member.attribute)?,
+                    None if self.omits_excluded && member.substitute.is_some() => return Ok(()),
+                    None => Some(object.getattr(&member.attribute)?),
                 };
                 match given.zip(member.part) {
                     Some((given, of)) => {
-                        fields.push((member.name.clone(), self.lower(of, &given, depth)?));
+                        let value = match &member.substitute {
+                            None => self.lower(of, &given, depth),
+                            Some(substitute) => self.lower_excluded(
+                                of,
+                                &substitute.bind(object.py()).call1((given,))?,
+                                depth,
+                            ),
+                        };
+                        fields.push((member.name.clone(), value?));
                     }
                     None if member.is_required => return Err(Misfit::new("missing field")),
                     None => {}
@@ -301,6 +312,15 @@ impl<'c> Encoder<'c> {
             )));
         }
         Ok(Value::Struct(fields))
+    }
+
+    fn lower_excluded(&self, id: Id, default: &Object<'_>, depth: u16) -> Converted<Value> {
+        self.lower(id, default, depth).map_err(|mut why| {
+            why.0
+                .message
+                .push_str("; an excluded field is sent as its default");
+            why
+        })
     }
 
     /// Prefers the variant of exactly the object's class, so that a subclass keeps its fields and an `int` its digits.

@@ -73,6 +73,9 @@ pub(crate) struct Codec {
     parts: Vec<Part>,
     /// Turns an object without a hint, such as a dataclass, into built-in types.
     simplify: Py<PyAny>,
+    /// The codecs that release 0.6 may have for the same hint.
+    #[pyo3(get)]
+    pub(crate) nested: Vec<Py<Codec>>,
 }
 
 impl Codec {
@@ -133,11 +136,12 @@ impl Codec {
         let shape = Shape::from_nodes(nodes).map_err(Failure::invalid)?;
         let uuids = (0..).zip(&parts).filter(|(_, it)| it.kind == "uuid");
         let shape = shape.with_uuids(&uuids.map(|it| it.0).collect::<Vec<_>>());
-        let nested = nested.iter().map(|it| Shape::clone(&it.get().shape));
+        let forms = nested.iter().map(|it| Shape::clone(&it.get().shape));
         Ok(Self {
-            shape: Arc::new(shape.with_nested(nested.collect())),
+            shape: Arc::new(shape.with_nested(forms.collect())),
             parts,
             simplify,
+            nested,
         })
     }
 

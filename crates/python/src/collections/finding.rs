@@ -24,6 +24,7 @@ use {
         groups::ConsensusConfig,
         network::control,
     },
+    pyo3::Py,
     std::path::Path,
     tokio::time::{Instant, sleep, timeout},
 };
@@ -69,7 +70,9 @@ pub(super) struct Wanted {
     new: CollectionType,
     /// The ids that the same hints give if their unions are nested.
     nested: Vec<CollectionType>,
-    key: Option<Shape>,
+    /// The shape of the keys' hint, if there is one, and those of its nested codecs. Keys are compared by their bytes, and a
+    /// value can fit several members of a union, so only the codec that stored a key is sure to find it.
+    keys: Vec<Shape>,
     value: Option<Shape>,
 }
 
@@ -85,7 +88,7 @@ impl From<CollectionType> for Wanted {
         Self {
             new,
             nested: Vec::new(),
-            key: None,
+            keys: Vec::new(),
             value: None,
         }
     }
@@ -98,8 +101,12 @@ impl Wanted {
         value: &Codec,
         of: fn(&Shape, &Shape) -> CollectionType,
     ) -> Result<Self> {
-        let (key, value) = (key.stored_shape()?, value.stored_shape()?);
-        let keys = key.clone().unwrap_or_else(shape::<String>);
+        let codecs = [key].into_iter().chain(key.nested.iter().map(Py::get));
+        let hinted = codecs
+            .filter_map(|it| it.stored_shape().transpose())
+            .collect::<Result<Vec<_>>>()?;
+        let value = value.stored_shape()?;
+        let keys = hinted.first().cloned().unwrap_or_else(shape::<String>);
         let values = value.clone().unwrap_or_else(shape::<Value>);
         let (new, mut nested) = (of(&keys, &values), Vec::new());
         for form in keys
@@ -113,7 +120,7 @@ impl Wanted {
         Ok(Self {
             new,
             nested,
-            key,
+            keys: hinted,
             value,
         })
     }
@@ -138,7 +145,7 @@ impl Wanted {
         Ok(self.forms().find(is_stored).unwrap_or(&self.new))
     }
 
-    fn allows(&self, of: &CollectionType) -> bool {
+    fn key_form(&self, of: &CollectionType) -> Option<usize> {
         // A key that is a struct or enum is described by its outline and a hash.
         let hash = |of: &CollectionType| {
             Some(
@@ -150,10 +157,16 @@ impl Wanted {
                     .to_owned(),
             )
         };
-        self.forms().any(|form| {
-            (self.key.is_none() || of.key_outline() == form.key_outline() && hash(of) == hash(form))
-                && (self.value.is_none() || of.value_outline() == form.value_outline())
-        })
+        let mut forms = self.keys.iter().map(CollectionType::set);
+        forms.position(|form| of.key_outline() == form.key_outline() && hash(of) == hash(&form))
+    }
+
+    fn allows(&self, of: &CollectionType) -> bool {
+        (self.keys.is_empty() || self.key_form(of).is_some())
+            && (self.value.is_none()
+                || self
+                    .forms()
+                    .any(|it| it.value_outline() == of.value_outline()))
     }
 
     /// Returns the collections of the wanted kind that are in use.
@@ -197,7 +210,11 @@ impl Wanted {
         settings: &Settings,
         (of, min, max): Choice,
     ) -> Result<(C, Option<C::Replica>)> {
-        let of = self.key.iter().cloned().fold(of, CollectionType::with_key);
+        let of = self
+            .key_form(&of)
+            .map(|at| self.keys[at].clone())
+            .into_iter()
+            .fold(of, CollectionType::with_key);
         let of = self
             .value
             .iter()
@@ -213,19 +230,20 @@ impl Wanted {
         })
     }
 
-    /// Opens the collection, and waits until it answers. Returns the node for the handle's operations.
+    /// Opens the collection, and waits until it answers. Returns the node for the handle's operations, and the
+    /// collection's type with the index of its keys' codec.
     pub(super) async fn connect<C: Client>(
         self,
         node: &Node,
         settings: &Settings,
-    ) -> Result<(Node, C, CollectionType)> {
+    ) -> Result<(Node, C, (CollectionType, usize))> {
         let name = settings.name.clone();
         let search = node.with(|network| {
             let search = Search::new(network, &*name, settings.config());
             Ok(self.forms().cloned().fold(search, Search::with_hint))
         })?;
         let (client, choice) = self.find::<C>(node, settings, &search).await?;
-        let of = choice.0.clone();
+        let of = (choice.0.clone(), self.key_form(&choice.0).unwrap_or(0));
         Ok((
             node.until(self.outdated(name, search, client.clone(), choice)),
             client,

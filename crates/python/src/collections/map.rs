@@ -80,8 +80,8 @@ impl Map {
         Ok(node.read(
             "a server",
             in_background(async move {
-                let (node, client, _) = wanted.connect(&owner, &settings).await?;
-                Ok(Self::of(&node, client))
+                let (node, client, (_, key_form)) = wanted.connect(&owner, &settings).await?;
+                Ok((Self::of(&node, client), key_form))
             }),
         ))
     }

@@ -133,13 +133,16 @@ impl Queue {
         Ok(node.read(
             "a server",
             in_background(async move {
-                let (node, client, of) = wanted.connect(&owner, &settings).await?;
-                Ok(Self {
-                    node,
-                    client: Arc::new(Owned::new(client)),
-                    key_outline: of.key_outline().to_owned(),
-                    is_bounded: of.to_string().contains(", at most "),
-                })
+                let (node, client, (of, key_form)) = wanted.connect(&owner, &settings).await?;
+                Ok((
+                    Self {
+                        node,
+                        client: Arc::new(Owned::new(client)),
+                        key_outline: of.key_outline().to_owned(),
+                        is_bounded: of.to_string().contains(", at most "),
+                    },
+                    key_form,
+                ))
             }),
         ))
     }
