@@ -34,7 +34,7 @@ pub(crate) fn is_text(shape: &Shape) -> bool {
 
 /// Returns `true` if a type of this shape can read a string.
 pub(crate) fn takes_text(shape: &Shape) -> bool {
-    shape.reads(&text()).is_ok()
+    shape.reads(&text()).is_ok() && !shape.has_uuids()
 }
 
 /// Parses JSON and fits it to `shape`. Unless `is_strict` is set, a string may lack its quotes, as

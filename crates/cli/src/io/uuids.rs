@@ -19,8 +19,15 @@ pub(crate) fn warn_if_unmarked(input: &str, fits: impl Fn(&Value) -> bool) {
     };
     let is_unmarked = |uuid: &&str| {
         let takes = |other: &str| {
-            let probe = input.replacen(&format!("\"{uuid}\""), other, 1);
-            Value::from_json(if input == *uuid { other } else { &probe }).is_ok_and(|it| fits(&it))
+            let start = uuid.as_ptr().addr() - input.as_ptr().addr();
+            let (before, after) = (&input[..start], &input[start + uuid.len()..]);
+            let probe = [
+                before.trim_end_matches('"'),
+                other,
+                after.trim_start_matches('"'),
+            ]
+            .concat();
+            Value::from_json(&probe).is_ok_and(|it| fits(&it))
         };
         takes("[0]") && takes("\"\"") && !takes("true")
     };

@@ -91,7 +91,8 @@ impl Offered {
         let wanted = wanted.filter(|shape| !is_anything(shape)).map(Arc::new);
         if let Some(wanted) = wanted {
             let own = self.of_type.as_ref().filter(|own| !is_anything(own));
-            let is_readable = own.is_some_and(|own| wanted.reads(own).is_ok());
+            let is_readable =
+                own.is_some_and(|own| wanted.reads(own).is_ok()) && !wanted.has_uuids();
             self.choose((!is_readable).then(|| Arc::clone(&wanted)));
             self.requested.send_replace(Some(wanted));
         } else if self.chosen.get().is_none() {

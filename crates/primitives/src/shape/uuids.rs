@@ -80,10 +80,10 @@ impl Shape {
         self.marking(|at, _| uses.contains(&at))
     }
 
-    /// Returns whether the whole type is a UUID.
+    /// Returns whether any part is marked as a UUID.
     #[doc(hidden)]
-    pub fn is_uuid(&self) -> bool {
-        self.split_uuids().1 == Some(0)
+    pub const fn has_uuids(&self) -> bool {
+        self.notes.uuids.is_some()
     }
 
     /// Notes that a collection of these values has UUIDs as keys. Collections store no shape of their keys.
@@ -220,6 +220,6 @@ mod tests {
                 );
             }
         }
-        assert!(Shape::of::<Uuid>().unwrap().is_uuid() && !marked.is_uuid());
+        assert!(Shape::of::<Uuid>().unwrap().has_uuids() && !plain.has_uuids());
     }
 }

@@ -72,7 +72,7 @@ impl Opening {
         value: Option<&Shape>,
     ) -> Self {
         self.types = [key, value].map(|shape| shape.and_then(type_names::full).unwrap_or_default());
-        self.has_uuid_keys = key.is_some_and(Shape::is_uuid);
+        self.has_uuid_keys = key.is_some_and(Shape::has_uuids);
         self
     }
 

@@ -37,7 +37,15 @@ fn is_variable(text: &str) -> bool {
         name.bytes()
             .all(|it| matches!(it, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
     };
-    between("${", "}").or(between("$(", ")")).is_some()
+    let has = |open, close| {
+        text.split(open)
+            .skip(1)
+            .filter_map(|it| it.split_once(close))
+            .any(|it| it.0.len() > 1 && is_name(it.0))
+    };
+    has("${", '}')
+        || has("$(", ')')
+        || between("${", "}").or(between("$(", ")")).is_some()
         || between("$", "").or(between("%", "%")).is_some_and(is_name)
 }
 
@@ -75,7 +83,7 @@ impl Mistake {
         let (problem, remedy) = match self {
             Self::None => return Ok(()),
             Self::GuessableIdentity => (
-                "the identity is empty or an unexpanded variable, so anybody can derive its key",
+                "the identity is empty or has an unexpanded variable, so anybody can derive its key",
                 "Replace this node with one that has a secret identity",
             ),
             Self::DecoratedIdentity => (
@@ -110,7 +118,7 @@ fn only_leftovers_of_shell_syntax_are_mistakes() {
         ),
         (
             Mistake::GuessableIdentity,
-            "\"\"|'' # a|# to do|$ID_0|\"${id:?}\"|$(cat a)|%ID%",
+            "\"\"|'' # a|# to do|$ID_0|\"${id:?}\"|$(cat a)|%ID%|node-$(POD)",
         ),
     ] {
         for text in texts.replace("HEX", &"ab".repeat(32)).split('|') {
