@@ -46,12 +46,17 @@ jobs:
         system: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     steps:
       - uses: actions/checkout@v6
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: |
-          python3 -m venv "$RUNNER_TEMP/maturin"
-          PATH="$RUNNER_TEMP/maturin/bin:$PATH"
-          pip install 'maturin[zig]>=1.16,<2'
-          maturin build --out dist ${{ runner.os == 'Linux' && '--zig --compatibility manylinux_2_28' || '' }}
+      # Not with zig: its own unwinder crashes when an exiting interpreter ends a daemon thread.
+      - uses: PyO3/maturin-action@v1
+        with:
+          args: --out dist
+          manylinux: "2_28"
+          rust-toolchain: ${{ env.RUSTUP_TOOLCHAIN }}
+      - name: Check that a program with this wheel exits cleanly
+        run: |
+          python3 -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" install dist/*.whl pytest -c python/requirements.txt
+          "$RUNNER_TEMP/venv/bin/pytest" python/tests/test_interpreter.py -k slow_finalization
       - uses: actions/upload-artifact@v6
         with:
           name: wheel-${{ matrix.system }}

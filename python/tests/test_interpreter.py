@@ -74,6 +74,17 @@ def test_neither_destructors_nor_exit_wait_for_a_frozen_peer(world: World) -> No
     assert float(*script.finish()) < 4
 
 
+def test_a_slow_finalization_ends_waiting_threads_without_a_crash(world: World) -> None:
+    script = world.script("""
+        class Slow:
+            def __del__(self, sleep=time.sleep):
+                sleep(1.5)
+        net, sys.slow = mosaik.blocking.Network(NAME), Slow()
+        print("exiting")
+    """)
+    assert script.finish() == ["exiting"]
+
+
 def test_ctrl_c_interrupts_every_blocking_wait(world: World) -> None:
     world.rust()
     script = world.script("""
