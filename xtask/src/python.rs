@@ -161,7 +161,7 @@ pub(crate) fn versions(root: &Path, interpreters: &[&str]) -> Result<()> {
         println!("== {interpreter}");
         let outside = TempDir::new("python");
         let fresh = Environment::of(interpreter.as_ref(), root, outside.file("venv"))?;
-        fresh.install(["gevent", "pydantic", "pytest", "-c", REQUIREMENTS])?;
+        fresh.install(["-r", REQUIREMENTS])?;
         fresh.develop()?;
         call(&mut fresh.python(&["-m", "pytest", "--quiet"]))?;
     }
