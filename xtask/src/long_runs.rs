@@ -1,4 +1,4 @@
-//! The long forms of tests that CI runs briefly. `docs/testing.md` describes them.
+//! The long forms of tests that CI runs briefly. `docs/internals/testing.md` describes them.
 
 use {
     crate::{

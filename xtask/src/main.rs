@@ -4,7 +4,7 @@
 //! before a release (see `CONTRIBUTING.md`). `compare` measures mosaik beside other systems (see
 //! `BENCHMARKS.md`). `container` builds an OCI image of the tool.
 //! mdBook calls `book-links`. The other commands are long test runs (see
-//! `docs/testing.md`).
+//! `docs/internals/testing.md`).
 
 mod bft;
 mod cargo;

@@ -1,4 +1,4 @@
-//! Verifies evidence that others published. `docs/testing.md` says how to run these tests.
+//! Verifies evidence that others published. `docs/internals/testing.md` says how to run these tests.
 
 mod cca;
 mod event_logs;

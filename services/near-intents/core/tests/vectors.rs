@@ -1,4 +1,4 @@
-//! Verifies messages that real wallets signed. `docs/testing.md` says how to run these tests.
+//! Verifies messages that real wallets signed. `docs/internals/testing.md` says how to run these tests.
 
 mod parse;
 
