@@ -2,10 +2,11 @@
 //!
 //! The manual links to files outside `docs/`, such as the examples. A repository browser can follow
 //! those links, but a book cannot. The preprocessor therefore appends the linked files to the book
-//! as chapters, and points the links at them.
+//! as chapters, and points the links at them. The contributors' pages stay out of the book, so a
+//! link to one becomes text that names the file.
 
 use {
-    super::{DIRECTORY, markdown},
+    super::{DIRECTORY, is_internal, markdown},
     serde_json::{Value, json},
     std::{
         fs,
@@ -71,6 +72,15 @@ fn redirect(page: &str, text: &str, linked: &mut Vec<String>) -> String {
         let Some((file, anchor)) = markdown::resolve(page, &text[at.clone()]) else {
             continue;
         };
+        if is_internal(&file)
+            && let Some(open) = text[..at.start].rfind('[')
+            && let Some(close) = text[at.end..].find(')')
+        {
+            let label = text[open + 1..at.start].trim_end_matches("](");
+            let plain = format!("{label} (`{file}` in the repository)");
+            redirected.replace_range(open..=at.end + close, &plain);
+            continue;
+        }
         let anchor = anchor.map(|name| format!("#{name}")).unwrap_or_default();
         redirected.replace_range(at, &format!("{to_top}{}{anchor}", in_book(&file)));
         if !file.starts_with(DIRECTORY) && !linked.contains(&file) {
@@ -97,7 +107,7 @@ mod tests {
         let mut linked = Vec::new();
         assert_eq!(
             redirect(
-                "docs/adr/1.md",
+                "docs/sub/1.md",
                 "[a](../../e/a.rs) [b](../b.md#c)",
                 &mut linked
             ),
@@ -112,5 +122,16 @@ mod tests {
             "[a](../repository/e/a.rs.md) [b](../b.md) [c](../repository/C.md)"
         );
         assert_eq!(linked, ["e/a.rs", "C.md"]);
+    }
+
+    #[test]
+    fn pages_for_contributors_are_named_but_not_appended() {
+        let mut linked = Vec::new();
+        let page = "[a](a.md), [ADR 1](adr/1.md#why), [b](b.md)";
+        assert_eq!(
+            redirect("docs/c.md", page, &mut linked),
+            "[a](a.md), ADR 1 (`docs/adr/1.md` in the repository), [b](b.md)"
+        );
+        assert!(linked.is_empty());
     }
 }
