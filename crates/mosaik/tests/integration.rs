@@ -32,5 +32,6 @@ mod snp;
 mod streams;
 mod support;
 mod tickets;
+mod type_names;
 #[cfg(all(feature = "zones", feature = "tee-testing"))]
 mod zones;

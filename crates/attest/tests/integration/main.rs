@@ -8,4 +8,5 @@ mod measured;
 mod snp;
 mod tdx_refusals;
 mod tickets;
+mod type_names;
 mod vendor;

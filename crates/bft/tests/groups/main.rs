@@ -8,3 +8,4 @@ mod joining;
 mod ledger;
 mod processes;
 mod support;
+mod type_names;

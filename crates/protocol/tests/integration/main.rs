@@ -3,3 +3,4 @@
 mod catalog;
 mod criteria;
 pub mod decoders;
+mod type_names;
