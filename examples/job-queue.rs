@@ -43,7 +43,7 @@ async fn work(worker: usize, jobs: Jobs) -> Result<Vec<u32>, Box<dyn Error + Sen
         let (id, text) = (*job.key(), job.value().clone());
         if id == UNDELIVERABLE {
             println!("worker {worker}: attempt {} fails: {text}", job.attempt());
-            job.fail().await?;
+            job.retry().await?;
             continue;
         }
         // `done` is not applied if the worker has lost its claim in the meantime.

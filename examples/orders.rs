@@ -34,14 +34,14 @@ async fn bill(network: &Network, dies_at: Option<u32>) -> Result<(), Error> {
     let invoices = Invoices::publisher(network);
     invoices.online().await?;
     let mut billing = Orders::worker(network, "billing")
-        .lease(Duration::from_secs(2))
-        .until_drained();
+        .with_lease(Duration::from_secs(2))
+        .until_empty();
     while let Some(order) = billing.next().await? {
         println!(
             "billing order {} of {}, delivery {}",
             order.number,
             order.customer,
-            order.deliveries()
+            order.attempt()
         );
         let invoice = Invoice {
             order: order.number,
@@ -56,7 +56,7 @@ async fn bill(network: &Network, dies_at: Option<u32>) -> Result<(), Error> {
             std::mem::forget(order);
             break;
         }
-        match order.ack().await {
+        match order.done().await {
             // A worker that was too slow has lost the order, which is then delivered again.
             Ok(()) | Err(Error::Stale) => {}
             Err(error) => return Err(error),

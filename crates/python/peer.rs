@@ -108,7 +108,7 @@ async fn forward(from: Topic<Reading>, to: Topic<Reading>) -> Result<(), mosaik:
     let mut worker = from.worker("rust");
     if let Some(job) = worker.next().await? {
         to.publisher().publish(job.value()).await?;
-        job.ack().await?;
+        job.done().await?;
     }
     Ok(())
 }

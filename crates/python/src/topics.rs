@@ -228,19 +228,19 @@ impl Topic {
         start: Position,
         terms: Terms,
         prefetch: u32,
-        until_drained: bool,
+        until_empty: bool,
     ) -> Result<Worker> {
         let (_runtime, (first, longest)) = (self.node.enter()?, terms.backoff);
         let worker = self
             .handle
             .worker(group)
             .start(start.0)
-            .lease(terms.lease.0)
+            .with_lease(terms.lease.0)
             .backoff(first.0, longest.0)
-            .max_deliveries(terms.max_attempts.unwrap_or(u32::MAX))
-            .prefetch(prefetch);
-        let worker = if until_drained {
-            worker.until_drained()
+            .with_max_attempts(terms.max_attempts.unwrap_or(u32::MAX))
+            .with_prefetch(prefetch);
+        let worker = if until_empty {
+            worker.until_empty()
         } else {
             worker
         };
@@ -320,12 +320,12 @@ impl Claim for topics::Job<Value> {
     }
 
     async fn renew(&self, _: Duration) -> Result<()> {
-        Ok(self.extend().await?)
+        Ok(self.renew().await?)
     }
 
     async fn settle(self, verdict: Verdict) -> Result<()> {
         Ok(match verdict {
-            Verdict::Done => self.ack().await,
+            Verdict::Done => self.done().await,
             Verdict::Release => self.release().await,
             Verdict::Retry(None) => self.retry().await,
             Verdict::Retry(Some(delay)) => self.retry_after(delay).await,
@@ -356,7 +356,7 @@ impl Worker {
             in_background(async move {
                 Ok(next
                     .await?
-                    .map(|job| (item(&job), job.deliveries(), Job::new(&node, job, lease))))
+                    .map(|job| (item(&job), job.attempt(), Job::new(&node, job, lease))))
             }),
         )
     }

@@ -85,17 +85,20 @@ class Topic(Generic[T]):
         max_attempts: int | None = 10,
         backoff: tuple[float, float] = (1, 600),
         prefetch: int = 1,
+        until_empty: bool = False,
         until_drained: bool = False,
     ) -> "TopicWorker[T]":
         """Joins a consumer group, whose workers share the items. `start` applies to a new group.
 
-        The worker claims `prefetch` items at a time. With `until_drained`, it ends when the group
+        The worker claims `prefetch` items at a time. With `until_empty`, it ends when the group
         has finished every item. The other settings are those of `Queue.worker`.
         """
         at_least(1, prefetch=prefetch)
+        # `until_drained` is an alias that released programs use.
+        until_empty = until_empty or until_drained
         return TopicWorker(
             self._handle.worker(
-                named(group), start, terms(lease, backoff, max_attempts), prefetch, until_drained
+                named(group), start, terms(lease, backoff, max_attempts), prefetch, until_empty
             ),
             self._values,
         )

@@ -57,12 +57,12 @@ pub(super) async fn run(network: &Network, job: &Job, task: TopicTask) -> Result
         TopicTask::Replay => Ok(Measured::new(replay(&topic, task.items()).await?)),
         TopicTask::Work { at_once } => {
             let worker = || {
-                let worker = topic.worker("workers").prefetch(at_once as u32);
+                let worker = topic.worker("workers").with_prefetch(at_once as u32);
                 futures::stream::try_unfold(worker, |mut worker| async move {
                     Ok(worker
                         .next()
                         .await?
-                        .map(|job| (async move { Ok(job.ack().await?) }, worker)))
+                        .map(|job| (async move { Ok(job.done().await?) }, worker)))
                 })
             };
             method::work(

@@ -15,7 +15,7 @@
 //! let mut billing = Orders::worker(&network, "billing");
 //! while let Some(job) = billing.next().await? {
 //!     println!("charging for {}", job.value());
-//!     job.ack().await?;
+//!     job.done().await?;
 //! }
 //! # Ok(()) }
 //! ```

@@ -35,7 +35,7 @@ async fn a_dead_letter_is_either_retried_or_removed() {
         let claim = claim.expect("a job");
         assert_eq!(claim.attempt(), 1);
         assert!(!remove().await, "a running job stays");
-        assert!(succeeds("a failure", claim.fail()).await.applied());
+        assert!(succeeds("a failure", claim.retry()).await.applied());
     };
 
     // Both calls start while this replica shows a dead letter.

@@ -41,7 +41,7 @@ async fn a_failing_job_does_not_starve_the_others() {
             if *job.key() == 0 {
                 attempts += 1;
                 assert_eq!(job.attempt(), attempts);
-                job.fail().await.expect("it is committed");
+                job.retry().await.expect("it is committed");
             } else {
                 job.done().await.expect("it is committed");
             }
@@ -76,7 +76,7 @@ async fn every_kind_of_failure_counts_and_dead_letters_survive_a_restart() {
     drop(crashed);
     succeeds("a write", jobs.extend([(2, 2, 'b'), (3, 3, 'c')])).await;
     succeeds("a retry", next().await.retry_after(HOUR)).await;
-    succeeds("a dead letter", next().await.dead_letter()).await;
+    succeeds("a dead letter", next().await.reject()).await;
     within("closed", node.close()).await;
 
     let (_node, jobs) = start().await;
@@ -272,7 +272,7 @@ async fn an_old_worker_keeps_the_fields_that_it_does_not_know() {
     let exchange = old.compare_exchange_value(&1, job.value().clone(), Some(Letter { copies: 2 }));
     assert!(succeeds("a write", exchange).await.applied());
     succeeds("a write", old.update_priority(&1, 2)).await;
-    succeeds("a dead letter", job.dead_letter()).await;
+    succeeds("a dead letter", job.reject()).await;
     succeeds("a write", old.requeue(&1)).await;
     assert_eq!(new.get_min(), Some((2, 1, urgent(2))));
 }

@@ -167,7 +167,7 @@ async fn clients_share_jobs_and_locks_with_a_writer_that_has_no_role() {
     );
     assert!(pushed.unwrap().applied() && job.renew(HOUR).await.unwrap().applied());
     let stale = job.token();
-    job.fail().await.unwrap();
+    job.retry().await.unwrap();
     assert_eq!(
         jobs.dead_letters().try_collect::<Vec<_>>().await.unwrap(),
         [(1, 1, Task::Mail)]

@@ -92,7 +92,7 @@ async fn every_kind_moves_with_its_order_expiry_attempts_and_tokens() {
         .unwrap();
     let dead = jobs.claim_next(HOUR).await.unwrap();
     let dead_token = dead.token();
-    dead.dead_letter().await.unwrap();
+    dead.reject().await.unwrap();
     jobs.claim_next(HOUR)
         .await
         .unwrap()

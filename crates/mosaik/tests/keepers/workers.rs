@@ -42,9 +42,9 @@ impl<T: Value> Worker<T> {
             "topic" => {
                 let mut worker = Topic::new(node, kind)
                     .worker("g")
-                    .lease(lease)
-                    .max_deliveries(attempts)
-                    .prefetch(8);
+                    .with_lease(lease)
+                    .with_max_attempts(attempts)
+                    .with_prefetch(8);
                 succeeds("online", worker.online()).await;
                 Self::Topic(Box::new(worker))
             }
@@ -67,8 +67,8 @@ impl<T: Value> Worker<T> {
                 let job = worker.next().await.unwrap().unwrap();
                 return (
                     job.value().clone(),
-                    job.deliveries(),
-                    async { job.ack().await.unwrap() }.boxed_local(),
+                    job.attempt(),
+                    async { job.done().await.unwrap() }.boxed_local(),
                 );
             }
             Self::Queue(queue, lease, policy) => queue.claim_next_with(*lease, *policy).await,

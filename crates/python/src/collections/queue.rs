@@ -86,9 +86,9 @@ impl Claim for Claimed {
             let outcome = match verdict {
                 Verdict::Done => claim.done().await,
                 Verdict::Release => claim.release().await,
-                Verdict::Retry(None) => claim.fail().await,
+                Verdict::Retry(None) => claim.retry().await,
                 Verdict::Retry(Some(delay)) => claim.retry_after(delay).await,
-                Verdict::Reject(_) => claim.dead_letter().await,
+                Verdict::Reject(_) => claim.reject().await,
             };
             claim = match (outcome, &verdict) {
                 (Ok(version), _) if version.applied() => return Ok(()),

@@ -73,11 +73,11 @@ async fn work(topic: &Topic, args: &WorkArgs) -> Result<(), Failure> {
     let worker = topic
         .worker(&args.group)
         .start(args.from)
-        .lease(args.lease)
-        .max_deliveries(args.max_deliveries)
+        .with_lease(args.lease)
+        .with_max_attempts(args.max_deliveries)
         .backoff(args.backoff, MAX_BACKOFF);
     let mut worker = if args.until_empty {
-        worker.until_drained()
+        worker.until_empty()
     } else {
         worker
     };
@@ -130,7 +130,7 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
     }
     let (offset, number, max, input) = (
         item.offset(),
-        item.deliveries(),
+        item.attempt(),
         args.max_deliveries,
         plain(item.value()) + "\n",
     );
@@ -166,7 +166,7 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
         }
     };
     let settled = if status.success() {
-        item.ack().await
+        item.done().await
     } else if number < max {
         complain(format_args!(
             "item {offset} failed ({status}) in delivery {number} of {max}, and will be retried"
@@ -191,7 +191,7 @@ async fn renew(item: &Job<Value>, lease: Duration) {
     loop {
         sleep((lease / 4).saturating_sub(renewed.elapsed())).await;
         let deadline = core::mem::replace(&mut renewed, Instant::now()) + lease * 3 / 4;
-        if !matches!(timeout_at(deadline, item.extend()).await, Ok(Ok(()))) {
+        if !matches!(timeout_at(deadline, item.renew()).await, Ok(Ok(()))) {
             return;
         }
     }

@@ -162,15 +162,15 @@ impl<P: OrderedKey> Grant<P> {
     }
 }
 
-/// A [claimed](super::PriorityQueue::claim) entry. Dropping it counts as a [failure](Claim::fail).
+/// A [claimed](super::PriorityQueue::claim) entry. Dropping it counts as a [failure](Claim::retry).
 ///
 /// If the entry's key is inserted again during the claim, the claim holds, and the new entry is a
 /// new job. It can be claimed as soon as this claim ends, whatever the outcome.
 ///
 /// # Cancel safety
-/// Once the future of `done`, `release`, `fail` or `retry_after` has been polled, the claim ends in
+/// Once the future of `done`, `release`, `retry` or `retry_after` has been polled, the claim ends in
 /// that way even if the future is dropped. Dropping it earlier drops the claim, which counts as a
-/// failure; so may cancelling `dead_letter`. `renew` takes effect even if it is never polled.
+/// failure; so may cancelling `reject`. `renew` takes effect even if it is never polled.
 #[must_use = "dropping a claim counts as a failed attempt"]
 pub struct Claim<P: OrderedKey, K: Key, V: Value> {
     grant: Grant<P>,
@@ -260,26 +260,38 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
 
     /// Reports that the attempt has failed. The claim's [`RetryPolicy`] delays the job or gives it
     /// up. [`Version::applied`] is `false` if the claim was lost.
-    pub async fn fail(self) -> Result<Version, Error<Self>> {
+    pub async fn retry(self) -> Result<Version, Error<Self>> {
         self.settle(Ending::FAILED).await
     }
 
-    /// Like [`Claim::fail`], but delays the job by `delay` instead of the policy's backoff.
+    /// An alias of [`retry`](Self::retry).
+    #[doc(hidden)]
+    pub async fn fail(self) -> Result<Version, Error<Self>> {
+        self.retry().await
+    }
+
+    /// Like [`Claim::retry`], but delays the job by `delay` instead of the policy's backoff.
     pub async fn retry_after(self, delay: Duration) -> Result<Version, Error<Self>> {
         let next = Next::AfterMillis(retry::delay_ms(delay));
         self.settle(Ending::Failed(next)).await
     }
 
-    /// Like [`Claim::fail`], but makes the job a [dead letter](super::PriorityQueue::dead_letters)
+    /// Like [`Claim::retry`], but makes the job a [dead letter](super::PriorityQueue::dead_letters)
     /// however many attempts it has left. Fails with [`Error::OutdatedMember`] while a member runs
     /// the release `bc0eff1`.
-    pub async fn dead_letter(self) -> Result<Version, Error<Self>> {
+    pub async fn reject(self) -> Result<Version, Error<Self>> {
         if let Some(shared) = self.grant.replica()
             && let Err(error) = shared.check_upgrade().await
         {
             return Err(error.map(|()| self));
         }
         self.settle(Ending::Failed(Next::Never)).await
+    }
+
+    /// An alias of [`reject`](Self::reject).
+    #[doc(hidden)]
+    pub async fn dead_letter(self) -> Result<Version, Error<Self>> {
+        self.reject().await
     }
 
     async fn settle(mut self, ending: Ending) -> Result<Version, Error<Self>> {

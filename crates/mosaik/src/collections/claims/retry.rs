@@ -64,7 +64,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 
     /// Returns the jobs that were given up, see [`RetryPolicy::with_max_attempts`] and
-    /// [`Claim::dead_letter`](super::Claim::dead_letter).
+    /// [`Claim::reject`](super::Claim::reject).
     ///
     /// They cannot be claimed, but remain entries of the queue and count towards its length and
     /// capacity until they are [requeued](Self::requeue), removed or inserted again.

@@ -117,9 +117,15 @@ impl<T> Deref for Job<T> {
 }
 
 impl<T> Job<T> {
-    /// Returns how often the consumer group has received the item, including this time.
-    pub const fn deliveries(&self) -> u32 {
+    /// Returns which of the consumer group's attempts at the item this is, starting at 1.
+    pub const fn attempt(&self) -> u32 {
         self.lease.deliveries
+    }
+
+    /// An alias of [`attempt`](Self::attempt).
+    #[doc(hidden)]
+    pub const fn deliveries(&self) -> u32 {
+        self.attempt()
     }
 
     /// Returns from when the first lease counts, for the tool and the bindings.
@@ -129,11 +135,17 @@ impl<T> Job<T> {
     }
 
     /// Marks the item as done for this consumer group.
-    pub fn ack(self) -> impl Future<Output = Result<(), Error>> + Send {
+    pub fn done(self) -> impl Future<Output = Result<(), Error>> + Send {
         self.lease.end(Some(Verdict::Ack))
     }
 
-    /// Has the item delivered again after the worker's backoff. After its last delivery, it becomes a dead letter.
+    /// An alias of [`done`](Self::done).
+    #[doc(hidden)]
+    pub fn ack(self) -> impl Future<Output = Result<(), Error>> + Send {
+        self.done()
+    }
+
+    /// Has the item delivered again after the worker's backoff. After its last attempt, it becomes a dead letter.
     pub fn retry(self) -> impl Future<Output = Result<(), Error>> + Send {
         self.lease.end(None)
     }
@@ -145,7 +157,7 @@ impl<T> Job<T> {
         }))
     }
 
-    /// Hands the item back without a delay, and without counting this delivery.
+    /// Hands the item back without a delay, and without counting this attempt.
     pub fn release(self) -> impl Future<Output = Result<(), Error>> + Send {
         self.lease.end(Some(Verdict::Release))
     }
@@ -156,9 +168,15 @@ impl<T> Job<T> {
     }
 
     /// Starts the lease anew.
-    pub fn extend(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T> {
+    pub fn renew(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T> {
         self.lease.send(Some(Verdict::Extend {
             lease_ms: millis(self.lease.length),
         }))
+    }
+
+    /// An alias of [`renew`](Self::renew).
+    #[doc(hidden)]
+    pub fn extend(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T> {
+        self.renew()
     }
 }

@@ -36,7 +36,7 @@ type Claimed<T> = Result<Option<Held<T>>, Error>;
 ///
 /// # Cancel safety
 /// `next` and `online` are cancel safe. A job that a cancelled call was claiming goes to the next call. If none
-/// comes within a tenth of the lease, or 1 s if that is less, the job is handed back and no delivery is counted.
+/// comes within a tenth of the lease, or 1 s if that is less, the job is handed back and no attempt is counted.
 #[must_use = "a worker does nothing until `next` is called"]
 pub struct Worker<T> {
     connection: Arc<Connection>,
@@ -87,16 +87,28 @@ impl<T: Datum> Worker<T> {
         self
     }
 
-    /// Sets how long a job stays with this worker unless it is [extended](Job::extend), at least 100 ms. Default: 30 s.
-    pub fn lease(mut self, lease: Duration) -> Self {
+    /// Sets how long a job stays with this worker unless it is [renewed](Job::renew), at least 100 ms. Default: 30 s.
+    pub fn with_lease(mut self, lease: Duration) -> Self {
         self.claim.lease_ms = millis(lease);
         self
     }
 
-    /// Sets after how many failed deliveries an item becomes a dead letter. Default: 10.
-    pub const fn max_deliveries(mut self, max: u32) -> Self {
+    /// An alias of [`with_lease`](Self::with_lease).
+    #[doc(hidden)]
+    pub fn lease(self, lease: Duration) -> Self {
+        self.with_lease(lease)
+    }
+
+    /// Sets after how many failed attempts an item becomes a dead letter. Default: 10.
+    pub const fn with_max_attempts(mut self, max: u32) -> Self {
         self.claim.max_deliveries = max;
         self
+    }
+
+    /// An alias of [`with_max_attempts`](Self::with_max_attempts).
+    #[doc(hidden)]
+    pub const fn max_deliveries(self, max: u32) -> Self {
+        self.with_max_attempts(max)
     }
 
     /// Sets the delay after an item's first failure, which doubles up to `max`. Default: 1 s and 10 minutes.
@@ -106,16 +118,28 @@ impl<T: Datum> Worker<T> {
     }
 
     /// Sets how many items the worker claims at a time, up to 1,024. Their leases start together, and a job
-    /// that has waited for half of its lease is handed back. An item's last delivery is never prefetched. Default: 1.
-    pub const fn prefetch(mut self, count: u32) -> Self {
+    /// that has waited for half of its lease is handed back. An item's last attempt is never prefetched. Default: 1.
+    pub const fn with_prefetch(mut self, count: u32) -> Self {
         self.claim.count = count;
         self
     }
 
+    /// An alias of [`with_prefetch`](Self::with_prefetch).
+    #[doc(hidden)]
+    pub const fn prefetch(self, count: u32) -> Self {
+        self.with_prefetch(count)
+    }
+
     /// Makes `next` return `None` when the group has no unacknowledged item.
-    pub const fn until_drained(mut self) -> Self {
+    pub const fn until_empty(mut self) -> Self {
         self.claim.until_drained = true;
         self
+    }
+
+    /// An alias of [`until_empty`](Self::until_empty).
+    #[doc(hidden)]
+    pub const fn until_drained(self) -> Self {
+        self.until_empty()
     }
 
     /// Creates the topic and the group if necessary, and checks the item type. From then on, retention spares
@@ -147,13 +171,13 @@ impl<T: Datum> Worker<T> {
         Ok(())
     }
 
-    /// Waits for the next job. Returns `None` only with [`until_drained`](Self::until_drained).
+    /// Waits for the next job. Returns `None` only with [`until_empty`](Self::until_empty).
     ///
     /// If retention has removed unacknowledged items, one worker of the group gets [`Error::Gap`].
     pub async fn next(&mut self) -> Result<Option<Job<T>>, Error> {
         loop {
             if let Some(mut job) = self.jobs.as_ref().and_then(Held::pop) {
-                let delay_ms = millis(self.backoff.after(job.deliveries().saturating_sub(1)));
+                let delay_ms = millis(self.backoff.after(job.attempt().saturating_sub(1)));
                 job.lease.fallback = Some(Verdict::Retry { delay_ms });
                 return Ok(Some(job));
             }
@@ -261,7 +285,7 @@ async fn claim<T: Datum>(
 /// Starts the leases anew, and returns the jobs that are still this worker's.
 async fn renewed<T>(jobs: VecDeque<Job<T>>, topic: &str) -> VecDeque<Job<T>> {
     let (asked, mut kept) = (Instant::now(), VecDeque::new());
-    let renewals: Vec<_> = jobs.iter().map(Job::extend).collect();
+    let renewals: Vec<_> = jobs.iter().map(Job::renew).collect();
     let count = jobs.len();
     for (mut job, renewal) in jobs.into_iter().zip(renewals) {
         if renewal.await.is_ok() && asked.elapsed() < job.lease.length {

@@ -320,7 +320,10 @@ async fn only_items_that_all_keepers_lack_are_given_up_and_become_a_gap() {
         "a lost item can be published again"
     );
 
-    let (mut reader, mut worker) = (topic.reader(Start::First), topic.worker("g").prefetch(2));
+    let (mut reader, mut worker) = (
+        topic.reader(Start::First),
+        topic.worker("g").with_prefetch(2),
+    );
     for offset in [0, 1, 4, 5, 6, 7, 8] {
         if offset == 4 {
             for error in [reader.next().await.err(), worker.next().await.err()] {
@@ -343,7 +346,7 @@ async fn only_items_that_all_keepers_lack_are_given_up_and_become_a_gap() {
         );
         let job = job(&mut worker).await;
         assert_eq!(job.offset(), offset);
-        job.ack().await.unwrap();
+        job.done().await.unwrap();
     }
     for server in &servers {
         ready(&server.node).await;

@@ -39,7 +39,7 @@ async fn readers_start_anywhere_and_follow_across_a_restart() {
     assert_eq!(publisher.publish(5_000).id("once").await, Ok(5_000));
     succeeds(
         "an acknowledgement",
-        job(&mut Numbers::worker(&client, "sum")).await.ack(),
+        job(&mut Numbers::worker(&client, "sum")).await.done(),
     )
     .await;
 
@@ -111,23 +111,23 @@ async fn failed_items_return_in_order_of_their_keys_and_end_as_dead_letters() {
     }
     let mut worker = topic
         .worker("g")
-        .max_deliveries(3)
+        .with_max_attempts(3)
         .backoff(Duration::ZERO, Duration::ZERO)
-        .until_drained();
+        .until_empty();
     let (first, other) = (job(&mut worker).await, job(&mut worker).await);
     assert_eq!((**first, **other), (0, 2));
     other.reject("no such customer").await.unwrap();
-    first.extend().await.unwrap();
+    first.renew().await.unwrap();
     first.release().await.unwrap();
-    let late = job(&mut topic.worker("g").lease(Duration::from_secs(1))).await;
+    let late = job(&mut topic.worker("g").with_lease(Duration::from_secs(1))).await;
     let second = job(&mut worker).await;
     assert_eq!(
-        (**second, second.deliveries(), late.ack().await),
+        (**second, second.attempt(), late.done().await),
         (0, 2, Err(Error::Stale))
     );
     drop(second);
     job(&mut worker).await.retry().await.unwrap();
-    job(&mut worker).await.ack().await.unwrap();
+    job(&mut worker).await.done().await.unwrap();
     assert!(succeeds("the end", worker.next()).await.is_none());
 
     let (mut dead, mut letters) = (
@@ -148,15 +148,15 @@ async fn failed_items_return_in_order_of_their_keys_and_end_as_dead_letters() {
     );
 
     assert_eq!(topic.reset_group("g", Start::Offset(1)).await, Ok(1));
-    let mut eager = topic.worker("g").prefetch(9).lease(Duration::MAX);
+    let mut eager = topic.worker("g").with_prefetch(9).with_lease(Duration::MAX);
     let running = job(&mut eager).await;
     eager.close().await.unwrap();
     let returned = job(&mut worker).await;
-    assert_eq!((**running, **returned, returned.deliveries()), (1, 2, 1));
+    assert_eq!((**running, **returned, returned.attempt()), (1, 2, 1));
     assert_eq!(
         (
             topic.reset_group("g", Start::Now).await,
-            running.ack().await
+            running.done().await
         ),
         (Ok(3), Err(Error::Stale))
     );
@@ -195,7 +195,7 @@ async fn retention_spares_unacknowledged_items_or_counts_them() {
     ] {
         assert!(matches!(invalid.await, Err(Error::Invalid(_))));
     }
-    job(&mut worker).await.ack().await.unwrap();
+    job(&mut worker).await.done().await.unwrap();
     assert_eq!(
         publish(&limited(2_000), [blob(1_000)]).await,
         [10],

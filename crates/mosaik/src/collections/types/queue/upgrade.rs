@@ -63,7 +63,7 @@ mod tests {
         failing.retry_after(HOUR).await.map_err(|_| "no answer")?;
         let job = jobs.claim(HOUR).await?.ok_or("no job")?;
         assert_eq!(*job.key(), 2);
-        let Err(Error::OutdatedMember(job, _)) = job.dead_letter().await else {
+        let Err(Error::OutdatedMember(job, _)) = job.reject().await else {
             return Err("a new command was accepted".into());
         };
         let refused = jobs.insert_if_absent(1, 9, Task::Mail).await;
@@ -74,7 +74,7 @@ mod tests {
 
         bonds.pretend_revision(1);
         let job = jobs.claim(HOUR).await?.ok_or("no job")?;
-        let version = job.dead_letter().await.map_err(|_| "no answer")?;
+        let version = job.reject().await.map_err(|_| "no answer")?;
         reader.when().reaches(version).await;
         assert_eq!(reader.dead_letters().len(), 1);
 
