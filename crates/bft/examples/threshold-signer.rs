@@ -10,7 +10,7 @@ use {
         groups::{ApplyContext, LogReplaySync, StateMachine},
         network::Preset,
     },
-    mosaik_bft::{Charter, Client, GroupKey, Machine, Receipt},
+    mosaik_bft::{Charter, Client, Machine, Receipt, ReceiptKey},
     std::{
         collections::{BTreeMap, BTreeSet},
         io,
@@ -86,7 +86,7 @@ impl Machine for Signer {
 }
 
 /// What the bank does, without any connection to the group.
-fn approved_payment(receipt: &[u8], key: &GroupKey) -> Result<Option<String>, Failure> {
+fn approved_payment(receipt: &[u8], key: &ReceiptKey) -> Result<Option<String>, Failure> {
     Ok(Receipt::<Option<String>>::verify(receipt, key)?
         .result()
         .cloned()

@@ -3,7 +3,7 @@
 use {
     crate::{
         fields::Fields,
-        keys::{GroupKey, Purpose, SIGNATURE_BYTES},
+        keys::{Purpose, ReceiptKey, SIGNATURE_BYTES},
         limits::Millis,
     },
     bytes::{BufMut, Bytes, BytesMut},
@@ -86,7 +86,7 @@ impl Certificate {
         Some(Self { header, signature })
     }
 
-    pub(crate) fn is_signed_by(&self, key: &GroupKey) -> bool {
+    pub(crate) fn is_signed_by(&self, key: &ReceiptKey) -> bool {
         key.has_signed(Purpose::Header, &self.header.encode(), &self.signature)
     }
 }

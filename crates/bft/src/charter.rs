@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        keys::GroupKey,
+        keys::ReceiptKey,
         limits::CHECKPOINT_BLOCKS,
         roster::{InvalidValidators, Roster, Validators},
     },
@@ -26,7 +26,7 @@ pub struct Charter {
     signature: UniqueId,
     checkpoint_blocks: u64,
     id: GroupId,
-    key: Option<GroupKey>,
+    key: Option<ReceiptKey>,
     roster: Roster,
 }
 
@@ -110,7 +110,7 @@ impl Charter {
     }
 
     /// Returns this charter with the group's key, and with `roster` unless that is older.
-    pub(crate) fn updated(&self, key: &GroupKey, roster: &Roster) -> Self {
+    pub(crate) fn updated(&self, key: &ReceiptKey, roster: &Roster) -> Self {
         let mut updated = self.clone();
         updated.key = Some(*key);
         if roster.epoch > self.roster.epoch {
@@ -135,7 +135,7 @@ impl Charter {
     }
 
     /// Returns the group's key, if the charter was taken from the running group.
-    pub const fn key(&self) -> Option<GroupKey> {
+    pub const fn key(&self) -> Option<ReceiptKey> {
         self.key
     }
 

@@ -3,7 +3,7 @@
 use {
     crate::{
         fields::{Fields, put_sized},
-        keys::{self, GroupKey, Purpose, Rng},
+        keys::{self, Purpose, ReceiptKey, Rng},
         limits::{ENVELOPE_BYTES, ENVELOPE_COMMANDS, MIN_SEALED_WEIGHT, MIN_WEIGHT, Millis, SLOT},
         status::Rejected,
     },
@@ -45,7 +45,7 @@ pub(crate) enum Sealing {
 /// The part of an envelope that is never encrypted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Head {
-    /// See [`GroupKey::address`].
+    /// See [`ReceiptKey::address`].
     pub(crate) group: Digest,
     pub(crate) sender: PeerId,
     pub(crate) nonce: [u8; 16],
@@ -117,7 +117,7 @@ impl Head {
     }
 
     /// Returns `body` as the envelope carries it.
-    pub(crate) fn seal(&self, body: Bytes, group: &GroupKey, rng: &mut Rng) -> Bytes {
+    pub(crate) fn seal(&self, body: Bytes, group: &ReceiptKey, rng: &mut Rng) -> Bytes {
         let Some(label) = self.label() else {
             return body;
         };

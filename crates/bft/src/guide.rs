@@ -4,7 +4,7 @@ use {
     crate::{
         certificate::Certificate,
         charter::Charter,
-        keys::GroupKey,
+        keys::ReceiptKey,
         planted::{Plant, planted},
         roster::{Roster, Tally},
     },
@@ -24,7 +24,7 @@ pub(crate) struct Introduction {
 
 #[derive(Debug)]
 pub(crate) struct Guide {
-    pub(crate) key: Option<GroupKey>,
+    pub(crate) key: Option<ReceiptKey>,
     pub(crate) roster: Roster,
     /// The hash of the key that each validator has named.
     pub(crate) keys: Tally<Digest>,
@@ -63,7 +63,7 @@ impl Guide {
         let address = Digest::hash(&introduction.key);
         if (self.keys.report(from, address, &self.roster.validators)).is_some() {
             self.confirmed = Some(address);
-            self.key = (self.key).or_else(|| GroupKey::from_bytes(&introduction.key).ok());
+            self.key = (self.key).or_else(|| ReceiptKey::from_bytes(&introduction.key).ok());
         }
         if !self.forgers.contains(&from) && !self.read_roster(introduction) {
             self.forgers.insert(from);

@@ -65,9 +65,9 @@ pub(crate) const SIGNATURE_BYTES: usize = 48;
 ///
 /// As text, the key is 192 hexadecimal digits: a compressed point of BLS12-381's group G2.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct GroupKey(pub(crate) G2);
+pub struct ReceiptKey(pub(crate) G2);
 
-/// The text or bytes are not a [`GroupKey`].
+/// The text or bytes are not a [`ReceiptKey`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "malformed group key: expected a BLS12-381 public key of 96 bytes, or 192 hexadecimal digits"
@@ -75,8 +75,8 @@ pub struct GroupKey(pub(crate) G2);
 #[non_exhaustive]
 pub struct MalformedKey;
 
-impl GroupKey {
-    /// Parses the 96 bytes of [`GroupKey::to_bytes`].
+impl ReceiptKey {
+    /// Parses the 96 bytes of [`ReceiptKey::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, MalformedKey> {
         G2::decode(bytes.to_vec()).map(Self).or(Err(MalformedKey))
     }
@@ -99,7 +99,7 @@ impl GroupKey {
     }
 }
 
-impl FromStr for GroupKey {
+impl FromStr for ReceiptKey {
     type Err = MalformedKey;
 
     /// Ignores case, a byte-order mark, and white space around the key.
@@ -109,13 +109,13 @@ impl FromStr for GroupKey {
     }
 }
 
-impl fmt::Display for GroupKey {
+impl fmt::Display for ReceiptKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex::encode(self.to_bytes()))
     }
 }
 
-impl fmt::Debug for GroupKey {
+impl fmt::Debug for ReceiptKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "GroupKey({self})")
     }

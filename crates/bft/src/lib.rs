@@ -2,7 +2,7 @@
 //!
 //! A [`Charter`] names the first validators. Each of them calls [`join`] with a [`Machine`], and so can
 //! any other node, to observe. A [`Client`] sends signed commands, which it can [`Seal`], and gets
-//! a [`Receipt`] that anybody verifies with the [`GroupKey`].
+//! a [`Receipt`] that anybody verifies with the [`ReceiptKey`].
 //!
 //! The manual's page "Byzantine groups" has a whole program, and says who must be honest for what.
 //! **The design has had no outside review, and its formats are not final.**
@@ -50,12 +50,12 @@ mod verified;
 struct Manual;
 
 #[doc(hidden)]
-pub use {ballot_box::request_vote, group::join_corrupt};
+pub use {ballot_box::request_vote, group::join_corrupt, keys::ReceiptKey as GroupKey};
 pub use {
     charter::{Charter, InvalidCharter},
     client::{Client, ConnectError, ExecuteError, Seal},
     group::{Group, JoinError, join},
-    keys::{GroupKey, MalformedKey},
+    keys::{MalformedKey, ReceiptKey},
     machine::Machine,
     receipt::{InvalidReceipt, Outcome, Receipt},
     reports::Reports,

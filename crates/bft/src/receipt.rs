@@ -5,7 +5,7 @@ use {
         certificate::{self, Certificate, Tree},
         envelope::Head,
         fields::{Fields, put_sized},
-        keys::GroupKey,
+        keys::ReceiptKey,
         limits::system_time,
     },
     bytes::{BufMut, Bytes, BytesMut},
@@ -31,7 +31,7 @@ pub enum Outcome<R> {
 /// Proof that a group executed an envelope, with results of type `R`.
 ///
 /// Every value of this type has been verified. Pass [`Receipt::to_bytes`] to anybody who has the
-/// [`GroupKey`]: they need no connection to the group to [verify](Receipt::verify) it.
+/// [`ReceiptKey`]: they need no connection to the group to [verify](Receipt::verify) it.
 #[derive(Clone, Debug)]
 pub struct Receipt<R> {
     bytes: Bytes,
@@ -115,7 +115,7 @@ pub(crate) fn assemble(signed: &[u8], proof: &[u8]) -> Bytes {
 
 impl<R: Datum> Receipt<R> {
     /// Parses a receipt, and checks that the group with this key signed it.
-    pub fn verify(bytes: &[u8], key: &GroupKey) -> Result<Self, InvalidReceipt> {
+    pub fn verify(bytes: &[u8], key: &ReceiptKey) -> Result<Self, InvalidReceipt> {
         let bytes = Bytes::copy_from_slice(bytes);
         Self::verify_with(bytes, |certificate| certificate.is_signed_by(key))
     }

@@ -1,7 +1,7 @@
 //! [`Status`]: how a replica is doing, and what it has rejected.
 
 use {
-    crate::{charter::Charter, keys::GroupKey, roster::Roster},
+    crate::{charter::Charter, keys::ReceiptKey, roster::Roster},
     core::time::Duration,
     mosaik::PeerId,
     parking_lot::Mutex,
@@ -23,7 +23,7 @@ pub struct Status {
     /// The group's clock after that block.
     pub time: SystemTime,
     /// The group's key, once this node knows it.
-    pub key: Option<GroupKey>,
+    pub key: Option<ReceiptKey>,
     /// The current validators, sorted by id.
     pub validators: Vec<PeerId>,
     /// The validator that proposed the block at `height`. They take turns.

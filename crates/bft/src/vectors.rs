@@ -3,7 +3,7 @@
 
 use {
     crate::{
-        Charter, GroupKey, InvalidReceipt, Outcome, Receipt,
+        Charter, InvalidReceipt, Outcome, Receipt, ReceiptKey,
         certificate::{self, Certificate, Header, Tree},
         client::session::Author,
         envelope::{Body, Envelope, Sealing},
@@ -25,7 +25,7 @@ const TIME: u64 = 1_800_000_000_000;
 struct Sample {
     charter: Charter,
     secret: Private,
-    key: GroupKey,
+    key: ReceiptKey,
     /// Each envelope with its body, its outcomes and its receipt.
     entries: Vec<(Envelope, Bytes, Vec<Outcome<Bytes>>, Bytes)>,
 }
@@ -38,7 +38,7 @@ impl Sample {
         let charter = Charter::new("vectors", validators, Digest::hash(b"machine")).unwrap();
         let (author, key) = (
             Author::new(&SecretKey::from_bytes(&[9; 32])),
-            GroupKey(public),
+            ReceiptKey(public),
         );
         let value = |number: u64| Outcome::Applied(Some(Datum::encode(&number).unwrap()));
         let all = vec![
@@ -178,7 +178,7 @@ fn a_receipt_verifies_only_unchanged_and_with_its_key_and_type() {
             InvalidReceipt::Malformed | InvalidReceipt::Forged
         ));
     }
-    let other = GroupKey(ops::keypair::<_, MinSig>(&mut Rng::seed_from_u64(2)).1);
+    let other = ReceiptKey(ops::keypair::<_, MinSig>(&mut Rng::seed_from_u64(2)).1);
     assert_eq!(
         Receipt::<u64>::verify(bytes, &other).unwrap_err(),
         InvalidReceipt::Forged
@@ -223,6 +223,6 @@ fn a_key_is_read_as_people_save_it() {
     }
     let identity = format!("c0{}", "00".repeat(95));
     for text in ["", "00", &key.to_string()[2..], &identity] {
-        assert!(text.parse::<GroupKey>().is_err(), "{text}");
+        assert!(text.parse::<ReceiptKey>().is_err(), "{text}");
     }
 }

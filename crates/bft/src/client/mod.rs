@@ -9,7 +9,7 @@ use {
     crate::{
         charter::Charter,
         envelope::{Body, Sealing},
-        keys::{GroupKey, Rng},
+        keys::{ReceiptKey, Rng},
         limits::{MAX_LIFETIME, Millis, SLOT, millis},
         machine::Machine,
         net::{
@@ -71,7 +71,7 @@ type Shared<M> = Mutex<Session<oneshot::Sender<Reply<M>>>>;
 /// A command whose call was cancelled may still be applied, until its envelope expires.
 pub struct Client<M: Machine> {
     author: Author,
-    key: GroupKey,
+    key: ReceiptKey,
     session: Arc<Shared<M>>,
     charter: Charter,
 }
@@ -135,7 +135,7 @@ impl<M: Machine> Client<M> {
     }
 
     /// Returns the key that verifies the group's receipts.
-    pub const fn group_key(&self) -> &GroupKey {
+    pub const fn group_key(&self) -> &ReceiptKey {
         &self.key
     }
 

@@ -7,7 +7,7 @@ use {
         charter::Charter,
         envelope::{Body, Envelope, Head, Sealing},
         guide::Guide,
-        keys::{self, GroupKey, Rng},
+        keys::{self, ReceiptKey, Rng},
         limits::{ENVELOPE_BYTES, ENVELOPE_COMMANDS, Millis},
         message::{self, Message, Refusal},
         net::Out,
@@ -76,7 +76,7 @@ impl Author {
         &self,
         body: &Body,
         terms: (Sealing, Millis),
-        key: &GroupKey,
+        key: &ReceiptKey,
         rng: &mut Rng,
     ) -> Result<Envelope, ExecuteError> {
         if !(1..=ENVELOPE_COMMANDS).contains(&body.items.len()) {
@@ -108,7 +108,7 @@ impl<T> Session<T> {
     }
 
     /// Returns the group's key, once f + 1 validators have named one.
-    pub(crate) fn key(&self) -> Option<GroupKey> {
+    pub(crate) fn key(&self) -> Option<ReceiptKey> {
         self.guide.key.filter(|_| self.guide.confirmed.is_some())
     }
 

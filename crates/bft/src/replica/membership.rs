@@ -9,7 +9,7 @@ use {
     crate::{
         block::Block,
         charter::Charter,
-        keys::{self, GroupKey, MAX_PARTICIPANTS, Rng},
+        keys::{self, MAX_PARTICIPANTS, ReceiptKey, Rng},
         planted::{Plant, planted},
         roster::{Roster, Validators},
     },
@@ -59,7 +59,7 @@ pub(crate) struct DealtKey {
     /// A validator that was away computes its share from this round's logs.
     pub(crate) round: Round,
     output: Output,
-    /// See [`GroupKey::address`].
+    /// See [`ReceiptKey::address`].
     pub(crate) address: Digest,
 }
 
@@ -100,8 +100,8 @@ impl DealtKey {
         self.output.0.public()
     }
 
-    pub(crate) fn public(&self) -> GroupKey {
-        GroupKey(*self.sharing().public())
+    pub(crate) fn public(&self) -> ReceiptKey {
+        ReceiptKey(*self.sharing().public())
     }
 }
 
@@ -152,7 +152,7 @@ impl Round {
         let output = dkg::observe(rng, self.signed_logs(), &Sequential).ok()?;
         Some(DealtKey {
             round: self.clone(),
-            address: GroupKey(*output.public().public()).address(),
+            address: ReceiptKey(*output.public().public()).address(),
             output: Output(output),
         })
     }

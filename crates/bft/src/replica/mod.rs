@@ -18,7 +18,7 @@ use {
         certificate::{self, Certificate, Header, Tree},
         charter::Charter,
         envelope::Envelope,
-        keys::{GroupKey, Rng},
+        keys::{ReceiptKey, Rng},
         limits::Millis,
         machine::{self, Context, Machine, Work},
         message::{self, Record},
@@ -114,11 +114,11 @@ impl<M: Machine> Replica<M> {
         &self.serving.roster.validators
     }
 
-    pub(crate) fn key(&self) -> Option<GroupKey> {
+    pub(crate) fn key(&self) -> Option<ReceiptKey> {
         self.serving.key.as_ref().map(membership::DealtKey::public)
     }
 
-    /// See [`GroupKey::address`].
+    /// See [`ReceiptKey::address`].
     pub(crate) fn address(&self) -> Option<Digest> {
         self.serving.key.as_ref().map(|key| key.address)
     }

@@ -8,7 +8,7 @@ use {
         world::{World, secret_key},
     },
     crate::{
-        Charter, GroupKey,
+        Charter, ReceiptKey,
         client::{
             LIFETIME,
             session::{Author, Session},
@@ -119,7 +119,7 @@ impl World {
     }
 
     /// Sends envelopes that are wrong in every way, and more than the pool takes of one sender.
-    fn flood(&mut self, key: &GroupKey) {
+    fn flood(&mut self, key: &ReceiptKey) {
         let (author, now) = (Author::new(&secret_key(0, 300)), self.now);
         let mut make = |kind, padding, expiry| {
             let envelope = author.envelope(
