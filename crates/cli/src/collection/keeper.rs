@@ -100,7 +100,7 @@ pub(crate) async fn keep<C: Collection>(
     const GRACE: Duration = Duration::from_secs(1);
     let directory = keep.data_dir();
     let node = Node::start(args, types, Role::Keeper(directory.as_deref())).await?;
-    let may_fork = args.min_keepers.is_none() && args.role.role()?.is_none();
+    let may_fork = args.min_voters.is_none() && args.role.role()?.is_none();
     if C::KIND != Kind::Map && may_fork && node.reaches_other_machines()? {
         say!(
             "keepers that start apart can both hand out a {}; with three keepers, --role keeper:3 \

@@ -303,7 +303,7 @@ fn jobs_and_holders_are_shown_and_jobs_under_other_settings_are_an_error() {
     );
 
     stop(first);
-    let _second = shell.start(&format!("{KEEP} --min-keepers 2"));
+    let _second = shell.start(&format!("{KEEP} --min-voters 2"));
     wait_for(&watch, |overview| {
         row(overview, "problems", "kind", "stranded data")["severity"] == "error"
     });

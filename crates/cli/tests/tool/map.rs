@@ -172,7 +172,7 @@ fn scripts_share_a_map_through_a_keeper() {
 fn a_map_waits_for_min_keepers_before_bootstrapping() {
     let place = Place::new();
     let on = |command: &str, rest: &[&str]| {
-        let args = ["map", command, "-n", "two", "prices", "--min-keepers", "2"];
+        let args = ["map", command, "-n", "two", "prices", "--min-voters", "2"];
         place.run(&[&args[..], rest].concat())
     };
     let _first = on("keep", &[]);
@@ -380,12 +380,13 @@ fn timed_a_keeper_reports_an_outage_but_not_a_change_of_leader() {
 #[test]
 fn leave_gives_up_on_a_suspended_keeper_and_warns_below_min_keepers() {
     let shell = Shell(Place::new());
-    let start = |name| shell.start(&format!("map keep MAP --min-keepers 2 --data-dir {name}"));
+    let start = |name| shell.start(&format!("map keep MAP --min-voters 2 --data-dir {name}"));
     let [a, b] = ["a", "b"].map(start);
     for keeper in [&a, &b] {
         says(keeper, "the map can be used");
     }
     shell.wait_voters(2);
+    // The alias must open the same map.
     let leave = "map leave MAP --min-keepers 2 --data-dir b";
 
     b.signal("STOP");

@@ -39,7 +39,7 @@ impl Turn {
     pub(super) async fn take(args: &RunArgs, node: &mut Node<'_, Lock>) -> Result<Self, Failure> {
         let is_local = !node.reaches_other_machines()?
             && args.lock.role.role()?.is_none()
-            && args.lock.min_keepers.is_none_or(|keepers| keepers == 1);
+            && args.lock.min_voters.is_none_or(|keepers| keepers == 1);
         let id = node.network.network_id();
         let name = id
             .derive(StoreId::from(args.lock.name.as_str()))

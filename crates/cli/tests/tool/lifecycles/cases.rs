@@ -249,7 +249,7 @@ fn a_third_keeper_gets_the_content(world: &World, victim: usize, signal: &str) {
 }
 
 fn the_survivor_of_three_keepers_is_continued(world: &World) {
-    let options = ["--min-keepers", "2"];
+    let options = ["--min-voters", "2"];
     let keep = |machine| world.map(machine, "keep", &options);
     let keepers = [0, 1, 2].map(keep);
     until("the keepers are online", || keepers.iter().all(is_ready));
