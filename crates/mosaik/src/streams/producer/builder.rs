@@ -3,8 +3,8 @@
 use {
     super::{
         error::BuilderError,
+        eviction,
         handle::{Core, Producer},
-        keeper,
         place::RESUME_WINDOW,
         shared::{Matches, Meter, Registered, Shared},
     },
@@ -270,7 +270,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         of_stream.push((TypeId::of::<D>(), registered));
         drop(producers);
 
-        keeper::spawn(streams, &shared);
+        eviction::spawn(streams, &shared);
         streams.0.discovery.add_stream(stream_id);
         shared.meter.active.increment(1.0);
         waiting::name_by_type::<D>(&streams.0.discovery, &stream_id);

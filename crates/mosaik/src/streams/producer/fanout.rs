@@ -8,7 +8,7 @@
 //! ([`Fanout::resume`]). A new queue also keeps every item until [`Fanout::release_first`], so that
 //! consumers that are still connecting can start at the first item ([`Fanout::begin_at_first`]).
 //!
-//! The queue is bounded in items and bytes. `super::keeper` decides which consumers are too slow.
+//! The queue is bounded in items and bytes. `super::eviction` decides which consumers are too slow.
 
 mod first_items;
 mod progress;

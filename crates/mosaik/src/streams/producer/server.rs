@@ -2,9 +2,9 @@
 
 use {
     super::{
-        admission,
+        admission, eviction,
         fanout::SubscriptionId,
-        keeper, place,
+        place,
         shared::{Registered, Shared, Subscription},
         writer::{self, Ended},
     },
@@ -317,7 +317,7 @@ async fn run_subscription(
     // listed. So if the peer's discovery entry has changed since admission, recheck it here.
     let known = streams.0.discovery.entry(&subscription.peer);
     if known.is_some_and(|known| known.update_version() != admitted_by) {
-        keeper::recheck(streams, &shared, subscription.id, &consumer);
+        eviction::recheck(streams, &shared, subscription.id, &consumer);
     }
     let substream = Substream { send, recv, link };
     let far = async {
