@@ -39,7 +39,7 @@ use {
 pub(crate) const LIFETIME: Millis = MAX_LIFETIME / 2;
 /// How long after an envelope's expiry its receipt is awaited.
 const GRACE: Duration = Duration::from_secs(10);
-const RESEND: Duration = Duration::from_secs(1);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const KEY_POLL: Duration = Duration::from_millis(50);
 /// An idle client must hear of new validators before the old ones are shut down.
@@ -192,7 +192,7 @@ impl<M: Machine> Client<M> {
         );
         self.session.lock().submit(envelope, reply);
         loop {
-            match timeout(RESEND, &mut replied).await {
+            match timeout(RESEND_INTERVAL, &mut replied).await {
                 Ok(Ok(result)) => return result,
                 Err(_) if Instant::now() < deadline => self.session.lock().resend(&submitted.1),
                 _ => {

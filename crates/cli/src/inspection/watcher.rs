@@ -25,7 +25,7 @@ use {
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a round waits for answers. Later ones count for the next round.
-const ROUND: Duration = Duration::from_millis(500);
+const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
 /// When a node on this machine counts as silent. The second overview must be able to tell.
 const LOCAL_SILENCE: Duration = Duration::from_millis(1_400);
 const REMOTE_SILENCE: Duration = Duration::from_secs(3);
@@ -64,7 +64,7 @@ impl Watcher {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
-                nodes.round(ROUND).await;
+                nodes.round(ROUND_TIMEOUT).await;
                 sender.send_replace(combiner.combine(&nodes.seen(), nodes.own_id()));
             }
         });

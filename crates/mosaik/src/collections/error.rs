@@ -72,8 +72,9 @@ pub enum Error<T> {
         /// Which value has the fields, and why they cannot be kept.
         reason: String,
     },
-    /// The collection has seen a later [`Token`](super::Token) than this handle's. Only
-    /// [`Map::update`](super::Map::update) and a queue's claims fail with this error. Other writes
+    /// The collection has seen a later [`Token`](super::Token) than this handle's.
+    /// A map's [`update`](super::Map::update), a queue's claims and every write of a
+    /// [`DynamicMapClient`](super::dynamic::DynamicMapClient) fail with this error. Other writes
     /// report it through [`Version::applied`](super::Version::applied).
     #[error("A later holder of the lock has written to the collection")]
     Fenced(T),

@@ -70,10 +70,14 @@
 //! # Types
 //! Collections store any type that serde can serialise. A later version of a program can rename a
 //! value's struct and add fields with defaults, because stored values are decoded by field name.
-//! Other changes to the value or key type open a different collection, which
-//! [`CollectionConfig::migrating_from`] fills from the old one. If two programs' types do
-//! not match, [`Error::OtherType`] names both. An encoded value may take up to [`MAX_VALUE_BYTES`],
-//! and an encoded key up to [`MAX_KEY_BYTES`].
+//!
+//! A collection's id covers the key type's whole structure, but only the outline of the value type,
+//! in which any struct matches any struct and any enum matches any enum. Changing the key type or
+//! that outline opens a different collection, which [`CollectionConfig::migrating_from`] fills from
+//! the old one. An incompatible change within a struct or enum, such as a new required field, opens
+//! the same collection and gives [`Error::OtherType`], which names both types.
+//!
+//! An encoded value may take up to [`MAX_VALUE_BYTES`], and an encoded key up to [`MAX_KEY_BYTES`].
 //!
 //! To open a map or queue without its Rust types, see [`dynamic`].
 //!

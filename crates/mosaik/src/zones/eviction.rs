@@ -26,7 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) struct UpToDate(pub(super) Trust);
 
 impl UpToDate {
-    /// Returns until when a peer may stay on the manifest that this member has just replaced.
+    /// Returns the peer's deadline for adopting the new manifest.
     fn deadline_for(&self, peer: &PeerEntry) -> Option<Expiration> {
         let (previous, at) = self.0.current()?.replaced.lock().clone()?;
         let deadline = Expiration::At(at + FOLLOW_TIMEOUT);

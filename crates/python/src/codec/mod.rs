@@ -132,11 +132,13 @@ impl Codec {
             .iter()
             .map(Part::node)
             .collect::<Option<_>>()
-            .ok_or_else(|| Failure::invalid("malformed table of types"))?;
+            .ok_or_else(|| {
+                Failure::invalid("a type hint was translated wrongly; this is a bug in mosaik_net")
+            })?;
         let shape = Shape::from_nodes(nodes).map_err(Failure::invalid)?;
-        let uuids = (0..).zip(&parts).filter(|(_, it)| it.kind == "uuid");
-        let shape = shape.with_uuids(&uuids.map(|it| it.0).collect::<Vec<_>>());
-        let forms = nested.iter().map(|it| Shape::clone(&it.get().shape));
+        let uuids = (0..).zip(&parts).filter(|(_, part)| part.kind == "uuid");
+        let shape = shape.with_uuids(&uuids.map(|(id, _)| id).collect::<Vec<_>>());
+        let forms = nested.iter().map(|form| Shape::clone(&form.get().shape));
         Ok(Self {
             shape: Arc::new(shape.with_nested(forms.collect())),
             parts,

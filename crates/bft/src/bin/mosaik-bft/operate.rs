@@ -24,7 +24,7 @@ use {
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Long enough for a client to hear from every validator, and not only from f + 1.
-const INQUIRY: Duration = Duration::from_millis(1_500);
+const INQUIRY_DURATION: Duration = Duration::from_millis(1_500);
 /// An envelope and its results take half of this at most.
 const MAX_RECEIPT_BYTES: u64 = 256 << 10;
 
@@ -223,7 +223,7 @@ impl Command {
             Self::Update(target) => {
                 let path = fs::canonicalize(&target.charter).map_err(at(&target.charter))?;
                 let (network, client) = target.client(&Charter::read(&path)?).await?;
-                sleep(INQUIRY).await;
+                sleep(INQUIRY_DURATION).await;
                 let (charter, draft) = (client.charter(), path.with_added_extension("new"));
                 fs::write(&draft, format!("{charter}\n")).map_err(at(&draft))?;
                 fs::rename(draft, &path).map_err(at(&path))?;

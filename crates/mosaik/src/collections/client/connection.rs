@@ -36,7 +36,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a server takes to give up.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a call takes before its server is checked, and how long it may go on once another is chosen.
-const SLOW: Duration = Duration::from_millis(500);
+const SLOW_CALL_THRESHOLD: Duration = Duration::from_millis(500);
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 pub(in crate::collections) struct Calls {
@@ -192,10 +192,10 @@ impl Connection {
         drop(
             self.server
                 .subscribe()
-                .wait_for(|it| it.as_ref().is_ok_and(|it| *it != server))
+                .wait_for(|chosen| chosen.as_ref().is_ok_and(|peer| *peer != server))
                 .await,
         );
-        sleep(SLOW).await;
+        sleep(SLOW_CALL_THRESHOLD).await;
     }
 
     /// Returns at least one answer. A write is sent again only if it certainly did not run.
@@ -210,7 +210,7 @@ impl Connection {
                 sleep(if matches!(request, Request::Wait(_)) {
                     wire::HEARTBEAT
                 } else {
-                    SLOW
+                    SLOW_CALL_THRESHOLD
                 })
                 .await;
                 self.doubt.notify_one();

@@ -14,7 +14,7 @@ use {
 };
 
 /// How often the keepers are asked about a collection that works.
-const REFRESH: Duration = Duration::from_secs(10);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 const fn not_kept(why: String) -> Finding {
     (
@@ -28,7 +28,7 @@ impl Connection {
     /// Notices when a namesake gains content, as when an old program writes to a queue that was empty.
     pub(super) async fn follow_keepers(&self) {
         while self.site.keepers.is_some() {
-            sleep(REFRESH).await;
+            sleep(REFRESH_INTERVAL).await;
             *self.objection.lock() = match self.keepers().await {
                 Err((Fault::NotKept(why), _)) => Some(why),
                 Err(_) => continue,

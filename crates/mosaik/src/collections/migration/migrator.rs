@@ -33,8 +33,8 @@ use {
 const BATCH_BYTES: usize = 1 << 20;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a migration waits before it logs why, and how often it repeats that.
-const QUIET: Duration = Duration::from_secs(4);
-const REMINDER: Duration = Duration::from_secs(30);
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(4);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 enum Setback {
     Passing(String),
@@ -126,15 +126,15 @@ pub(super) async fn run<Old: Migratable, New: Migratable>(
 
 impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
     async fn run(&mut self) -> Result<(), String> {
-        let mut warn_at = Instant::now() + QUIET;
+        let mut warn_at = Instant::now() + FIRST_WARNING_DELAY;
         loop {
             match self.step().await {
                 Ok(Step::Done) => return Ok(()),
-                Ok(_) => warn_at = Instant::now() + QUIET,
+                Ok(_) => warn_at = Instant::now() + FIRST_WARNING_DELAY,
                 Err(Setback::Final(why)) => return Err(why),
                 Err(Setback::Passing(why)) => {
                     if Instant::now() >= warn_at {
-                        warn_at = Instant::now() + REMINDER;
+                        warn_at = Instant::now() + WARNING_INTERVAL;
                         tracing::warn!(collection = %self.new.group, "the migration waits: {why}");
                     }
                     sleep(RETRY_DELAY).await;

@@ -92,7 +92,7 @@ pub(crate) enum Request {
     Read(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Read>),
     Write(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Write>),
     Take(Take),
-    /// Waits briefly for another version than this one.
+    /// Long poll: returns when the version differs from this one, or after 2 s.
     Wait(u64),
 }
 

@@ -9,7 +9,7 @@ use {
 };
 
 /// A call that is cancelled sooner was probably not waited for, as with hedging.
-const WAITED: Duration = Duration::from_secs(1);
+const MIN_ABANDONED_AGE: Duration = Duration::from_secs(1);
 /// A caller cancels at its own deadline, which is a little earlier than the handler's.
 const DEADLINE_SLACK: Duration = Duration::from_millis(50);
 const KEEP_ABANDONED: Duration = Duration::from_mins(1);
@@ -63,7 +63,7 @@ impl Timing {
         }
         state.latency[at] += 1;
         let was_waited_for =
-            took >= WAITED || deadline.is_some_and(|at| at <= now + DEADLINE_SLACK);
+            took >= MIN_ABANDONED_AGE || deadline.is_some_and(|at| at <= now + DEADLINE_SLACK);
         if has_returned {
             state.longest = state.longest.max(took);
             state.abandoned = None;

@@ -27,7 +27,7 @@ use {
 };
 
 /// Response timeout. A busy node sends a heartbeat every second.
-const SILENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Response timeout when listing all local nodes. It is short, so that a suspended node,
 /// which never answers, does not hold up the listing for long.
 const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
@@ -72,7 +72,7 @@ impl Target {
     }
 
     async fn change<D: Datum>(&self, asked: Request) -> Result<D, Refused> {
-        let done = ask(self, asked, SILENCE, &|| true).await?;
+        let done = ask(self, asked, RESPONSE_TIMEOUT, &|| true).await?;
         done.ok_or_else(|| match self {
             Self::Directory(directory) => Refused::new(format_args!(
                 "no program uses {}: start the node first, so that it can look for the other voters",
@@ -113,20 +113,32 @@ pub(in crate::network) fn listed() -> Vec<Listed> {
 /// Asks for a node's report. Returns `None` if no node listens on the socket.
 pub(in crate::network) async fn inspect(socket: &Path) -> Result<Option<Report>, Refused> {
     let asked = request(message::INSPECT, None, None);
-    ask(&Target::Socket(socket.to_owned()), asked, SILENCE, &|| true).await
+    ask(
+        &Target::Socket(socket.to_owned()),
+        asked,
+        RESPONSE_TIMEOUT,
+        &|| true,
+    )
+    .await
 }
 
 /// Like [`inspect`], for the status of the node's groups.
 pub(in crate::network) async fn status_at(socket: &Path) -> Result<Option<NodeOverview>, Refused> {
     let asked = request(message::STATUS, None, None);
-    ask(&Target::Socket(socket.to_owned()), asked, SILENCE, &|| true).await
+    ask(
+        &Target::Socket(socket.to_owned()),
+        asked,
+        RESPONSE_TIMEOUT,
+        &|| true,
+    )
+    .await
 }
 
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
     let asked = request(message::STATUS, None, None);
     let target = Target::Directory(directory.to_owned());
-    match ask(&target, asked, SILENCE, &|| true).await? {
+    match ask(&target, asked, RESPONSE_TIMEOUT, &|| true).await? {
         Some(overview) => Ok(overview),
         None => blocking(directory, stopped::overview).await,
     }
@@ -141,7 +153,7 @@ pub async fn back_up(
     let to = std::path::absolute(to).map_err(|error| named(to, &error))?;
     let asked = request(message::BACK_UP, None, Some(&to));
     let target = Target::Directory(directory.to_owned());
-    let Some(written) = ask(&target, asked, SILENCE, &wanted).await? else {
+    let Some(written) = ask(&target, asked, RESPONSE_TIMEOUT, &wanted).await? else {
         let write = move |directory: &Path| backup::write_stopped(directory, &to, &wanted);
         return blocking(directory, write).await;
     };

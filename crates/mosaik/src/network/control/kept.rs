@@ -20,7 +20,7 @@ use {
 };
 
 /// Joining a group updates the note at once. Leaving one is noticed within this time.
-const REFRESH: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The groups in which a node is a voting writer with a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +87,7 @@ pub(super) async fn maintain(socket: PathBuf, directory: PathBuf, groups: Groups
                 );
             }
         }
-        if let Ok(Err(_)) = tokio::time::timeout(REFRESH, joins.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(REFRESH_INTERVAL, joins.changed()).await {
             return;
         }
     }

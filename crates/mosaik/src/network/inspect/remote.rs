@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Bounds the work that inspectors can cause at once.
 const MAX_CONCURRENT: usize = 8;
 
-/// The function's error means that the caller is not allowed.
+/// The handler of remote inspection. `Err(())` refuses the caller.
 pub(in crate::network) type Served = Handler<(), Report, ()>;
 
 pub(super) fn function() -> FunctionId {

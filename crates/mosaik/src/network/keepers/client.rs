@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before the next keeper is asked too, because the catalog may list dead ones.
 const STAGGER: Duration = Duration::from_millis(150);
 /// How often the keepers are asked about a group that works.
-const REFRESH: Duration = Duration::from_secs(10);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const CONCURRENT: usize = 32;
 
 pub(crate) struct Client {
@@ -125,7 +125,7 @@ impl Client {
                 )),
             ),
             None => {
-                *kept.ask_at.lock() = Instant::now() + REFRESH;
+                *kept.ask_at.lock() = Instant::now() + REFRESH_INTERVAL;
                 (None, None)
             }
             wait => (None, wait),

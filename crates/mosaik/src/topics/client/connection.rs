@@ -35,21 +35,21 @@ use {
 };
 
 /// How long the first attempt at a request may take. Later ones get longer, for slow links.
-const ATTEMPT: Backoff = Backoff::new(
+const ATTEMPT_TIMEOUT: Backoff = Backoff::new(
     POLL.saturating_add(Duration::from_secs(1)),
     Duration::from_mins(1),
 );
-const DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(400));
+const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(400));
 /// How long the leader has to answer once another keeper has.
 const HEAD_START: Duration = Duration::from_millis(200);
 /// How long another keeper than the leader is used before the next search.
-const STOPGAP: Duration = Duration::from_secs(5);
+const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long requests fail before that is a problem.
-const GRACE: Duration = Duration::from_secs(4);
+const PROBLEM_DELAY: Duration = Duration::from_secs(4);
 /// How long a refusal that may be out of date is not believed, such as that of a ticket which is on its way.
-const DOUBT: Duration = Duration::from_secs(2);
+const REFUSAL_RETRY_PERIOD: Duration = Duration::from_secs(2);
 /// How long a problem is reported after it last occurred. An idle handle cannot tell whether it has ended.
-const SHOWN: Duration = Duration::from_secs(75);
+const PROBLEM_LIFETIME: Duration = Duration::from_secs(75);
 const MAX_ASKED: usize = 64;
 const ABSENT: &str =
     "no server was found. Topics need `mosaik server`; if one runs, see `mosaik doctor`";
@@ -283,7 +283,7 @@ impl Connection {
         *is_uncertain = was_uncertain || matches!(reply, Err(Fault::Unknown(_)));
         if !reply
             .as_ref()
-            .is_ok_and(|it| it.is_preferred || since.elapsed() < STOPGAP)
+            .is_ok_and(|reply| reply.is_preferred || since.elapsed() < LEADER_SEARCH_INTERVAL)
         {
             *self.server.lock() = None;
         }
@@ -291,11 +291,15 @@ impl Connection {
     }
 
     pub(super) async fn request(&self, request: Request) -> Result<Answer, Error> {
-        let (started, mut limit, mut delay) = (Instant::now(), ATTEMPT, DELAY);
-        let (mut tried, mut is_uncertain, mut failure) =
-            (None, false, Error::Unavailable(SILENT.to_owned()));
+        let started = Instant::now();
+        let mut limit = ATTEMPT_TIMEOUT;
+        let mut delay = RETRY_DELAY;
+        let mut tried = None;
+        let mut is_uncertain = false;
+        let mut failure = Error::Unavailable(SILENT.to_owned());
         let attempts = async {
-            let (mut report_after, mut refused_at) = (GRACE, None);
+            let mut report_after = PROBLEM_DELAY;
+            let mut refused_at = None;
             loop {
                 let began = Instant::now();
                 failure = match Box::pin(self.attempt(
@@ -311,13 +315,17 @@ impl Connection {
 
                     Err(Fault::Refused(
                         error @ (Error::NotAllowed(_) | Error::DiskFull(_) | Error::Damaged { .. }),
-                    )) if refused_at.get_or_insert_with(Instant::now).elapsed() < DOUBT => error,
+                    )) if refused_at.get_or_insert_with(Instant::now).elapsed()
+                        < REFUSAL_RETRY_PERIOD =>
+                    {
+                        error
+                    }
                     Err(Fault::Refused(error)) => return Err(error),
                 };
                 if began.elapsed() >= limit.delay() {
                     limit.double();
                 }
-                if started.elapsed() > GRACE {
+                if started.elapsed() > PROBLEM_DELAY {
                     *self.failing.lock() = Some((Instant::now(), failure.to_string()));
                 }
                 if started.elapsed() > report_after {
@@ -381,7 +389,10 @@ impl Probe for Connection {
                 "Upgrade the workers, and publish the dead letters again.",
             ),
         ] {
-            let recent = latest.lock().clone().filter(|(at, _)| at.elapsed() < SHOWN);
+            let recent = latest
+                .lock()
+                .clone()
+                .filter(|(at, _)| at.elapsed() < PROBLEM_LIFETIME);
             report.problems.extend(recent.map(|(_, detail)| Problem {
                 is_error,
                 kind: kind.to_owned(),

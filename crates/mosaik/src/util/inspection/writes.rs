@@ -3,7 +3,7 @@
 use {core::time::Duration, parking_lot::Mutex, std::time::Instant};
 
 /// How long after the last failure writes count as failing, unless one succeeds.
-const RECENT: Duration = Duration::from_secs(30);
+const FAILURE_LIFETIME: Duration = Duration::from_secs(30);
 /// An election can fail a single write.
 const MIN_IN_A_ROW: u64 = 2;
 
@@ -38,6 +38,7 @@ impl FailedWrites {
     pub(crate) fn failing(&self) -> Option<(u64, &'static str)> {
         let counts = self.0.lock();
         let (why, at) = counts.last?;
-        (counts.in_a_row >= MIN_IN_A_ROW && at.elapsed() < RECENT).then_some((counts.in_a_row, why))
+        (counts.in_a_row >= MIN_IN_A_ROW && at.elapsed() < FAILURE_LIFETIME)
+            .then_some((counts.in_a_row, why))
     }
 }

@@ -130,7 +130,7 @@ impl Routed {
         }
         shared.task = Some(Waker::noop().clone());
         let routes = Arc::clone(&shared.sender.routes);
-        // A runtime that has shut down drops the task at once, which takes the lock.
+        // Unlock first: after shutdown, `spawn` drops the task here, and its `Drop` locks.
         drop(shared);
         let task = Background(Some(Arc::clone(&self.0)));
         routes.tasks.spawn(task.run());
