@@ -320,7 +320,7 @@ impl Claim for topics::Job<Value> {
     }
 
     async fn renew(&self, _: Duration) -> Result<()> {
-        Ok(self.renew().await?)
+        Ok(Self::renew(self).await?)
     }
 
     async fn settle(self, verdict: Verdict) -> Result<()> {

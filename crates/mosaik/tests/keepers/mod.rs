@@ -1,5 +1,6 @@
 //! Roles, servers, and what keepers refuse. The tool's tests kill and partition real servers.
 
+mod aliases;
 mod backups;
 mod clients;
 mod embedded;
