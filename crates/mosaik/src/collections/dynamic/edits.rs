@@ -244,9 +244,12 @@ pub(super) trait Edits {
             let (sign, bits) = (if of.is_signed { 'i' } else { 'u' }, of.bits);
             return Err(invalid(format_args!("the sum overflows {sign}{bits}")));
         }
-        // A replica that has installed a snapshot does not know the sum.
+        // A replica that has installed a snapshot does not know the sum. The write has been
+        // applied, so a sum that cannot be decoded must not give an error that invites a retry.
         self.codec()
-            .decode_value(self.access(), sum.as_ref())?
+            .decode_value(self.access(), sum.as_ref())
+            .ok()
+            .flatten()
             .ok_or(Error::Unknown(()))
     }
 }
