@@ -117,6 +117,18 @@ pub enum ChannelError {
     },
 }
 
+impl ChannelError {
+    /// Returns whether the messages were sent, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Closed => None,
+            Self::TooLarge { .. } => Some(false),
+        }
+    }
+}
+
 impl Channels {
     pub(crate) fn start(links: &Links, discovery: &Discovery) -> Self {
         let listeners = Arc::<Listeners>::default();

@@ -20,6 +20,7 @@ mod deploys;
 mod dht;
 mod functions;
 mod groups;
+mod has_run;
 mod inspection;
 mod keepers;
 mod locations;

@@ -28,6 +28,19 @@ pub enum VoteError {
     Halted(#[from] Halt),
 }
 
+impl VoteError {
+    /// Returns whether the vote was counted, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again. An overtaken vote may have counted before the
+    /// other one.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Overtaken | Self::Halted(..) => None,
+            Self::Invalid(..) | Self::NotValidator => Some(false),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Ballot {
     next: Validators,

@@ -141,3 +141,11 @@ async fn a_vote_renews_a_lost_share_and_replaces_a_change_that_cannot_end() {
     let receipt = client.execute_sealed(note("with its share"), Seal::UntilOrdered);
     receipt.await.unwrap();
 }
+
+#[test]
+fn a_failed_vote_tells_whether_it_has_counted() {
+    use mosaik_bft::VoteError::{Halted, NotValidator, Overtaken};
+    assert_eq!(NotValidator.has_run(), Some(false));
+    assert_eq!(Overtaken.has_run(), None);
+    assert_eq!(Halted(mosaik_bft::Halt::KeyChanged).has_run(), None);
+}

@@ -183,9 +183,35 @@ impl<T> Error<T> {
         }
     }
 
+    /// Returns whether the write was applied, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again. A call that fails to acquire a lock or to
+    /// claim a job may have held it briefly; it is then released, or its lease ends.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::NetworkDown | Self::Unknown(..) => None,
+            Self::Offline(..)
+            | Self::Encoding(..)
+            | Self::TooLarge { .. }
+            | Self::Overloaded(..)
+            | Self::OtherType(..)
+            | Self::NotAllowed(..)
+            | Self::Halted(..)
+            | Self::Unreadable(..)
+            | Self::UnknownFields { .. }
+            | Self::Fenced(..)
+            | Self::OutdatedMember(..)
+            | Self::Invalid(..)
+            | Self::NotKept(..)
+            | Self::Migrated(..)
+            | Self::MigrationFailed(..)
+            | Self::Full(..) => Some(false),
+        }
+    }
+
     /// Returns `true` if the write is guaranteed never to be applied.
     pub const fn is_surely_not_done(&self) -> bool {
-        !matches!(self, Self::Unknown(_) | Self::NetworkDown)
+        matches!(self.has_run(), Some(false))
     }
 
     pub(super) const fn is_transient(&self) -> bool {

@@ -175,12 +175,28 @@ impl<M: StateMachine> CommandError<M> {
         }
     }
 
+    /// Returns whether the commands were executed, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::NoResult(..) => Some(true),
+            Self::GroupTerminated | Self::Unknown { .. } => None,
+            Self::Offline(..)
+            | Self::NoCommands
+            | Self::Encoding(..)
+            | Self::Unreadable(..)
+            | Self::TooLarge { .. }
+            | Self::TooMany { .. }
+            | Self::Overloaded(..)
+            | Self::Halted(..)
+            | Self::NotAllowed(..) => Some(false),
+        }
+    }
+
     /// Returns `true` if the commands are guaranteed never to be executed.
     pub const fn is_surely_not_done(&self) -> bool {
-        !matches!(
-            self,
-            Self::Unknown { .. } | Self::GroupTerminated | Self::NoResult(_)
-        )
+        matches!(self.has_run(), Some(false))
     }
 }
 

@@ -68,6 +68,30 @@ pub enum ManageError {
     Keeper,
 }
 
+impl ManageError {
+    /// Returns whether the change was made, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Unknown | Self::Ended => None,
+            Self::Stalled(..)
+            | Self::Offline
+            | Self::NotAllowed
+            | Self::NotAMember
+            | Self::StillRunning
+            | Self::LastVoter
+            | Self::NeededVoter
+            | Self::InUse
+            | Self::OtherType
+            | Self::NotStalled
+            | Self::CannotVote
+            | Self::OwnerOnly
+            | Self::Keeper => Some(false),
+        }
+    }
+}
+
 impl<M: StateMachine> Group<M> {
     /// Removes a member that is gone for good, so that it no longer counts towards majorities.
     /// Resolves once the removal is committed. Any member that may write can call this.

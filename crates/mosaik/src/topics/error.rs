@@ -98,6 +98,34 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns whether the item was published, or the verdict or change was committed, or `None` if
+    /// that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again. The answer does not cover what a handle does
+    /// on the way: it may have created its topic or consumer group, and a failed
+    /// [`Worker::next`](super::Worker::next) may have leased items, which return when their leases
+    /// end.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Unknown(..) | Self::Closed => None,
+            Self::Unavailable(..)
+            | Self::NotFound
+            | Self::NoGroup(..)
+            | Self::NotAllowed(..)
+            | Self::Invalid(..)
+            | Self::TooLarge { .. }
+            | Self::Full { .. }
+            | Self::DiskFull(..)
+            | Self::Overloaded
+            | Self::WrongType(..)
+            | Self::Unreadable { .. }
+            | Self::Gap { .. }
+            | Self::Ahead { .. }
+            | Self::Stale
+            | Self::Damaged { .. } => Some(false),
+        }
+    }
+
     pub(super) fn invalid(why: impl core::fmt::Display) -> Self {
         Self::Invalid(why.to_string())
     }

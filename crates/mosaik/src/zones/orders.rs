@@ -63,6 +63,20 @@ pub enum OrderError {
     Unavailable,
 }
 
+impl OrderError {
+    /// Returns whether the guest executed the order, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Replayed | Self::Keyring(..) | Self::Unavailable => None,
+            Self::NotOwner | Self::Malformed | Self::AlreadyRunning | Self::NotAdmitted(..) => {
+                Some(false)
+            }
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 pub(super) enum Order {
     /// Changes nothing, and needs no nonce.

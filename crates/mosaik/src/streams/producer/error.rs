@@ -27,6 +27,21 @@ pub enum Error<D> {
     Encoding(D, EncodeError),
 }
 
+impl<D> Error<D> {
+    /// Returns whether the item was sent, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again. An error that returns no item may concern
+    /// earlier items, which consumers may have received.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Closed(None) => None,
+            Self::Closed(Some(_)) | Self::Full(..) | Self::Offline(..) | Self::Encoding(..) => {
+                Some(false)
+            }
+        }
+    }
+}
+
 impl<D> fmt::Debug for Error<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

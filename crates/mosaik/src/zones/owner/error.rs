@@ -76,6 +76,26 @@ pub enum OwnerError {
     Timeout(&'static str),
 }
 
+impl OwnerError {
+    /// Returns whether the operation took effect, or `None` if that is unknown.
+    ///
+    /// After `Some(false)`, it is safe to try again. Most errors give `None`, because guests may
+    /// already have adopted the manifest or executed an earlier order.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Manifest(..)
+            | Self::TooFewGuests { .. }
+            | Self::AlreadyFounded
+            | Self::NoKeyring { .. }
+            | Self::TooFewDisks { .. }
+            | Self::Incomplete(..)
+            | Self::Refused(..)
+            | Self::Timeout(..) => None,
+            Self::WrongKey | Self::EvictsMajority { .. } => Some(false),
+        }
+    }
+}
+
 fn ids(groups: &[GroupId]) -> String {
     let ids: Vec<_> = groups.iter().map(|id| id.short().to_string()).collect();
     ids.join(", ")
