@@ -208,7 +208,9 @@ impl DynamicMapClient {
         if answer.is_fenced_out && !answer.applied {
             return Err(Error::Fenced(()));
         }
-        Ok((answer.version(), answer.item()?))
+        // The write has been committed, so a malformed answer must not invite a retry.
+        let item = answer.item().map_err(|_| Error::Unknown(()))?;
+        Ok((answer.version(), item))
     }
 }
 
