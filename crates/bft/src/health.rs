@@ -8,7 +8,10 @@ use {
         status::{Halt, Problem, Status},
     },
     core::{any::Any, time::Duration},
-    mosaik::{Digest, Network, inspect},
+    mosaik::{
+        Digest, Network,
+        inspect::{self, problem_kind},
+    },
     std::{sync::Arc, time::SystemTime},
     tokio::sync::watch,
 };
@@ -105,57 +108,62 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
     let start_others = "Start the missing validators, all with the same charter.";
     let (kind, peer, remedy) = match problem {
         Problem::Starting { .. } => (
-            "empty replica",
+            problem_kind::EMPTY_REPLICA,
             None,
             "Start the missing validators. If none is missing, too many have lost their data.",
         ),
         Problem::Stale(_) | Problem::PastEpoch => (
-            "stale replica",
+            problem_kind::STALE_REPLICA,
             None,
             "Start any missing validators, and check this machine's clock.",
         ),
-        Problem::NoQuorum { .. } => ("lost quorum", None, start_others),
-        Problem::Unreachable(peer, _) => ("missing validator", Some(peer), start_others),
+        Problem::NoQuorum { .. } => (problem_kind::LOST_QUORUM, None, start_others),
+        Problem::Unreachable(peer, _) => {
+            (problem_kind::MISSING_VALIDATOR, Some(peer), start_others)
+        }
         Problem::Misbehaved(peer) => (
-            "faulty validator",
+            problem_kind::FAULTY_VALIDATOR,
             Some(peer),
             "Ask its operator whether it runs twice or has lost data.",
         ),
         Problem::NoShare => (
-            "lost share",
+            problem_kind::LOST_SHARE,
             None,
             "Have the validators vote for their current list, which renews all shares.",
         ),
         Problem::NoDataDir => (
-            "not durable",
+            problem_kind::NOT_DURABLE,
             None,
             "Restart the node with a data directory.",
         ),
         Problem::Changing(_) => (
-            "pending change",
+            problem_kind::PENDING_CHANGE,
             None,
             "Start the new validators with data directories, or vote for another list.",
         ),
         Problem::Halted(Halt::Diverged(_) | Halt::Machine(_) | Halt::OtherTypes(_)) => (
-            "halted group",
+            problem_kind::HALTED_GROUP,
             None,
             "Fix the state machine, and restart the node.",
         ),
         Problem::Halted(Halt::KeyChanged) => (
-            "halted group",
+            problem_kind::HALTED_GROUP,
             None,
             "Find out why the validators have lost their data.",
         ),
         Problem::Halted(_) => (
-            "halted group",
+            problem_kind::HALTED_GROUP,
             None,
             "Check the disk and the log, and restart the node.",
         ),
     };
     let mut described = inspect::Problem::default();
-    (described.subject.id, described.subject.name) = (charter.id(), charter.name().to_owned());
-    (described.kind, described.remedy) = (kind.to_owned(), remedy.to_owned());
-    (described.is_error, described.detail) = (is_error(problem), problem.to_string());
+    described.subject.id = charter.id();
+    charter.name().clone_into(&mut described.subject.name);
+    kind.clone_into(&mut described.kind);
+    remedy.clone_into(&mut described.remedy);
+    described.is_error = is_error(problem);
+    described.detail = problem.to_string();
     described
         .peers
         .extend(peer.map(|peer| Digest::from_bytes(*peer.as_bytes())));

@@ -10,7 +10,7 @@ use {
     },
     mosaik::{
         Digest, PeerId,
-        inspect::{self, LocalNode, Report},
+        inspect::{self, LocalNode, Report, problem_kind},
     },
     std::{
         cmp::Reverse,
@@ -116,17 +116,17 @@ fn problem_of_node(node: &Node) -> Option<Problem> {
         // The problem of a group covers a node that only the group misses.
         NodeState::Silent if node.is_local || node.note.as_ref()?.contains("answer") => (
             Severity::Error,
-            "unresponsive node",
+            problem_kind::UNRESPONSIVE_NODE,
             "Its process may be suspended, overloaded, cut off, or blocking its runtime's threads.",
         ),
         NodeState::Silent if node.note.as_ref()? == VANISHED => (
             Severity::Warning,
-            "unresponsive node",
+            problem_kind::UNRESPONSIVE_NODE,
             "Check its machine: its process may have ended, or be suspended or cut off.",
         ),
         NodeState::Dead => (
             Severity::Warning,
-            "dead node",
+            problem_kind::DEAD_NODE,
             "Look at its log, and restart it. If it is gone for good, move any data directory away.",
         ),
         _ => return None,
@@ -144,7 +144,7 @@ fn problem_of_node(node: &Node) -> Option<Problem> {
 
 /// Merges the problems that several nodes report about the same thing.
 fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
-    let is_expiry = |problem: &inspect::Problem| problem.kind == "expired ticket";
+    let is_expiry = |problem: &inspect::Problem| problem.kind == problem_kind::EXPIRED_TICKET;
     let expired = reports.iter().filter(|report| {
         let mut own = report.problems.iter().filter(|it| it.peers.is_empty());
         own.any(is_expiry)
@@ -179,9 +179,10 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
             .iter()
             .map(|(_, it)| *it)
             .max_by_key(|it| it.detail.len());
-        let telling = longest.filter(|_| worst.kind == "type mismatch");
+        let telling = longest.filter(|_| worst.kind == problem_kind::TYPE_MISMATCH);
         let telling = telling.filter(|it| it.detail.len() > worst.detail.len());
-        let is_only_slow = ["lost majority", "missing voter"].contains(&&*worst.kind)
+        let is_only_slow = [problem_kind::LOST_MAJORITY, problem_kind::MISSING_VOTER]
+            .contains(&&*worst.kind)
             && worst.peers.iter().all(|peer| roster.is_unresponsive(peer));
         Problem {
             severity: if worst.is_error {

@@ -3,6 +3,7 @@
 use {
     super::overview::{Node, NodeState, Overview, Problem, Severity},
     core::str::FromStr,
+    mosaik::inspect::problem_kind,
     std::collections::BTreeMap,
 };
 
@@ -53,7 +54,7 @@ pub(crate) fn check(expected: &[Expected], overview: &mut Overview) {
             .count();
         (found < count).then(|| Problem {
             severity: Severity::Error,
-            kind: "missing node".to_owned(),
+            kind: problem_kind::MISSING_NODE.to_owned(),
             subject: name.unwrap_or("nodes").to_owned(),
             nodes: Vec::new(),
             detail: format!("{count} expected, {found} answered"),

@@ -13,12 +13,6 @@ pub(crate) const TOPICS: &str = "mosaik.clients.topics";
 pub(crate) const DISKS: &str = "mosaik.servers.disks";
 /// Precedes a topic's name among the registry's descriptions of collections.
 pub(crate) const TOPIC_PREFIX: &[u8] = b"mosaik topic\0";
-/// The kind of problem that a stuck migration raises.
-pub(crate) const UNFINISHED: &str = "unfinished migration";
-/// The kind of problem that a job raises if its workers cannot decode it.
-pub(crate) const UNREADABLE: &str = "unreadable job";
-/// The kind of problem that a topic raises if only a restart lets it store items again.
-pub(crate) const FAILED_DISK: &str = "failed disk";
 
 #[derive(Clone, Default)]
 pub(crate) struct Naming {

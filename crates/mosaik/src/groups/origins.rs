@@ -9,7 +9,10 @@ use {
         primitives::Datum,
         util::{
             GroupId, NetworkId,
-            inspection::report::{Problem, Subject},
+            inspection::{
+                problem_kind,
+                report::{Problem, Subject},
+            },
         },
     },
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -139,7 +142,7 @@ impl Origin {
         })?;
         Some(Problem {
             is_error: true,
-            kind: "second copy".to_owned(),
+            kind: problem_kind::SECOND_COPY.to_owned(),
             subject: subject.clone(),
             peers: Vec::new(),
             detail: format!("{} holds a copy that was founded separately, whose content this node lacks", other.directory.display()),

@@ -13,7 +13,7 @@ use {
         discovery::Discovery,
         util::{
             GroupId, PeerId,
-            inspection::{node, report::Problem},
+            inspection::{node, problem_kind, report::Problem},
         },
     },
     core::time::Duration,
@@ -23,7 +23,6 @@ use {
 };
 
 const HALF: usize = 16;
-const PROBLEM: &str = "different secret";
 /// The shortest interval between two searches of the catalog.
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -127,7 +126,7 @@ fn review(
             (Some(peer), _) => format!("node {}", peer.fmt_short()),
             (None, Some(other)) => format!("group {} in the data directory", other.short()),
             (None, None) => {
-                group.shared.withdraw(PROBLEM);
+                group.shared.withdraw(problem_kind::DIFFERENT_SECRET);
                 continue;
             }
         };
@@ -140,7 +139,7 @@ fn review(
         let is_established = stored.contains(id) || group.shared.status.lock().members.len() > 1;
         group.shared.raise(Problem {
             is_error: !(has_secret && is_established),
-            kind: PROBLEM.to_owned(),
+            kind: problem_kind::DIFFERENT_SECRET.to_owned(),
             subject: group.config.subject(),
             peers: voter.iter().map(node).collect(),
             detail: format!("{holder} has this collection with {theirs}, so they share no content"),

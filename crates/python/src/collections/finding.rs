@@ -22,6 +22,7 @@ use {
         },
         dynamic::{Shape, Value},
         groups::ConsensusConfig,
+        inspect::problem_kind,
         network::control,
     },
     pyo3::Py,
@@ -386,10 +387,9 @@ impl Wanted {
 async fn stranded(node: &Node, group: GroupId) -> Result<Failure> {
     loop {
         let problems = node.with(|network| Ok(network.inspect().problems))?;
-        if let Some(problem) = problems
-            .iter()
-            .find(|it| it.kind == "stranded data" && it.subject.id == group)
-        {
+        if let Some(problem) = problems.iter().find(|problem| {
+            problem.kind == problem_kind::STRANDED_DATA && problem.subject.id == group
+        }) {
             return Ok(Kind::WrongType.of(format_args!(
                 "{}. State those types, or use another name",
                 problem.detail

@@ -7,7 +7,7 @@ use {
             replicated::duties::{self, Finding},
             service::wire::Fault,
         },
-        util::inspection::{Probe, report::Report},
+        util::inspection::{Probe, problem_kind, report::Report},
     },
     core::time::Duration,
     tokio::time::sleep,
@@ -18,7 +18,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 const fn not_kept(why: String) -> Finding {
     (
-        "not kept",
+        problem_kind::NOT_KEPT,
         why,
         "Follow the message; the client keeps asking.",
     )
@@ -66,7 +66,7 @@ impl Probe for Connection {
     fn report(&self, report: &mut Report) {
         let absent = |why| {
             (
-                "no server",
+                problem_kind::NO_SERVER,
                 why,
                 "Remove any cause that a server reports. Start or reconnect the nodes that keep the collection, and check its name, types and settings.",
             )
@@ -78,7 +78,7 @@ impl Probe for Connection {
                 .or_else(|| self.absence.lock().clone().map(absent)),
             Err(Fault::NotKept(why)) => Some(not_kept(why)),
             Err(Fault::NotAllowed) => Some((
-                "not admitted",
+                problem_kind::NOT_ADMITTED,
                 "the servers accept none of this node's tickets".to_owned(),
                 "Give this node a valid ticket.",
             )),

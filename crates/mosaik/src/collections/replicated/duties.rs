@@ -12,7 +12,10 @@ use {
         groups::{self, Shared},
         util::{
             GroupId,
-            inspection::report::{Problem, Subject},
+            inspection::{
+                problem_kind,
+                report::{Problem, Subject},
+            },
         },
     },
     core::{sync::atomic::Ordering, time::Duration},
@@ -90,7 +93,7 @@ pub(in crate::collections) fn error(subject: &Subject, (kind, detail, remedy): F
 
 pub(in crate::collections) fn migrated(to: &GroupId) -> Finding {
     (
-        "migrated collection",
+        problem_kind::MIGRATED_COLLECTION,
         format!(
             "this program uses a collection that is sealed by a migration to group {}",
             to.short()
@@ -102,7 +105,7 @@ pub(in crate::collections) fn migrated(to: &GroupId) -> Finding {
 /// The reason is left out, because it quotes the program's data.
 pub(in crate::collections) fn failed_migration() -> Finding {
     (
-        "failed migration",
+        problem_kind::FAILED_MIGRATION,
         "the collection has not received its predecessor's content; this node's log has the reason"
             .to_owned(),
         "Correct the conversion or the entry, and restart the program. The old collection is unchanged.",
@@ -111,7 +114,7 @@ pub(in crate::collections) fn failed_migration() -> Finding {
 
 pub(in crate::collections) fn other_type(mismatch: &impl ToString) -> Finding {
     (
-        "incompatible values",
+        problem_kind::INCOMPATIBLE_VALUES,
         mismatch.to_string(),
         "Give new fields a default, or migrate with `with_version` and `migrating_from`.",
     )
@@ -167,7 +170,7 @@ impl<S: Served> Steward<S> {
             let successor = seal.successor.short();
             return match seal.phase {
                 Phase::Stray if store.read().state.len() > 0 => Some((
-                    "stray predecessor",
+                    problem_kind::STRAY_PREDECESSOR,
                     format!(
                         "group {successor} was migrated from another state of this collection, and may lack its writes"
                     ),
@@ -175,7 +178,7 @@ impl<S: Served> Steward<S> {
                 )),
                 _ if !self.is_internal => Some(migrated(&seal.successor)),
                 Phase::Pending if unchanged >= GRACE => Some((
-                    groups::naming::UNFINISHED,
+                    problem_kind::UNFINISHED_MIGRATION,
                     format!(
                         "the collection is sealed, but its migration to group {successor} has not ended"
                     ),
@@ -194,7 +197,7 @@ impl<S: Served> Steward<S> {
             return Some(failed_migration());
         }
         (unchanged >= GRACE).then(|| (
-            groups::naming::UNFINISHED,
+            problem_kind::UNFINISHED_MIGRATION,
             "the collection waits for its predecessor's content".to_owned(),
             "Unless the migration is only slow, start a writer that has it, and the nodes that have the old collection; the writer's log says what is missing.",
         ))
@@ -203,10 +206,10 @@ impl<S: Served> Steward<S> {
     /// This is a warning, because a worker's type must not make the servers unready.
     fn show_unreadable(&self, is_overdue: bool) {
         if !is_overdue {
-            return self.group.withdraw(groups::naming::UNREADABLE);
+            return self.group.withdraw(problem_kind::UNREADABLE_JOB);
         }
         let finding = (
-            groups::naming::UNREADABLE,
+            problem_kind::UNREADABLE_JOB,
             "workers skip a job that they cannot decode, and no other worker takes it".to_owned(),
             "Start a worker with the producer's type, or remove the job. The workers' logs have its key.",
         );

@@ -2,7 +2,10 @@
 
 use {
     super::{description::Description, hosting::Hosting, namesakes::Conflict, replica::Replica},
-    crate::{collections::Error, util::GroupId},
+    crate::{
+        collections::Error,
+        util::{GroupId, inspection::problem_kind},
+    },
     core::{convert::Infallible, time::Duration},
     futures::future::join_all,
     mosaik_primitives::ShortFmtExt,
@@ -10,8 +13,6 @@ use {
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
-const FULL: &str = "full server";
-const SPLIT: &str = "split name";
 
 pub(super) type Open = (GroupId, Arc<Description>, Arc<dyn Replica>);
 /// The size of each collection, with the version at which it was measured.
@@ -37,14 +38,17 @@ pub(super) async fn run(hosting: &Hosting, max_bytes: u64) -> Infallible {
             names.entry(description.name()).or_default().push(one);
             let full = || {
                 (
-                    FULL,
+                    problem_kind::FULL_SERVER,
                     format!(
                         "the collections exceed the limit of {max_bytes} bytes, and this is the largest"
                     ),
                     "Remove entries, or raise --max-bytes on all servers. Until then, writes that add data fail.",
                 )
             };
-            replica.show(FULL, (is_full && largest == Some(*id)).then(full));
+            replica.show(
+                problem_kind::FULL_SERVER,
+                (is_full && largest == Some(*id)).then(full),
+            );
         }
         let reviews = open
             .iter()
@@ -101,7 +105,7 @@ async fn review(
             Some(Conflict::Split) => {
                 let (difference, other) = (theirs.difference(description), other.short());
                 split = Some((
-                    SPLIT,
+                    problem_kind::SPLIT_NAME,
                     format!(
                         "the servers also keep this name {difference} (group {other}), and both have content"
                     ),
@@ -111,6 +115,6 @@ async fn review(
             None => {}
         }
     }
-    replica.show(SPLIT, split);
+    replica.show(problem_kind::SPLIT_NAME, split);
     Ok(())
 }

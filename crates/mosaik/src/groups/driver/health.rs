@@ -2,7 +2,10 @@
 
 use {
     super::{io::Io, member::Member},
-    crate::{groups::origins::Origin, util::inspection::report::Problem},
+    crate::{
+        groups::origins::Origin,
+        util::inspection::{problem_kind, report::Problem},
+    },
     core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt, time::Instant},
     mosaik_protocol::consensus::{self, LogIndex, RoleName, Status},
@@ -152,13 +155,13 @@ fn node(member: &consensus::Member) -> Digest {
 impl Finding {
     const fn kind(&self) -> &'static str {
         match self {
-            Self::Damaged(_) => "damaged log",
-            Self::Conflict { .. } => "conflicting log",
-            Self::Forked(_) => "forked group",
-            Self::Merged { .. } => "merged fork",
-            Self::StuckStore => "stalled disk",
-            Self::StuckVoters(_) => "voter not storing",
-            Self::Volatile(_) => "no durable voter",
+            Self::Damaged(_) => problem_kind::DAMAGED_LOG,
+            Self::Conflict { .. } => problem_kind::CONFLICTING_LOG,
+            Self::Forked(_) => problem_kind::FORKED_GROUP,
+            Self::Merged { .. } => problem_kind::MERGED_FORK,
+            Self::StuckStore => problem_kind::STALLED_DISK,
+            Self::StuckVoters(_) => problem_kind::VOTER_NOT_STORING,
+            Self::Volatile(_) => problem_kind::NO_DURABLE_VOTER,
         }
     }
 

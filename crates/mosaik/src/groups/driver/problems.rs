@@ -1,7 +1,9 @@
 //! The problems of a running group. Each one appears in the status, the log and the metrics.
 
 use {
-    super::setup::Shared, crate::util::inspection::report::Problem, core::sync::atomic::Ordering,
+    super::setup::Shared,
+    crate::util::inspection::{problem_kind, report::Problem},
+    core::sync::atomic::Ordering,
 };
 
 impl Shared {
@@ -37,7 +39,10 @@ impl Shared {
             .is_some_and(|it| it.restore_conflict.is_some());
         is_split
             || self.has_diverged()
-            || status.problems.iter().any(|it| it.kind == "forked group")
+            || status
+                .problems
+                .iter()
+                .any(|problem| problem.kind == problem_kind::FORKED_GROUP)
     }
 
     /// Withdraws the problem of this kind, if there is one.

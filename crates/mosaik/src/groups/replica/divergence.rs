@@ -9,15 +9,16 @@ use {
         },
         util::{
             PeerId,
-            inspection::report::{Problem, Subject},
+            inspection::{
+                problem_kind,
+                report::{Problem, Subject},
+            },
         },
     },
     core::sync::atomic::Ordering,
     mosaik_primitives::{Digest, ShortFmtExt},
     std::collections::BTreeMap,
 };
-
-const KIND: &str = "diverged replica";
 
 fn set_outvoted(outlet: &Outlet, is_outvoted: bool) {
     if !outlet
@@ -78,7 +79,7 @@ impl Divergence {
     pub(super) fn clear(&mut self, outlet: &Outlet) {
         self.peers.clear();
         set_outvoted(outlet, false);
-        outlet.shared.withdraw(KIND);
+        outlet.shared.withdraw(problem_kind::DIVERGED_REPLICA);
     }
 
     pub(super) fn report(&self, outlet: &Outlet) {
@@ -86,7 +87,7 @@ impl Divergence {
             // A wrong state does not become right because the other members are away.
             if !self.peers.is_empty() || !outlet.shared.has_diverged() {
                 set_outvoted(outlet, false);
-                outlet.shared.withdraw(KIND);
+                outlet.shared.withdraw(problem_kind::DIVERGED_REPLICA);
             }
             return;
         };
@@ -147,7 +148,7 @@ impl Divergence {
         };
         Problem {
             is_error: true,
-            kind: KIND.to_owned(),
+            kind: problem_kind::DIVERGED_REPLICA.to_owned(),
             subject: self.subject.clone(),
             peers,
             detail,

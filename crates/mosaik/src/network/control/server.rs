@@ -23,7 +23,10 @@ use {
         },
         primitives::Datum,
         transport::tasks::Tasks,
-        util::{GroupId, NetworkId, PeerId, inspection::node},
+        util::{
+            GroupId, NetworkId, PeerId,
+            inspection::{node, problem_kind},
+        },
     },
     core::{future::Future, pin::pin, time::Duration},
     mosaik_primitives::Digest,
@@ -174,8 +177,12 @@ impl Control {
             .map(|group| GroupOverview::joined(group, &self.local));
         let mut groups: BTreeMap<_, _> = shown.map(|group| (group.id, group)).collect();
         let mut bytes = 0;
-        let is_stalled =
-            |group: &GroupOverview| group.problems.iter().any(|it| it.kind == "stalled disk");
+        let is_stalled = |group: &GroupOverview| {
+            group
+                .problems
+                .iter()
+                .any(|problem| problem.kind == problem_kind::STALLED_DISK)
+        };
         // Reading a stalled disk could hold up the answer that reports it.
         if let Some(disk) = &self.disk
             && !groups.values().any(is_stalled)

@@ -9,7 +9,10 @@ use {
     crate::{
         groups::{self, ConsensusConfig, GroupConfig, Groups, Overview, PanicPolicy},
         transport::tasks::Tasks,
-        util::{GroupId, inspection::report::Problem},
+        util::{
+            GroupId,
+            inspection::{problem_kind, report::Problem},
+        },
     },
     core::fmt,
     mosaik_primitives::ShortFmtExt,
@@ -20,7 +23,6 @@ use {
 
 /// Highest `max_voters` to try when guessing a stored group's settings, besides the current value.
 const MAX_VOTERS_TRIED: u32 = 9;
-const STRANDED: &str = "stranded data";
 
 /// A stored group that differs from a joined one only in its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,7 +174,7 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
                     .map(|(_, text)| text.as_str())
                     .collect();
                 if others.is_empty() {
-                    shared.withdraw(STRANDED);
+                    shared.withdraw(problem_kind::STRANDED_DATA);
                 } else {
                     shared.raise(stranded(&config, &others));
                 }
@@ -225,7 +227,7 @@ fn commands(store: &mut DiskStore, id: GroupId) -> Result<u64, Refused> {
 fn stranded(config: &GroupConfig, others: &[&str]) -> Problem {
     Problem {
         is_error: true,
-        kind: STRANDED.to_owned(),
+        kind: problem_kind::STRANDED_DATA.to_owned(),
         subject: config.subject(),
         peers: Vec::new(),
         detail: format!(

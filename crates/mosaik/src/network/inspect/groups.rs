@@ -9,7 +9,7 @@ use {
         discovery::{Discovery, waiting::Need},
         groups::{Durability, GroupStatus, Groups, Halted, Overview, is_forming},
         network::control::{GroupOverview, MemberOverview},
-        util::inspection::{millis, node},
+        util::inspection::{millis, node, problem_kind},
     },
     core::time::Duration,
     mosaik_primitives::ShortFmtExt,
@@ -41,8 +41,9 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         // The node's role has its own advice on missing keepers and on groups that do not form.
         let is_kept = group.shared.kept.is_some();
         let worst = diagnose(&overview, &subject, &status);
-        let worst =
-            worst.filter(|problem| !group.shared.is_keeper() || problem.kind != "missing voter");
+        let worst = worst.filter(|problem| {
+            !group.shared.is_keeper() || problem.kind != problem_kind::MISSING_VOTER
+        });
         if worst.as_ref().is_none_or(|problem| !problem.is_error) {
             report.problems.extend(failing_writes(&group, &subject));
         }
@@ -50,7 +51,12 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         report.problems.extend_from_slice(&status.problems);
         let origin = group.shared.origin.lock().clone();
         // A copy that is running has its own report and remedy.
-        let origin = origin.filter(|_| status.problems.iter().all(|it| it.kind != "forked group"));
+        let origin = origin.filter(|_| {
+            status
+                .problems
+                .iter()
+                .all(|problem| problem.kind != problem_kind::FORKED_GROUP)
+        });
         report
             .problems
             .extend(origin.and_then(|it| it.problem(&subject)));
@@ -64,7 +70,12 @@ fn failing_writes(group: &Overview, subject: &Subject) -> Option<Problem> {
     let (count, why) = group.shared.writes.failing()?;
     let detail = format!("the last {count} writes failed, the latest because {why}");
     let remedy = "Look at the errors that the program receives, and at the voters' load and disks.";
-    Some(warning("failing writes", subject, detail, remedy))
+    Some(warning(
+        problem_kind::FAILING_WRITES,
+        subject,
+        detail,
+        remedy,
+    ))
 }
 
 fn forming(group: &Overview, discovery: &Discovery, subject: &Subject, report: &mut Report) {
@@ -78,7 +89,7 @@ fn forming(group: &Overview, discovery: &Discovery, subject: &Subject, report: &
     if waited > usual.saturating_add(FORMING_GRACE) {
         let detail = format!("it has not formed: {}", need.findings(discovery));
         let remedy = "Start enough voting writers, with the same name, types and settings.";
-        let problem = error("no leader", subject, detail, remedy);
+        let problem = error(problem_kind::NO_LEADER, subject, detail, remedy);
         report.problems.push(problem);
     }
 }
@@ -131,23 +142,26 @@ pub(super) fn diagnose(
             Some(Halted::Undecodable { index, .. }) => format!("command {index} cannot be decoded"),
             _ => why.clone(),
         };
-        return Some(error("halted group", subject, detail, remedy));
+        return Some(error(problem_kind::HALTED_GROUP, subject, detail, remedy));
     }
     if let Some(peer) = &status.refused_by {
         let detail = format!("{} accepts none of this node's tickets", node(peer).short());
         let remedy = "Give this node a valid ticket.";
-        return Some(error("not admitted", subject, detail, remedy));
+        return Some(error(problem_kind::NOT_ADMITTED, subject, detail, remedy));
     }
     if let Some(stall) = &group.stall {
         let known = status.stall.as_ref();
         let (kind, detail) = if known.is_some_and(|stall| stall.needed_bytes.is_some()) {
-            ("full disk", "this node refuses writes".to_owned())
+            (
+                problem_kind::FULL_DISK,
+                "this node refuses writes".to_owned(),
+            )
         } else if stall.missing.is_empty() {
-            ("stalled group", "it cannot commit".to_owned())
+            (problem_kind::STALLED_GROUP, "it cannot commit".to_owned())
         } else {
             let (missing, names) = (stall.missing.len(), list(&stall.missing));
             let detail = format!("{missing} of {} voters are missing: {names}", stall.voters);
-            ("lost majority", detail)
+            (problem_kind::LOST_MAJORITY, detail)
         };
         // The first sentence of the message may repeat the detail.
         let sentences = stall.message.split_once(". ");
@@ -171,12 +185,15 @@ pub(super) fn diagnose(
         let detail = format!("{count} of {voters} voters missing: {names}");
         let remedy = "Start or reconnect the voter. If it is gone for good, remove it with \
                       `mosaik group remove-member`.";
-        return Some(warning("missing voter", subject, detail, remedy).involving(missing));
+        return Some(
+            warning(problem_kind::MISSING_VOTER, subject, detail, remedy).involving(missing),
+        );
     }
     (!group.outdated.is_empty()).then(|| {
         let detail = format!("no writes reach {}", list(&group.outdated));
         let remedy = "Upgrade mosaik on these members.";
-        warning("outdated member", subject, detail, remedy).involving(group.outdated.clone())
+        warning(problem_kind::OUTDATED_MEMBER, subject, detail, remedy)
+            .involving(group.outdated.clone())
     })
 }
 

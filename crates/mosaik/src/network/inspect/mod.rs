@@ -25,6 +25,8 @@ mod problems;
 pub(super) mod remote;
 mod topics;
 
+#[doc(hidden)]
+pub use crate::util::inspection::problem_kind;
 pub(super) use inspector::Inspector;
 pub use {
     crate::util::inspection::report::{

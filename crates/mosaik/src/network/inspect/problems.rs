@@ -12,7 +12,10 @@ use {
         discovery::{Discovery, PeerEntry},
         network::NetworkStatus,
         tickets::{Jwt, Ticket, Unproven},
-        util::{PeerId, inspection::Cause},
+        util::{
+            PeerId,
+            inspection::{Cause, problem_kind},
+        },
     },
     mosaik_primitives::{Digest, ShortFmtExt},
 };
@@ -90,11 +93,14 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
     let tickets = report.tickets.iter();
     let tickets = tickets.filter_map(|one| ticket(one, &report.tickets));
     report.problems.extend(tickets);
-    let has_expired = report.problems.iter().any(|it| it.kind == "expired ticket");
+    let has_expired = report
+        .problems
+        .iter()
+        .any(|problem| problem.kind == problem_kind::EXPIRED_TICKET);
     if let (Some(Err(why)), false) = (discovery.own_admission(), has_expired) {
         let kind = match why.label() {
-            "expired" => "expired ticket",
-            _ => "not admitted",
+            "expired" => problem_kind::EXPIRED_TICKET,
+            _ => problem_kind::NOT_ADMITTED,
         };
         let detail = format!("this node does not meet its own ticket requirement: {why}");
         let remedy = "Give this node a valid ticket, unless its peers require none.";
@@ -108,14 +114,24 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
         let addresses = addresses.collect::<Vec<_>>().join(", ");
         let detail = format!("another process runs with the same key, at {addresses}");
         let remedy = "Give each node its own identity and data directory.";
-        let problem = error("duplicate identity", &report.node, detail, remedy);
+        let problem = error(
+            problem_kind::DUPLICATE_IDENTITY,
+            &report.node,
+            detail,
+            remedy,
+        );
         report.problems.push(problem);
     }
     for seed in discovery.seeds() {
         let Some(why) = seed.problem else { continue };
         let detail = format!("{}: {why}", seed.seed);
         let remedy = "Check the name, that its nodes run, and that their UDP port is open.";
-        let problem = warning("unreachable seed", &report.network, detail, remedy);
+        let problem = warning(
+            problem_kind::UNREACHABLE_SEED,
+            &report.network,
+            detail,
+            remedy,
+        );
         // A node that the seed leads to may be the only one that runs.
         let is_cut_off = seed.peers.is_empty() && discovery.catalog().signed_peers_count() == 0;
         report
@@ -125,7 +141,7 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
     if let Some(relay) = status.failed_relays.first() {
         let detail = format!("{}: {}", relay.url, relay.problem.as_deref().unwrap_or("?"));
         let remedy = "Peers behind NAT may not reach this node; run `mosaik doctor`.";
-        let problem = warning("no relay", &report.network, detail, remedy);
+        let problem = warning(problem_kind::NO_RELAY, &report.network, detail, remedy);
         report.problems.push(problem);
     }
 }
@@ -146,12 +162,17 @@ fn ticket(ticket: &TicketReport, all: &[TicketReport]) -> Option<Problem> {
     );
     if left <= 0 {
         let detail = format!("it expired {span} ago");
-        return Some(error("expired ticket", &subject, detail, remedy));
+        return Some(error(
+            problem_kind::EXPIRED_TICKET,
+            &subject,
+            detail,
+            remedy,
+        ));
     }
     let lifetime = ticket.lifetime_ms.unwrap_or(USUAL_LIFETIME_MS);
     (left.unsigned_abs() < (lifetime / 10).min(EXPIRING_MAX_MS)).then(|| {
         let detail = format!("it expires in {span}");
-        warning("expiring ticket", &subject, detail, remedy)
+        warning(problem_kind::EXPIRING_TICKET, &subject, detail, remedy)
     })
 }
 
@@ -175,16 +196,17 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
                 let remedy =
                     "Run both sides with compatible types, or give each type its own name.";
                 let stops_work = cause == Cause::OurType && lacks_service(&refusal, report);
-                Some(found("type mismatch", remedy).error_if(stops_work))
+                Some(found(problem_kind::TYPE_MISMATCH, remedy).error_if(stops_work))
             }
             Cause::Settings if is_same => {
                 let remedy = "Open the group with the same settings and validators on every node.";
-                Some(found("settings mismatch", remedy))
+                Some(found(problem_kind::SETTINGS_MISMATCH, remedy))
             }
-            Cause::TooSlow if is_same => Some(found("slow consumer", READ_FASTER)),
-            Cause::Expired if !is_renewed => {
-                Some(found("expired ticket", "Issue a new ticket to the peer."))
-            }
+            Cause::TooSlow if is_same => Some(found(problem_kind::SLOW_CONSUMER, READ_FASTER)),
+            Cause::Expired if !is_renewed => Some(found(
+                problem_kind::EXPIRED_TICKET,
+                "Issue a new ticket to the peer.",
+            )),
             _ => None,
         };
         report.problems.extend(problem);
@@ -225,14 +247,19 @@ pub(super) fn of_activity(report: &mut Report) {
     report.problems.extend(found);
     for wait in &report.waits {
         // Producing without consumers is normal, and the library's own callers have no names.
-        let is_unusual = ["producers", "handlers"].contains(&&*wait.wanted)
-            && !wait.subject.name.is_empty()
-            && !wait.subject.name.starts_with("mosaik.");
-        let is_explained = report.problems.iter().any(|it| it.subject == wait.subject);
+        let kind = match wait.wanted.as_str() {
+            "producers" => problem_kind::NO_PRODUCERS,
+            "handlers" => problem_kind::NO_HANDLERS,
+            _ => continue,
+        };
+        let is_unusual = !wait.subject.name.is_empty() && !wait.subject.name.starts_with("mosaik.");
+        let is_explained = report
+            .problems
+            .iter()
+            .any(|problem| problem.subject == wait.subject);
         if is_unusual && !is_explained && wait.for_ms >= WAITING_MS {
-            let kind = format!("no {}", wait.wanted);
             let remedy = "Start one, or check the name and the required tickets.";
-            let problem = warning(&kind, &wait.subject, wait.detail.clone(), remedy);
+            let problem = warning(kind, &wait.subject, wait.detail.clone(), remedy);
             report.problems.push(problem);
         }
     }
@@ -244,8 +271,13 @@ fn producer(producer: &ProducerReport) -> Option<Problem> {
         let (peer, lag) = (slowest.peer.short(), slowest.lag);
         let blocked = time(producer.blocked_ms);
         let detail = format!("{peer} is {lag} items behind, and has blocked sending for {blocked}");
-        warning("slow consumer", &producer.stream, detail, READ_FASTER)
-            .involving(vec![slowest.peer])
+        warning(
+            problem_kind::SLOW_CONSUMER,
+            &producer.stream,
+            detail,
+            READ_FASTER,
+        )
+        .involving(vec![slowest.peer])
     })
 }
 
@@ -266,7 +298,15 @@ fn consumer(consumer: &ConsumerReport) -> Option<Problem> {
         0 => detail,
         lost => format!("{detail}; {lost} lost"),
     };
-    Some(warning("slow consumer", &consumer.stream, detail, READ_FASTER).error_if(is_late))
+    Some(
+        warning(
+            problem_kind::SLOW_CONSUMER,
+            &consumer.stream,
+            detail,
+            READ_FASTER,
+        )
+        .error_if(is_late),
+    )
 }
 
 fn handler(handler: &HandlerReport) -> Option<Problem> {
@@ -284,7 +324,12 @@ fn handler(handler: &HandlerReport) -> Option<Problem> {
         calls => format!("the last {calls} calls timed out"),
     };
     let remedy = "Look for a deadlock, a blocking call or a missing timeout in the function.";
-    let problem = warning("hung handler", &handler.function, detail, remedy);
+    let problem = warning(
+        problem_kind::HUNG_HANDLER,
+        &handler.function,
+        detail,
+        remedy,
+    );
     Some(
         problem.error_if(is_hung || handler.abandoned >= 2 && handler.abandoned_ms >= ABANDONED_MS),
     )

@@ -1,8 +1,11 @@
 //! Diagnoses a topic from its report. These problems do not make a server unready.
 
-use super::{
-    GroupReport, Problem,
-    problems::{error, list, warning},
+use {
+    super::{
+        GroupReport, Problem,
+        problems::{error, list, warning},
+    },
+    crate::util::inspection::problem_kind,
 };
 
 const MAX_NAMED: usize = 8;
@@ -26,7 +29,7 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
         let detail =
             format!("it refuses items until consumer group {slowest:?} acknowledges older ones");
         let remedy = "Start that group's workers, raise the topic's max_bytes, or reset or delete the group.";
-        problems.push(error("full topic", subject, detail, remedy));
+        problems.push(error(problem_kind::FULL_TOPIC, subject, detail, remedy));
     }
     let stalled = topic
         .groups
@@ -46,13 +49,19 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     if !stalled.is_empty() {
         let detail = stalled.join("; ");
         let remedy = "Start or repair its workers. If it is no longer used, delete it with `mosaik topic delete --group`.";
-        problems.push(warning("stalled consumer group", subject, detail, remedy));
+        problems.push(warning(
+            problem_kind::STALLED_CONSUMER_GROUP,
+            subject,
+            detail,
+            remedy,
+        ));
     }
     if !topic.incomplete.is_empty() && topic.bytes > 0 {
         let detail = format!("items are missing on {}", list(&topic.incomplete));
         let remedy = "Stop no other keeper, including a retired one, until they have been fetched.";
         problems.push(
-            warning("incomplete copy", subject, detail, remedy).involving(topic.incomplete.clone()),
+            warning(problem_kind::INCOMPLETE_COPY, subject, detail, remedy)
+                .involving(topic.incomplete.clone()),
         );
     }
 }

@@ -3,7 +3,7 @@
 use {
     super::{
         INTERVAL, Obstacle, kept,
-        problems::{REFUSED, WAITING, show},
+        problems::show,
         role::MAX_KEEPERS,
         wire::{MAX_BATCH, Reply, Request, function},
     },
@@ -13,7 +13,7 @@ use {
         groups::{GroupConfig, Groups, Overview, keeping::Custody},
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
-        util::{GroupId, PeerId, impl_debug},
+        util::{GroupId, PeerId, impl_debug, inspection::problem_kind},
     },
     core::time::Duration,
     futures::{
@@ -135,9 +135,9 @@ impl Client {
             .as_ref()
             .filter(|_| !reply.exists && !exists())
             .map(ToString::to_string);
-        show(&group, REFUSED, true, refusal);
+        show(&group, problem_kind::NOT_KEPT, true, refusal);
         let is_error = !has_leader || !*self.is_verified.borrow();
-        show(&group, WAITING, is_error, wait);
+        show(&group, problem_kind::WAITING_FOR_KEEPERS, is_error, wait);
         shared.blocked.send_if_modified(|blocked| {
             core::mem::replace(&mut blocked.not_kept, not_kept) != blocked.not_kept
         });

@@ -6,7 +6,7 @@ use {
         groups::Overview,
         util::{
             PeerId,
-            inspection::{node, report::Subject},
+            inspection::{node, problem_kind, report::Subject},
         },
     },
     mosaik_primitives::Digest,
@@ -61,7 +61,7 @@ impl Keeper {
         let (running, problem) = (self.running(), self.check_registry().err());
         let refusal = self.check_admitted().err();
         let mut problems = self.registry.status().problems.into_iter();
-        let fork = problems.find(|it| it.kind == "forked group");
+        let fork = problems.find(|problem| problem.kind == problem_kind::FORKED_GROUP);
         let fork = fork.map(|it| format!("the keepers' registry exists twice: {}", it.detail));
         let (open, catalog) = (kept(&self.node.groups), self.node.discovery.catalog());
         let state = self.state.borrow();

@@ -5,15 +5,13 @@ use {
     crate::{
         groups::{Overview, Standing},
         tickets::Denial,
-        util::inspection::{node, report::Problem},
+        util::inspection::{node, problem_kind, report::Problem},
     },
     core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt},
     tokio::time::Instant,
 };
 
-pub(super) const WAITING: &str = "waiting for keepers";
-pub(super) const REFUSED: &str = "not kept";
 /// Starting, founding and electing normally take less than this.
 const GRACE: Duration = Duration::from_secs(4);
 
@@ -68,29 +66,44 @@ impl Keeper {
             if is_registry {
                 // Existing groups keep working while their voters become keepers one at a time.
                 let is_error = !groups.iter().any(has_leader) || self.miscount().is_some();
-                show(group, WAITING, is_error, registry.clone());
                 show(
                     group,
-                    "further keeper",
+                    problem_kind::WAITING_FOR_KEEPERS,
+                    is_error,
+                    registry.clone(),
+                );
+                show(
+                    group,
+                    problem_kind::FURTHER_KEEPER,
                     true,
                     self.check_listed(keepers).err(),
                 );
                 show(
                     group,
-                    "number of keepers",
+                    problem_kind::NUMBER_OF_KEEPERS,
                     false,
                     self.other_number(keepers),
                 );
-                show(group, REFUSED, true, self.host_failure());
-                show(group, "unqualified keeper", true, self.check_rule().err());
+                show(group, problem_kind::NOT_KEPT, true, self.host_failure());
+                show(
+                    group,
+                    problem_kind::UNQUALIFIED_KEEPER,
+                    true,
+                    self.check_rule().err(),
+                );
             } else {
                 // A group that has a history reports a stall by itself.
                 let wait = (!group.shared.has_history())
                     .then(|| registry.clone().or_else(|| self.check_group(group).err()));
-                show(group, WAITING, true, wait.flatten());
                 show(
                     group,
-                    "writer without a role",
+                    problem_kind::WAITING_FOR_KEEPERS,
+                    true,
+                    wait.flatten(),
+                );
+                show(
+                    group,
+                    problem_kind::WRITER_WITHOUT_A_ROLE,
                     false,
                     self.without_role(group),
                 );
@@ -101,7 +114,7 @@ impl Keeper {
                 .filter(|id| is_registry || running.contains(id));
             show(
                 group,
-                "missing keeper",
+                problem_kind::MISSING_KEEPER,
                 false,
                 self.missing(group, expected),
             );

@@ -2,10 +2,7 @@
 
 use {
     super::Keeper,
-    crate::groups::{
-        Overview,
-        naming::{FAILED_DISK, UNFINISHED},
-    },
+    crate::{groups::Overview, util::inspection::problem_kind},
     core::{convert::Infallible, time::Duration},
     mosaik_primitives::ShortFmtExt,
     std::collections::BTreeMap,
@@ -30,7 +27,11 @@ impl Keeper {
             if let Some(halted) = status.halted.as_ref().filter(|it| it.needs_restart()) {
                 return Err(halted.to_string());
             }
-            if let Some(problem) = status.problems.iter().find(|it| it.kind == FAILED_DISK) {
+            if let Some(problem) = status
+                .problems
+                .iter()
+                .find(|problem| problem.kind == problem_kind::FAILED_DISK)
+            {
                 return Err(problem.detail.clone());
             }
         }
@@ -93,10 +94,9 @@ impl Keeper {
         let is_online = group.shared.leadership.borrow().online;
         let topic = group.shared.topic();
         // Only a client can end a migration, and a dead one must not hold up a restart of the servers.
-        let errors = status
-            .problems
-            .into_iter()
-            .filter(|it| it.is_error && it.kind != UNFINISHED);
+        let errors = status.problems.into_iter().filter(|problem| {
+            problem.is_error && problem.kind != problem_kind::UNFINISHED_MIGRATION
+        });
         let stopped = status
             .halted
             .map(|it| it.to_string())

@@ -6,7 +6,6 @@ use {
         discovery::Discovery,
         dynamic::Shape,
         functions::CallError,
-        groups::naming::UNREADABLE,
         network::Network,
         tickets::Policy,
         topics::{
@@ -18,7 +17,7 @@ use {
         util::{
             Backoff, PeerId,
             inspection::{
-                Probe,
+                Probe, problem_kind,
                 report::{Problem, Report, Subject},
             },
         },
@@ -379,13 +378,13 @@ impl Probe for Connection {
             (
                 &self.failing,
                 true,
-                "no server",
+                problem_kind::NO_SERVER,
                 "Start or reconnect a majority of the servers.",
             ),
             (
                 &self.unreadable,
                 false,
-                UNREADABLE,
+                problem_kind::UNREADABLE_JOB,
                 "Upgrade the workers, and publish the dead letters again.",
             ),
         ] {

@@ -10,6 +10,7 @@ use {
             state::{Draft, Grant, MAX_CLAIMED, Operation, hash},
             wire::{DEAD, Fault, POLL},
         },
+        util::inspection::problem_kind,
     },
     core::time::Duration,
     mosaik_storage::segments::Record,
@@ -82,7 +83,7 @@ impl Replica {
             let remedy = "Correct the servers' clocks. Times never decrease, so the difference shrinks by only 3 hours a day. \
                       Meanwhile start readers by offset, or copy the items to a topic with another name and delete this one.";
             self.show(
-                "clock ahead",
+                problem_kind::CLOCK_AHEAD,
                 false,
                 time.and_then(|time| ahead(time, wall_clock())),
                 remedy,
@@ -113,7 +114,7 @@ impl Replica {
                     )
                 });
             self.show(
-                "stuck dead letters",
+                problem_kind::STUCK_DEAD_LETTERS,
                 false,
                 detail,
                 "Remove the cause. Until then, they count as unacknowledged.",

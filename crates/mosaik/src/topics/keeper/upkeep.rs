@@ -3,12 +3,11 @@
 use {
     super::{machine::Store, replica::Replica},
     crate::{
-        groups::naming::FAILED_DISK,
         topics::{
             Error,
             state::{Operation, Segment},
         },
-        util::inspection::node,
+        util::inspection::{node, problem_kind},
     },
     core::{pin::pin, time::Duration},
     std::{io, sync::Arc},
@@ -150,13 +149,13 @@ impl Replica {
         let (trouble, failure) = (files.trouble.lock().clone(), files.failure.get().cloned());
         self.node.disks.note(&self.name, trouble.clone());
         self.show(
-            "no room for items",
+            problem_kind::NO_ROOM_FOR_ITEMS,
             true,
             trouble.filter(|_| failure.is_none()),
             DISK,
         );
         self.show(
-            FAILED_DISK,
+            problem_kind::FAILED_DISK,
             true,
             failure,
             "Check the disk, and restart the server.",
@@ -220,7 +219,7 @@ impl Replica {
             }
             if is_review || outcome.is_some() {
                 self.show(
-                    "failing disk",
+                    problem_kind::FAILING_DISK,
                     false,
                     outcome.map(|error| format!("the topic's files cannot be maintained: {error}")),
                     DISK,
@@ -259,7 +258,7 @@ impl Replica {
             let remedy = "Start the other keepers, or copy the topic's files from a backup. A restart writes the latest \
                           items again from the log. If nothing helps, run `mosaik topic accept-loss`.";
             self.show(
-                "missing items",
+                problem_kind::MISSING_ITEMS,
                 true,
                 failure.filter(|_| has_lasted),
                 remedy,

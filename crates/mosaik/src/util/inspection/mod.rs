@@ -2,6 +2,8 @@
 //! which the subsystems fill them in. `network::inspect` assembles and serves the report.
 
 mod probes;
+#[doc(hidden)]
+pub mod problem_kind;
 pub(crate) mod report;
 mod timeline;
 mod writes;

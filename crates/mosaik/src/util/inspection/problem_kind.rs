@@ -1,0 +1,524 @@
+//! The table of the kinds of problem: the values of `Problem::kind`, and the manual's list of them.
+//!
+//! Scripts and other versions compare kinds as text, so a released kind never changes. The code that
+//! raises a problem sets its severity, and words a remedy for the case at hand.
+//!
+//! After changing the table, regenerate `docs/problems.md`:
+//!
+//! ```sh
+//! UPDATE_MANUAL=1 cargo test -p mosaik --lib problem_kind
+//! ```
+
+/// Declares a constant for each kind, and the manual's sections in Markdown.
+macro_rules! kinds {
+    ($($title:literal: $introduction:literal {
+        $($name:ident = $kind:literal {
+            severity: $severity:literal,
+            meaning: $meaning:literal,
+            remedy: $remedy:literal,
+        })*
+    })*) => {
+        $($(
+            #[doc = concat!("The problem `", $kind, "`.")]
+            pub const $name: &str = $kind;
+        )*)*
+
+        #[cfg(test)]
+        const SECTIONS: &str = concat!($(
+            "\n## ", $title, "\n\n", $introduction, "\n\n",
+            "| problem | severity | meaning | remedy |\n|---|---|---|---|\n",
+            $("| ", $kind, " | ", $severity, " | ", $meaning, " | ", $remedy, " |\n",)*
+        )*);
+    };
+}
+
+kinds! {
+    "Nodes, streams, functions and groups":
+    "These problems concern a node, its handles, or the ability of a group to \
+    commit." {
+        SLOW_CONSUMER = "slow consumer" {
+            severity: "error or warning",
+            meaning: "A consumer takes items more slowly than the producer sends them, or not at \
+                all. Error: an item has been unread for 5 s. Warning: the consumer's buffer \
+                is full and it has not caught up for 5 s; on the producer, a send has waited \
+                for 5 s, or the consumer was disconnected.",
+            remedy: "Move slow work out of the loop that calls `recv`, drop consumers that you do \
+                not read, or [select fewer items](streams.md#selecting-items).",
+        }
+        HUNG_HANDLER = "hung handler" {
+            severity: "error or warning",
+            meaning: "The handler is slow, blocks its thread, or is deadlocked. Error: two calls \
+                in a row were abandoned, the last after about a second or more; or a long \
+                call has run for 10 s and a third of its timeout. Warning: a call was \
+                abandoned, or a call is long. A call is *long* after 5 s, unless the \
+                function has earlier returned after half that call's age or more. It is \
+                *abandoned* if it is cancelled at its deadline or after more than a second, \
+                and no call has returned after a longer time. Streaming calls are not timed. \
+                Logs and errors say `call timed out`.",
+            remedy: "`mosaik inspect functions` shows the oldest running call. Move blocking work \
+                to `spawn_blocking`.",
+        }
+        TYPE_MISMATCH = "type mismatch" {
+            severity: "error or warning",
+            meaning: "The two programs' item, request, key or value types are incompatible. For a \
+                stream, the message names the field. Error: a consumer has no other \
+                producer, a caller's calls fail, or a collection has no other member. \
+                Warning: otherwise, and on the producer or handler. Logs and errors say \
+                `this consumer's type cannot read the producer's` or `the caller's types do \
+                not match this handler's`.",
+            remedy: "See the rules for [streams](streams.md#changing-the-item-type), \
+                [functions](functions.md#two-versions-side-by-side) and \
+                [collections](collections.md#two-versions-side-by-side).",
+        }
+        NO_PRODUCERS = "no producers" {
+            severity: "warning",
+            meaning: "A consumer has waited for 10 s. The stream ids differ, or the producer is on \
+                the consumer's own node. Logs and errors say `waiting for producers of …: … \
+                none of which produces it`.",
+            remedy: "Give both sides [the same id](streams.md#producing-and-consuming), on \
+                different nodes.",
+        }
+        NO_HANDLERS = "no handlers" {
+            severity: "warning",
+            meaning: "A caller has waited for 10 s. No other node serves the function. Logs and \
+                errors say `no eligible handler available`.",
+            remedy: "Check the id, and keep the handler in a variable: `let _ =` drops it. To \
+                call the same node, set \
+                [`include_local`](functions.md#the-handler-on-the-callers-own-node).",
+        }
+        LOST_MAJORITY = "lost majority" {
+            severity: "error",
+            meaning: "Too few voters are left to commit. Too many voters are down or cut off. Logs \
+                and errors say `the group cannot continue: 2 of 3 voters missing`.",
+            remedy: "Start them with their data directories. Only if they are gone for good, \
+                [recover](operating.md#recovering-without-a-majority).",
+        }
+        NO_LEADER = "no leader" {
+            severity: "error",
+            meaning: "A group has not formed 10 s after it should have. Fewer than `min_voters` \
+                nodes have joined. Logs and errors say `waiting for members of a group that \
+                needs 3 to form`.",
+            remedy: "Start the others with the same settings.",
+        }
+        FULL_DISK = "full disk" {
+            severity: "error",
+            meaning: "The group refuses writes. The data directory's disk is full. Logs and errors \
+                say `the disk is full, so this node's groups refuse writes`.",
+            remedy: "[Free space](operating.md#full-disk); do not restart.",
+        }
+        STALLED_GROUP = "stalled group" {
+            severity: "error",
+            meaning: "The group [refuses writes](operating.md), although it has not lost its \
+                majority. The group cannot commit for another reason, such as a [restored \
+                backup](operating.md#backup-and-restore) beside the original.",
+            remedy: "Follow the remedy in the message.",
+        }
+        HALTED_GROUP = "halted group" {
+            severity: "error",
+            meaning: "The group refuses writes. The state machine panicked, or the store failed. \
+                The message says which. In a Byzantine group, the replica has diverged, or \
+                its disk has failed or is full. Logs and errors say `group has stopped on \
+                this node`.",
+            remedy: "Fix the cause, and restart the node. A Byzantine replica then catches up.",
+        }
+        MISSING_VOTER = "missing voter" {
+            severity: "warning",
+            meaning: "The leader has not heard from a voter for 2 s. The group still works, but \
+                survives fewer failures.",
+            remedy: "Start or reconnect the voter. If it is gone for good, [remove \
+                it](operating.md#removing-a-member).",
+        }
+        FAILING_WRITES = "failing writes" {
+            severity: "warning",
+            meaning: "The node's last two writes to a group failed, the latest within 30 s. The \
+                problem names the cause of the last failure.",
+            remedy: "Look at the errors that the program receives.",
+        }
+        OUTDATED_MEMBER = "outdated member" {
+            severity: "warning",
+            meaning: "A member must be [upgraded](upgrading.md). A member runs a version of mosaik \
+                that cannot follow the group, and receives no writes.",
+            remedy: "[Upgrade](production.md#rolling-upgrade) that member.",
+        }
+        SETTINGS_MISMATCH = "settings mismatch" {
+            severity: "warning",
+            meaning: "A peer has a group's key but other settings. The nodes have opened separate \
+                groups under one name. Logs and errors say `a peer uses this group's key \
+                with different settings`.",
+            remedy: "Use the same [settings](operating.md#changing-settings) on every node, and \
+                in the tool.",
+        }
+        EXPIRED_TICKET = "expired ticket" {
+            severity: "error or warning",
+            meaning: "The node's ticket has not been renewed. Error: the node's ticket has \
+                expired, and it has no later one from that issuer. Warning: a peer was \
+                refused for an expired ticket.",
+            remedy: "Add a new ticket, and [renew it \
+                automatically](tickets.md#expiry-and-renewal).",
+        }
+        EXPIRING_TICKET = "expiring ticket" {
+            severity: "warning",
+            meaning: "The last tenth of the ticket's lifetime, or its last day, whichever is \
+                shorter. The node's ticket has not been renewed.",
+            remedy: "Add a new ticket, and [renew it \
+                automatically](tickets.md#expiry-and-renewal).",
+        }
+        NOT_ADMITTED = "not admitted" {
+            severity: "error or warning",
+            meaning: "The peer accepts none of this node's tickets. Error: a group refuses the \
+                node, or its ticket for the network is invalid. Warning: the node has no \
+                ticket of the kind that it requires. Logs and errors say `NotAllowed`.",
+            remedy: "Only [the refusing node](tickets.md#why-a-peer-is-refused) knows why. Run \
+                `mosaik inspect refusals` there.",
+        }
+        DUPLICATE_IDENTITY = "duplicate identity" {
+            severity: "error",
+            meaning: "Another process has used the node's key in the last 75 s. A data directory \
+                or secret key is used twice. Logs and errors say `another process has \
+                started with this node's key`.",
+            remedy: "Give each node its own.",
+        }
+        UNREACHABLE_SEED = "unreachable seed" {
+            severity: "error or warning",
+            meaning: "Error: 10 s after its start, the node knows no peer, and no address of a \
+                [seed](finding-peers.md#seeds) answers. Warning: the seed's name does not \
+                resolve, or one of its addresses does not answer; a seed with an id and an \
+                IP address is not checked.",
+            remedy: "Check the name, that its nodes run, and that their UDP port is open.",
+        }
+        SECOND_COPY = "second copy" {
+            severity: "error",
+            meaning: "Without servers, a data directory on this machine holds a separately created \
+                copy of the group, as when a new keeper started while the old one was down. \
+                A keeper started empty while the one with the data was down.",
+            remedy: "Start the old one, so that the copies [merge](merging.md), or remove its \
+                directory.",
+        }
+        NO_RELAY = "no relay" {
+            severity: "warning",
+            meaning: "The node cannot use any of its relays. The relay is down, or refuses the \
+                node. Logs and errors say `cannot use the relay`.",
+            remedy: "See [using a relay](relays.md#using-a-relay).",
+        }
+        UNRESPONSIVE_NODE = "unresponsive node" {
+            severity: "error or warning",
+            meaning: "The process is suspended or overloaded, or blocks the threads of its \
+                runtime. Error: a node has not answered for 1.4 s, or 3 s over the network. \
+                Warning: discovery has dropped a silent node on another machine.",
+            remedy: "Check its state with `ps`. Move blocking work to `spawn_blocking`.",
+        }
+        DEAD_NODE = "dead node" {
+            severity: "warning",
+            meaning: "A process has ended without closing its network; shown while other nodes \
+                miss it, and for a minute by a view that saw it run.",
+            remedy: "Read its log, and restart it. If it was stopped on purpose, let it [shut \
+                down cleanly](production.md#shutting-down). If it is gone for good, move its \
+                data directory away.",
+        }
+        MISSING_NODE = "missing node" {
+            severity: "error",
+            meaning: "A node that `--expect` names does not answer.",
+            remedy: "Start it, or compare the name with `mosaik inspect nodes`.",
+        }
+    }
+
+    "Stored data, servers and topics":
+    "A group may have these problems while it commits. They also appear in \
+    `GroupStatus::problems`, in `mosaik group status` and in the log, and the \
+    gauge `mosaik.groups.errors` counts the errors among them." {
+        DAMAGED_LOG = "damaged log" {
+            severity: "error",
+            meaning: "The node dropped a damaged end of its journal, and does not vote until it \
+                has caught up.",
+            remedy: "Start the other voters, so that it can catch up. Check its disk, unless the \
+                power failed.",
+        }
+        CONFLICTING_LOG = "conflicting log" {
+            severity: "error",
+            meaning: "The leader lacks an entry that this node had committed, so acknowledged \
+                writes were lost; shown until the node restarts. Another voter's disk has \
+                lost acknowledged writes.",
+            remedy: "Check the disks, repeat the writes from the data that was set aside, and \
+                restart the node.",
+        }
+        DIVERGED_REPLICA = "diverged replica" {
+            severity: "error",
+            meaning: "Members have different states after the same commands. A member's state is \
+                damaged, or the state machine is not \
+                [deterministic](groups.md#a-state-machine).",
+            remedy: "Follow the remedy in the message.",
+        }
+        FORKED_GROUP = "forked group" {
+            severity: "error",
+            meaning: "Two sides accept writes, and do not [merge](merging.md).",
+            remedy: "Choose one; see [merging](merging.md).",
+        }
+        MERGED_FORK = "merged fork" {
+            severity: "error",
+            meaning: "This node's side of a fork had accepted writes, and gave way; shown for 10 \
+                minutes. Two parts of the network each started the collection. Logs and \
+                errors say `a merge displaced writes`.",
+            remedy: "See [merging](merging.md), and use [servers](keepers.md).",
+        }
+        STALLED_DISK = "stalled disk" {
+            severity: "error",
+            meaning: "The node's disk has stopped completing writes. A voter's volume is frozen or \
+                overloaded.",
+            remedy: "Check that volume. Stop no other voter meanwhile.",
+        }
+        VOTER_NOT_STORING = "voter not storing" {
+            severity: "warning",
+            meaning: "A connected voter stores no entries, and does not count towards `can lose`. \
+                A voter's volume is frozen or overloaded.",
+            remedy: "Check that volume. Stop no other voter meanwhile.",
+        }
+        NO_DURABLE_VOTER = "no durable voter" {
+            severity: "error",
+            meaning: "A leader without a data directory has outlived the last writer that had one. \
+                The last writer with a data directory is gone, so new writes are only in \
+                memory.",
+            remedy: "Start a voting writer with a data directory.",
+        }
+        WAITING_FOR_KEEPERS = "waiting for keepers" {
+            severity: "error or warning",
+            meaning: "A node with a [role](keepers.md) has waited 4 s for the keepers or for a \
+                group; a warning while its groups work without them.",
+            remedy: "Start the missing keepers, or correct their number, as the message says; see \
+                [servers and roles](keepers.md).",
+        }
+        NOT_KEPT = "not kept" {
+            severity: "error",
+            meaning: "The keepers [refuse the group](keepers.md#what-servers-refuse), or a server \
+                cannot open a recorded collection.",
+            remedy: "Follow the message; see [servers and roles](keepers.md).",
+        }
+        UNQUALIFIED_KEEPER = "unqualified keeper" {
+            severity: "error",
+            meaning: "The keeper fails its own or the other keepers' rule for keepers.",
+            remedy: "Follow the message; see [servers and roles](keepers.md).",
+        }
+        FURTHER_KEEPER = "further keeper" {
+            severity: "error",
+            meaning: "The node has the role of a keeper, but the registry does not list it.",
+            remedy: "Follow the message; see [servers and roles](keepers.md).",
+        }
+        MISSING_KEEPER = "missing keeper" {
+            severity: "warning",
+            meaning: "A keeper is disconnected, or does not vote in the group.",
+            remedy: "Start or reconnect that keeper, and stop no other. If it is gone for good, \
+                or was left out of a recovery, use `mosaik keeper replace`.",
+        }
+        NUMBER_OF_KEEPERS = "number of keepers" {
+            severity: "warning",
+            meaning: "The node's role declares another number than the registry lists.",
+            remedy: "Correct the role. After a loss of disks, too low a number could create a \
+                second registry.",
+        }
+        WRITER_WITHOUT_A_ROLE = "writer without a role" {
+            severity: "warning",
+            meaning: "A member could create the group again when cut off from the keepers.",
+            remedy: "Restart that node with the role `client`.",
+        }
+        DIFFERENT_SECRET = "different secret" {
+            severity: "error or warning",
+            meaning: "A voter or the data directory has the collection with another \
+                [secret](collections.md#secrets), or none; only a warning on an established \
+                member that has a secret. The nodes have opened separate collections under \
+                one name.",
+            remedy: "Give every node the same [secret](collections.md#secrets).",
+        }
+        STRANDED_DATA = "stranded data" {
+            severity: "error",
+            meaning: "The data directory holds the group under [other types or \
+                settings](operating.md#changing-settings), and the program has not opened \
+                that one. A setting that is part of the id has changed. Logs and errors say \
+                `the data directory holds this group or collection with other settings`.",
+            remedy: "See [changing settings](operating.md#changing-settings).",
+        }
+        INCOMPATIBLE_VALUES = "incompatible values" {
+            severity: "error",
+            meaning: "The collection has values of a type that the program's cannot read. A \
+                collection's types have changed.",
+            remedy: "See [changing types and settings](migrations.md).",
+        }
+        MIGRATED_COLLECTION = "migrated collection" {
+            severity: "error",
+            meaning: "The program uses a collection that a [migration](migrations.md) has sealed.",
+            remedy: "See [changing types and settings](migrations.md).",
+        }
+        FAILED_MIGRATION = "failed migration" {
+            severity: "error",
+            meaning: "The program's migration has failed; its log has the reason.",
+            remedy: "See [changing types and settings](migrations.md).",
+        }
+        UNFINISHED_MIGRATION = "unfinished migration" {
+            severity: "error",
+            meaning: "A migration has committed nothing for 15 s, or has blocked writes for that \
+                long.",
+            remedy: "See [changing types and settings](migrations.md).",
+        }
+        SPLIT_NAME = "split name" {
+            severity: "error",
+            meaning: "Servers have content under two ids of one name.",
+            remedy: "Stop the programs that use one of the two, copy what you need from it, and \
+                empty it.",
+        }
+        STRAY_PREDECESSOR = "stray predecessor" {
+            severity: "error",
+            meaning: "Servers have content in a predecessor that its successor was not copied \
+                from.",
+            remedy: "Compare the two, copy what is missing, and `delete` the old collection.",
+        }
+        FULL_SERVER = "full server" {
+            severity: "error",
+            meaning: "The collections exceed `--max-bytes`.",
+            remedy: "Remove entries, or raise `--max-bytes` on all servers. Until then, writes \
+                that add data fail.",
+        }
+        FULL_TOPIC = "full topic" {
+            severity: "error",
+            meaning: "A [topic](topics.md#retention) refuses items because of a consumer group.",
+            remedy: "Start that group's workers, raise the topic's `max_bytes`, or reset or \
+                delete the group.",
+        }
+        NO_ROOM_FOR_ITEMS = "no room for items" {
+            severity: "error",
+            meaning: "A server has less than 128 MiB of disk space, or cannot write a topic's \
+                files.",
+            remedy: "Free space, for example by lowering a topic's `max_bytes`, or repair the \
+                disk.",
+        }
+        MISSING_ITEMS = "missing items" {
+            severity: "error",
+            meaning: "No running keeper has an intact copy of some items.",
+            remedy: "See [lost items](topics.md#lost-items).",
+        }
+        FAILED_DISK = "failed disk" {
+            severity: "error",
+            meaning: "A sync of a topic's file has failed, so the server needs a restart. `/livez` \
+                answers 503.",
+            remedy: "Check the disk, and restart the server.",
+        }
+        CLOCK_AHEAD = "clock ahead" {
+            severity: "warning",
+            meaning: "A topic's [time](topics.md#times) is more than a minute ahead of its \
+                leader's clock.",
+            remedy: "Correct the servers' clocks. The difference shrinks by only 3 hours a day, \
+                so start readers by offset meanwhile.",
+        }
+        UNREADABLE_JOB = "unreadable job" {
+            severity: "warning",
+            meaning: "Workers have skipped a queue's job for 20 s; or a topic's worker has made an \
+                item a dead letter in the last 75 s, because it could not decode it.",
+            remedy: "For a queue, start a worker with the producer's type, or remove the job. For \
+                a topic, upgrade the workers, and publish the dead letters again.",
+        }
+        INCOMPLETE_COPY = "incomplete copy" {
+            severity: "warning",
+            meaning: "A keeper is still fetching a topic's items.",
+            remedy: "Stop no other keeper, including a retired one, until the items have been \
+                fetched.",
+        }
+        STALLED_CONSUMER_GROUP = "stalled consumer group" {
+            severity: "warning",
+            meaning: "A group has items, and has finished none for a minute.",
+            remedy: "Start or repair its workers, or delete the group if it is no longer used.",
+        }
+        STUCK_DEAD_LETTERS = "stuck dead letters" {
+            severity: "warning",
+            meaning: "Dead letters cannot be moved to their topic.",
+            remedy: "Remove the cause that the message names. Until then, they count as \
+                unacknowledged.",
+        }
+        FAILING_DISK = "failing disk" {
+            severity: "warning",
+            meaning: "A topic's files cannot be sealed or removed.",
+            remedy: "Free space, or repair the disk.",
+        }
+        NO_SERVER = "no server" {
+            severity: "error",
+            meaning: "A [handle without a replica](clients.md), or one of a topic, has for 4 s \
+                found no server that can do its work; has the servers' reasons.",
+            remedy: "Start or reconnect a majority of the servers.",
+        }
+    }
+
+    "Byzantine groups":
+    "A [Byzantine group](byzantine.md) also shows these problems in \
+    `Group::status`, and may be a **halted group**." {
+        EMPTY_REPLICA = "empty replica" {
+            severity: "error",
+            meaning: "The group has no key yet, or this node has not received its state.",
+            remedy: "Start the missing validators. If none is missing, too many have lost their \
+                data.",
+        }
+        STALE_REPLICA = "stale replica" {
+            severity: "error",
+            meaning: "The replica's clock is more than 10 s off: the group has stalled, the node \
+                lags, or its own clock is wrong; or the replica has yet to reach the current \
+                epoch.",
+            remedy: "Start any missing validators, and check this machine's clock.",
+        }
+        LOST_QUORUM = "lost quorum" {
+            severity: "error",
+            meaning: "The node reaches too few validators.",
+            remedy: "Start the missing validators, all with the same charter.",
+        }
+        LOST_SHARE = "lost share" {
+            severity: "error",
+            meaning: "The validator has lost its data, and with it its share of the key; it counts \
+                as faulty until the next [change](byzantine.md#changing-the-validators).",
+            remedy: "Have the validators vote for their current list, which renews all shares.",
+        }
+        NOT_DURABLE = "not durable" {
+            severity: "error",
+            meaning: "The node has been voted in, but has no data directory.",
+            remedy: "Restart the node with a data directory.",
+        }
+        PENDING_CHANGE = "pending change" {
+            severity: "warning",
+            meaning: "The elected validators have not taken over, because too few of them run.",
+            remedy: "Start the new validators with data directories, or vote for another list.",
+        }
+        MISSING_VALIDATOR = "missing validator" {
+            severity: "warning",
+            meaning: "There is no connection to a validator, or it has another charter.",
+            remedy: "Start the validator, with the same charter.",
+        }
+        FAULTY_VALIDATOR = "faulty validator" {
+            severity: "warning",
+            meaning: "A validator has voted twice or sent a forgery; shown until this node \
+                restarts.",
+            remedy: "Ask its operator whether it runs twice or has lost data.",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, fs};
+
+    const INTRODUCTION: &str = "\
+# Problems
+
+<!-- Generated from crates/mosaik/src/util/inspection/problem_kind.rs, which says how. -->
+
+These are the kinds of problem that `mosaik inspect` and `Network::inspect` [report](inspecting.md).
+An error means that a node cannot do part of its work. What a peer's mistake causes on a working
+node is a warning. [Troubleshooting](troubleshooting.md) covers other symptoms.
+";
+
+    #[test]
+    fn the_manual_lists_the_kinds_of_the_table() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/problems.md");
+        let expected = [INTRODUCTION, super::SECTIONS].concat();
+        if env::var_os("UPDATE_MANUAL").is_some() {
+            fs::write(path, &expected).unwrap();
+        }
+        let page = fs::read_to_string(path).unwrap();
+        assert!(
+            page.lines().eq(expected.lines()),
+            "docs/problems.md differs from the table; run this test with UPDATE_MANUAL=1"
+        );
+    }
+}
