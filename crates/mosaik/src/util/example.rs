@@ -1,7 +1,8 @@
 //! The set-up that the examples in the API documentation share.
 
 /// Opens an example's `main` with a node `network`, which stays on this machine. `two_nodes` adds
-/// the node `other`, and `group` a group. The example ends with `# Ok(()) }`.
+/// the node `other`, and `group` a group. With `server`, `network` is the client of a running
+/// server. The example ends with `# Ok(()) }`.
 macro_rules! example {
     () => {
         "\
@@ -12,6 +13,17 @@ macro_rules! example {
     };
     (two_nodes) => {
         concat!($crate::util::example!(), "\n# let other = &node().await?;")
+    };
+    (server) => {
+        "\
+# #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+# let id = mosaik::NetworkId::random();
+# let directory = tempfile::tempdir()?;
+# let node = || mosaik::Network::builder(id).with_preset(mosaik::network::Preset::Local);
+# let server = node().with_role(mosaik::keepers::Role::Keeper { of: 1 });
+# let server = server.with_data_dir(directory.path()).build().await?;
+# tokio::spawn(async move { mosaik::keepers::Server::new().run(&server).await });
+# let network = &node().with_role(mosaik::keepers::Role::Client).build().await?;"
     };
     (group) => {
         concat!($crate::util::example!(), r#"

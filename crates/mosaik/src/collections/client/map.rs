@@ -76,6 +76,18 @@ macro_rules! keyed {
 pub(super) use keyed;
 
 /// A [`Map`] without a replica. See [the module](super).
+///
+/// ```
+#[doc = crate::util::example!(server)]
+/// use mosaik::collections::Map;
+///
+/// let stock = Map::<String, u64>::client(network, "stock");
+/// stock.online().await?;
+/// stock.insert("tea".to_owned(), 5).await?;
+/// stock.update("tea".to_owned(), |count| count.map(|count| count - 1)).await?;
+/// assert_eq!(stock.get("tea").await?, Some(4));
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct MapClient<K: Key, V: Value> {
     remote: Remote,

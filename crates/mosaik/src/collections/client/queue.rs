@@ -13,6 +13,21 @@ use {
 };
 
 /// A [`PriorityQueue`] without a replica. See [the module](super).
+///
+/// ```
+#[doc = crate::util::example!(server)]
+/// use {mosaik::collections::PriorityQueue, std::time::Duration};
+///
+/// let mails = PriorityQueue::<u8, u64, String>::client(network, "mails");
+/// mails.online().await?;
+/// mails.insert(0, 17, "welcome".to_owned()).await?;
+///
+/// let job = mails.claim_next(Duration::from_secs(30)).await?;
+/// assert_eq!(job.value(), "welcome");
+/// job.done().await?;
+/// assert!(mails.is_empty().await?);
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct QueueClient<P: OrderedKey, K: Key, V: Value> {
     remote: Remote,

@@ -30,6 +30,26 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// A program that embeds a server can also keep what a server cannot run, such as its own state
 /// machines. Open those, and any typed queues, on every keeper before [`run`](Self::run).
+///
+/// ```
+/// use mosaik::{Network, collections::Map, keepers::{Role, Server}};
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let id = mosaik::NetworkId::random();
+/// # let directory = tempfile::tempdir()?;
+/// # let builder = || Network::builder(id).with_preset(mosaik::network::Preset::Local);
+///
+/// // To survive the loss of a server, run three with `of: 3`.
+/// let node = builder().with_role(Role::Keeper { of: 1 });
+/// let node = node.with_data_dir(directory.path()).build().await?;
+/// tokio::spawn(async move { Server::new().with_max_bytes(1 << 30).run(&node).await });
+///
+/// // The server creates the map when the first client opens it.
+/// let client = builder().with_role(Role::Client).build().await?;
+/// let prices = Map::<String, u64>::client(&client, "prices");
+/// prices.online().await?;
+/// prices.insert("tea".to_owned(), 250).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 #[must_use = "a server does nothing until it runs"]
 pub struct Server {

@@ -30,6 +30,22 @@ use {
 
 /// Opens the handles of a topic with items of the type `T`, and manages it. [`topic!`](crate::topic) declares one.
 ///
+/// ```
+#[doc = crate::util::example!(server)]
+/// use mosaik::topics::{Start, Topic};
+///
+/// let orders = Topic::<String>::new(network, "orders");
+/// let publisher = orders.publisher();
+/// let offset = publisher.publish("tea".to_owned()).id("order 17").await?;
+/// // An item with a known id is not stored again.
+/// assert_eq!(publisher.publish("tea".to_owned()).id("order 17").await?, offset);
+///
+/// let mut reader = orders.reader(Start::First).until_end();
+/// assert_eq!(reader.next().await?.unwrap().into_value(), "tea");
+/// assert!(reader.next().await?.is_none());
+/// # Ok(()) }
+/// ```
+///
 /// # Cancel safety
 /// A change that is cancelled may still take effect.
 pub struct Topic<T>(Target, PhantomData<fn(T) -> T>);

@@ -43,6 +43,8 @@ type Queue = mpsc::Sender<Queued<Outgoing, u64>>;
 /// Items are stored in the order in which they were sent, and once each, although the publisher repeats them
 /// through other servers. If the servers refuse an item, the items that are queued behind it fail too.
 ///
+/// [`Topic`](super::Topic) has an example.
+///
 /// # Cancel safety
 /// Dropping a future or the publisher does not withdraw an item that has been sent.
 pub struct Publisher<T> {

@@ -32,6 +32,8 @@ type Page = Result<(Bytes, Arc<Types>), Error>;
 /// Reads a topic's items in order, and then waits for new ones. A reader holds no items back from retention,
 /// and the servers do not remember its position.
 ///
+/// [`Topic`](super::Topic) has an example.
+///
 /// # Cancel safety
 /// `next` and `online` are cancel safe.
 pub struct Reader<T> {

@@ -34,6 +34,24 @@ type Claimed<T> = Result<Option<Held<T>>, Error>;
 /// The first worker creates the group, which keeps its position until it is deleted. An item that a worker cannot
 /// decode becomes a dead letter.
 ///
+/// ```
+#[doc = crate::util::example!(server)]
+/// use {mosaik::topics::Topic, std::time::Duration};
+///
+/// let orders = Topic::<String>::new(network, "orders");
+/// orders.publisher().publish("tea".to_owned()).await?;
+///
+/// let mut billing = orders.worker("billing").with_max_attempts(3).until_empty();
+/// let job = billing.next().await?.unwrap();
+/// job.retry_after(Duration::from_millis(10)).await?;
+///
+/// let job = billing.next().await?.unwrap();
+/// assert_eq!(job.attempt(), 2);
+/// job.done().await?;
+/// assert!(billing.next().await?.is_none());
+/// # Ok(()) }
+/// ```
+///
 /// # Cancel safety
 /// `next` and `online` are cancel safe. A job that a cancelled call was claiming goes to the next call. If none
 /// comes within a tenth of the lease, or 1 s if that is less, the job is handed back and no attempt is counted.
