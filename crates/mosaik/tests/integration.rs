@@ -18,6 +18,7 @@ mod deployments;
 #[cfg(unix)]
 mod deploys;
 mod dht;
+mod encoding;
 mod functions;
 mod groups;
 mod has_run;
