@@ -40,7 +40,8 @@ async fn work(worker: usize, jobs: Jobs) -> Result<Vec<u32>, Box<dyn Error + Sen
             updated.await;
             continue;
         };
-        let (id, text) = (*job.key(), job.value().clone());
+        let id = *job.key();
+        let text = job.value().clone();
         if id == UNDELIVERABLE {
             println!("worker {worker}: attempt {} fails: {text}", job.attempt());
             job.retry().await?;

@@ -126,7 +126,8 @@ impl Head {
         let target = (Purpose::Label.namespace(), &*label);
         let capsule = tle::encrypt::<_, MinSig>(rng, group.0, target, &key.into());
         let capsule = capsule.expect("a parsed key is not the identity").encode();
-        let (msg, aad) = (&*body, &*self.encode());
+        let msg = &*body;
+        let aad = &*self.encode();
         let cipher = ChaCha20Poly1305::new(&key.into());
         let sealed = cipher.encrypt(&CIPHER_NONCE.into(), Payload { msg, aad });
         let sealed = sealed.expect("the cipher takes 256 GiB");

@@ -63,8 +63,8 @@ impl Sample {
             let envelope = author.envelope(&body, (sealing, TIME), &key, &mut rng);
             (envelope.unwrap(), body.encode(), outcomes)
         });
-        let leaves = entries.iter().map(|(it, _, outcomes)| {
-            certificate::leaf(&it.id, &receipt::encode_outcomes(outcomes))
+        let leaves = entries.iter().map(|(envelope, _, outcomes)| {
+            certificate::leaf(&envelope.id, &receipt::encode_outcomes(outcomes))
         });
         let tree = Tree::new(leaves.collect());
         let header = Header {

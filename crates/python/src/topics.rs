@@ -230,7 +230,8 @@ impl Topic {
         prefetch: u32,
         until_empty: bool,
     ) -> Result<Worker> {
-        let (_runtime, (first, longest)) = (self.node.enter()?, terms.backoff);
+        let _runtime = self.node.enter()?;
+        let (first, longest) = terms.backoff;
         let worker = self
             .handle
             .worker(group)
@@ -349,8 +350,9 @@ impl Worker {
     }
 
     fn next(&self) -> Operation {
-        let (node, lease) = (self.handle.node.clone(), self.lease);
-        let next = self.handle.turn(|it| it.next().err_into().boxed());
+        let node = self.handle.node.clone();
+        let lease = self.lease;
+        let next = self.handle.turn(|worker| worker.next().err_into().boxed());
         self.handle.node.read(
             "a job",
             in_background(async move {

@@ -186,10 +186,8 @@ impl<M: Machine> Client<M> {
             .author
             .envelope(body, (sealing, expiry), &self.key, &mut rng)?;
         let deadline = Instant::now() + Duration::from_millis(expiry - now) + GRACE;
-        let (submitted, (reply, mut replied)) = (
-            Submitted::<M>(&self.session, envelope.id),
-            oneshot::channel(),
-        );
+        let submitted = Submitted::<M>(&self.session, envelope.id);
+        let (reply, mut replied) = oneshot::channel();
         self.session.lock().submit(envelope, reply);
         loop {
             match timeout(RESEND_INTERVAL, &mut replied).await {

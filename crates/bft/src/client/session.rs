@@ -82,7 +82,8 @@ impl Author {
         if !(1..=ENVELOPE_COMMANDS).contains(&body.items.len()) {
             return Err(ExecuteError::Count(body.items.len()));
         }
-        let (head, body) = (self.head(key.address(), terms, rng), body.encode());
+        let head = self.head(key.address(), terms, rng);
+        let body = body.encode();
         if body.len() > ENVELOPE_BYTES {
             return Err(ExecuteError::TooLarge(body.len()));
         }

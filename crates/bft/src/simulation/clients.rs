@@ -120,7 +120,8 @@ impl World {
 
     /// Sends envelopes that are wrong in every way, and more than the pool takes of one sender.
     fn flood(&mut self, key: &ReceiptKey) {
-        let (author, now) = (Author::new(&secret_key(0, 300)), self.now);
+        let author = Author::new(&secret_key(0, 300));
+        let now = self.now;
         let mut make = |kind, padding, expiry| {
             let envelope = author.envelope(
                 &body(0, kind, padding),

@@ -109,7 +109,8 @@ pub(crate) async fn keep<C: Collection>(
         );
     }
     node.run(succeed_on_signal(), async |collection: &C, _| {
-        let (when, noun) = (collection.when(), C::NOUN);
+        let when = collection.when();
+        let noun = C::NOUN;
         loop {
             say!("the {noun} can be used");
             when.offline().await;

@@ -146,7 +146,10 @@ fn problem_of_node(node: &Node) -> Option<Problem> {
 fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
     let is_expiry = |problem: &inspect::Problem| problem.kind == problem_kind::EXPIRED_TICKET;
     let expired = reports.iter().filter(|report| {
-        let mut own = report.problems.iter().filter(|it| it.peers.is_empty());
+        let mut own = report
+            .problems
+            .iter()
+            .filter(|problem| problem.peers.is_empty());
         own.any(is_expiry)
     });
     let expired: BTreeSet<Digest> = expired.map(|report| report.node.id).collect();
@@ -164,8 +167,9 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
         }
     }
     let merged = alike.into_values().map(|mut all| {
-        all.sort_by_key(|(_, it)| (!it.is_error, Reverse(it.detail.len())));
-        let (mut nodes, mut known) = (Vec::new(), BTreeSet::new());
+        all.sort_by_key(|(_, problem)| (!problem.is_error, Reverse(problem.detail.len())));
+        let mut nodes = Vec::new();
+        let mut known = BTreeSet::new();
         for (node, problem) in &all {
             let ids = [*node].into_iter().chain(&problem.peers);
             nodes.extend(
@@ -177,10 +181,10 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
         // Only a function's handler can tell which fields differ.
         let longest = all
             .iter()
-            .map(|(_, it)| *it)
-            .max_by_key(|it| it.detail.len());
+            .map(|(_, problem)| *problem)
+            .max_by_key(|problem| problem.detail.len());
         let telling = longest.filter(|_| worst.kind == problem_kind::TYPE_MISMATCH);
-        let telling = telling.filter(|it| it.detail.len() > worst.detail.len());
+        let telling = telling.filter(|problem| problem.detail.len() > worst.detail.len());
         let is_only_slow = [problem_kind::LOST_MAJORITY, problem_kind::MISSING_VOTER]
             .contains(&&*worst.kind)
             && worst.peers.iter().all(|peer| roster.is_unresponsive(peer));

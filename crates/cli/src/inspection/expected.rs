@@ -48,9 +48,12 @@ pub(crate) fn check(expected: &[Expected], overview: &mut Overview) {
         *needed.entry(name).or_default() += count;
     }
     let unmet = needed.into_iter().filter_map(|(name, count)| {
-        let up = overview.nodes.iter().filter(|it| it.state == NodeState::Up);
+        let up = overview
+            .nodes
+            .iter()
+            .filter(|node| node.state == NodeState::Up);
         let found = up
-            .filter(|it| name.is_none_or(|name| is_called(it, name)))
+            .filter(|node| name.is_none_or(|name| is_called(node, name)))
             .count();
         (found < count).then(|| Problem {
             severity: Severity::Error,

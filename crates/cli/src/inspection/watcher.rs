@@ -60,7 +60,8 @@ impl Watcher {
     fn start(mut nodes: Nodes, network: Option<Network>) -> Self {
         let (sender, overviews) = watch::channel(Overview::default());
         let task = tokio::spawn(async move {
-            let (mut combiner, mut ticks) = (Combiner::default(), interval(INTERVAL));
+            let mut combiner = Combiner::default();
+            let mut ticks = interval(INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;

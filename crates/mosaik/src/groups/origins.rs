@@ -136,9 +136,9 @@ impl Origin {
     pub(crate) fn problem(&self, subject: &Subject) -> Option<Problem> {
         let files = self.folders.iter().flat_map(children);
         let mut notes = files.filter_map(|file| read(&file));
-        let other = notes.find(|it| {
-            it.founding != self.founding
-                && children(&it.directory).any(|it| !it.ends_with("lost+found"))
+        let other = notes.find(|note| {
+            note.founding != self.founding
+                && children(&note.directory).any(|path| !path.ends_with("lost+found"))
         })?;
         Some(Problem {
             is_error: true,

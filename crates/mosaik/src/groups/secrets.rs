@@ -97,11 +97,14 @@ fn review(
     unused: &mut BTreeSet<GroupId>,
 ) {
     // A program that has both groups open, to copy one into the other, has made no mistake.
-    let mut own: BTreeSet<_> = joined.iter().map(|it| *it.config.group_id()).collect();
+    let mut own: BTreeSet<_> = joined
+        .iter()
+        .map(|group| *group.config.group_id())
+        .collect();
     own.extend(
         joined
             .iter()
-            .flat_map(|it| it.shared.predecessors.lock().clone()),
+            .flat_map(|group| group.shared.predecessors.lock().clone()),
     );
     unused.retain(|id| !own.contains(id));
     let on_disk: HashMap<_, _> = unused.iter().map(|id| (common_half(id), id)).collect();
@@ -120,7 +123,8 @@ fn review(
         }
     }
     for group in joined {
-        let (id, has_secret) = (group.config.group_id(), group.config.has_secret());
+        let id = group.config.group_id();
+        let has_secret = group.config.has_secret();
         let voter = voters[common_half(id)];
         let holder = match (voter, on_disk.get(common_half(id))) {
             (Some(peer), _) => format!("node {}", peer.fmt_short()),

@@ -81,7 +81,8 @@ impl Claim for Claimed {
 
     /// Repeats the verdict after a server has failed, because a claim ends only once.
     async fn settle(self, verdict: Verdict) -> Result<()> {
-        let (key, mut claim) = (self.claim.key().clone(), self.claim);
+        let key = self.claim.key().clone();
+        let mut claim = self.claim;
         for attempt in 0..VERDICT_ATTEMPTS {
             let outcome = match verdict {
                 Verdict::Done => claim.done().await,

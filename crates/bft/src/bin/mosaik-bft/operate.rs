@@ -208,8 +208,8 @@ impl Command {
                 let key = charter
                     .key()
                     .ok_or("the charter has no key; `mosaik-bft update` adds it")?;
-                let (file, mut bytes) =
-                    (fs::File::open(&receipt).map_err(at(&receipt))?, Vec::new());
+                let file = fs::File::open(&receipt).map_err(at(&receipt))?;
+                let mut bytes = Vec::new();
                 (file.take(MAX_RECEIPT_BYTES).read_to_end(&mut bytes)).map_err(at(&receipt))?;
                 let receipt = Receipt::verify(&bytes, &key)?;
                 if receipt.group() != charter.id() {
@@ -224,7 +224,8 @@ impl Command {
                 let path = fs::canonicalize(&target.charter).map_err(at(&target.charter))?;
                 let (network, client) = target.client(&Charter::read(&path)?).await?;
                 sleep(INQUIRY_DURATION).await;
-                let (charter, draft) = (client.charter(), path.with_added_extension("new"));
+                let charter = client.charter();
+                let draft = path.with_added_extension("new");
                 fs::write(&draft, format!("{charter}\n")).map_err(at(&draft))?;
                 fs::rename(draft, &path).map_err(at(&path))?;
                 charter.validators().iter().try_for_each(say)?;

@@ -86,7 +86,8 @@ async fn work(topic: &Topic, args: &WorkArgs) -> Result<(), Failure> {
         () = interrupted() => return Ok(()),
     }
     say!("waiting for items");
-    let (mut running, mut gap) = (FuturesUnordered::new(), Ok(()));
+    let mut running = FuturesUnordered::new();
+    let mut gap = Ok(());
     let outcome = loop {
         tokio::select! {
             biased;
@@ -128,12 +129,10 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
         drop(item.release());
         return Ok(());
     }
-    let (offset, number, max, input) = (
-        item.offset(),
-        item.attempt(),
-        args.max_deliveries,
-        plain(item.value()) + "\n",
-    );
+    let offset = item.offset();
+    let number = item.attempt();
+    let max = args.max_deliveries;
+    let input = plain(item.value()) + "\n";
     let mut command = job::command(&args.command);
     job::detach(&mut command);
     command

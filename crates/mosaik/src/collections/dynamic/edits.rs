@@ -241,7 +241,8 @@ pub(super) trait Edits {
             )
             .await?;
         if !added.applied() {
-            let (sign, bits) = (if of.is_signed { 'i' } else { 'u' }, of.bits);
+            let sign = if of.is_signed { 'i' } else { 'u' };
+            let bits = of.bits;
             return Err(invalid(format_args!("the sum overflows {sign}{bits}")));
         }
         // A replica that has installed a snapshot does not know the sum. The write has been

@@ -84,7 +84,7 @@ async fn review(
     replica.set_superseded(
         namesakes
             .iter()
-            .any(|it| it.0 != *id && own.is_superseded_by(&it.2.summary())),
+            .any(|namesake| namesake.0 != *id && own.is_superseded_by(&namesake.2.summary())),
     );
     let mut split = None;
     for (other, theirs, namesake) in namesakes {
@@ -103,7 +103,8 @@ async fn review(
                     .await?;
             }
             Some(Conflict::Split) => {
-                let (difference, other) = (theirs.difference(description), other.short());
+                let difference = theirs.difference(description);
+                let other = other.short();
                 split = Some((
                     problem_kind::SPLIT_NAME,
                     format!(

@@ -36,7 +36,7 @@ impl Shared {
         let is_split = status
             .stall
             .as_ref()
-            .is_some_and(|it| it.restore_conflict.is_some());
+            .is_some_and(|stall| stall.restore_conflict.is_some());
         is_split
             || self.has_diverged()
             || status

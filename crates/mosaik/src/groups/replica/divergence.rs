@@ -83,7 +83,12 @@ impl Divergence {
     }
 
     pub(super) fn report(&self, outlet: &Outlet) {
-        let Some(since) = self.peers.values().filter_map(|it| it.differs_since).max() else {
+        let Some(since) = self
+            .peers
+            .values()
+            .filter_map(|compared| compared.differs_since)
+            .max()
+        else {
             // A wrong state does not become right because the other members are away.
             if !self.peers.is_empty() || !outlet.shared.has_diverged() {
                 set_outvoted(outlet, false);
@@ -96,13 +101,14 @@ impl Divergence {
             .status
             .lock()
             .voters()
-            .map(|it| it.peer)
+            .map(|voter| voter.peer)
             .collect();
         let votes = || voters.iter().filter_map(|peer| self.peers.get(peer));
         let is_majority = |count| 2 * count > voters.len();
         // An agreement from before the difference says nothing about whose state went wrong.
-        let agreeing =
-            votes().filter(|it| it.differs_since.is_none() && it.theirs.at.index >= since);
+        let agreeing = votes().filter(|compared| {
+            compared.differs_since.is_none() && compared.theirs.at.index >= since
+        });
         let is_confirmed =
             is_majority(agreeing.count() + usize::from(voters.contains(&outlet.local)));
         let is_outvoted = votes().any(|one| {
@@ -115,7 +121,7 @@ impl Divergence {
         let differing = self
             .peers
             .iter()
-            .filter(|(_, it)| it.differs_since.is_some());
+            .filter(|(_, compared)| compared.differs_since.is_some());
         let differing = differing.map(|(peer, _)| *peer);
         outlet.shared.raise(if is_outvoted {
             self.problem([outlet.local], true)

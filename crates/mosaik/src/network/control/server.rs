@@ -187,7 +187,8 @@ impl Control {
         if let Some(disk) = &self.disk
             && !groups.values().any(is_stalled)
         {
-            let (mut store, directory) = (disk.store.clone(), disk.directory.clone());
+            let mut store = disk.store.clone();
+            let directory = disk.directory.clone();
             let read = blocking(tasks, move || {
                 let mut unused = BTreeSet::from_iter(store.groups().map_err(Refused::new)?);
                 unused.retain(|id| !groups.contains_key(id));

@@ -148,7 +148,10 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
     joins.mark_changed();
     while joins.changed().await.is_ok() {
         let joined = groups.overview();
-        let ids: BTreeSet<_> = joined.iter().map(|it| *it.config.group_id()).collect();
+        let ids: BTreeSet<_> = joined
+            .iter()
+            .map(|group| *group.config.group_id())
+            .collect();
         unused.retain(|id| !ids.contains(id));
         found.retain(|id, _| ids.contains(id));
         let mut store = store.clone();

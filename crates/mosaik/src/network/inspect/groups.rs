@@ -27,7 +27,8 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
     for group in joined {
         let overview = GroupOverview::joined(&group, &local);
         let status = group.shared.status.lock().clone();
-        let (kind, subject) = (group.config.kind(), group.config.subject());
+        let kind = group.config.kind();
+        let subject = group.config.subject();
         let [key_type, value_type] = group.config.types().clone();
         let mut described = GroupReport {
             topic: group.shared.topic(),
@@ -59,7 +60,7 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         });
         report
             .problems
-            .extend(origin.and_then(|it| it.problem(&subject)));
+            .extend(origin.and_then(|origin| origin.problem(&subject)));
         if is_forming(&status) && !is_kept {
             forming(&group, discovery, &subject, report);
         }
@@ -80,7 +81,8 @@ fn failing_writes(group: &Overview, subject: &Subject) -> Option<Problem> {
 
 fn forming(group: &Overview, discovery: &Discovery, subject: &Subject, report: &mut Report) {
     let since = group.shared.merged_at.lock().unwrap_or(group.since);
-    let (consensus, waited) = (group.config.consensus(), since.elapsed());
+    let consensus = group.config.consensus();
+    let waited = since.elapsed();
     let need = Need::Members(group.config.membership());
     need.report(discovery, subject, millis(waited), report);
     let usual = consensus
@@ -159,7 +161,8 @@ pub(super) fn diagnose(
         } else if stall.missing.is_empty() {
             (problem_kind::STALLED_GROUP, "it cannot commit".to_owned())
         } else {
-            let (missing, names) = (stall.missing.len(), list(&stall.missing));
+            let missing = stall.missing.len();
+            let names = list(&stall.missing);
             let detail = format!("{missing} of {} voters are missing: {names}", stall.voters);
             (problem_kind::LOST_MAJORITY, detail)
         };
@@ -181,7 +184,8 @@ pub(super) fn diagnose(
     let missing = group.voters().filter(|voter| is_missing(voter));
     let missing: Vec<_> = missing.map(|voter| voter.node).collect();
     if !missing.is_empty() {
-        let (count, names) = (missing.len(), list(&missing));
+        let count = missing.len();
+        let names = list(&missing);
         let detail = format!("{count} of {voters} voters missing: {names}");
         let remedy = "Start or reconnect the voter. If it is gone for good, remove it with \
                       `mosaik group remove-member`.";

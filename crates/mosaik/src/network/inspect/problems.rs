@@ -149,17 +149,18 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
 fn ticket(ticket: &TicketReport, all: &[TicketReport]) -> Option<Problem> {
     let left = ticket.expires_in_ms?;
     let outlasts = |other: &TicketReport| other.expires_in_ms.is_none_or(|other| other > left);
-    if all.iter().any(|it| it.name == ticket.name && outlasts(it)) {
+    if all
+        .iter()
+        .any(|other| other.name == ticket.name && outlasts(other))
+    {
         return None;
     }
     let subject = Subject {
         id: Digest::hash(ticket.name.as_bytes()),
         name: ticket.name.clone(),
     };
-    let (span, remedy) = (
-        time(left.unsigned_abs()),
-        "Issue a new ticket to this node.",
-    );
+    let span = time(left.unsigned_abs());
+    let remedy = "Issue a new ticket to this node.";
     if left <= 0 {
         let detail = format!("it expired {span} ago");
         return Some(error(
@@ -185,7 +186,8 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
         let is_renewed = entry
             .as_ref()
             .is_some_and(|entry| has_only_current_tokens(entry));
-        let is_same = entry.is_some_and(|it| it.uptime().as_millis() >= refusal.ago_ms.into());
+        let is_same =
+            entry.is_some_and(|entry| entry.uptime().as_millis() >= refusal.ago_ms.into());
         let found = |kind, remedy| {
             let detail = format!("{}: {}", refusal.peer.short(), refusal.reason);
             warning(kind, &refusal.subject, detail, remedy).involving(vec![refusal.peer])
@@ -268,7 +270,8 @@ pub(super) fn of_activity(report: &mut Report) {
 fn producer(producer: &ProducerReport) -> Option<Problem> {
     let slowest = producer.consumers.iter().max_by_key(|flow| flow.lag)?;
     (producer.blocked_ms >= SLOW_MS).then(|| {
-        let (peer, lag) = (slowest.peer.short(), slowest.lag);
+        let peer = slowest.peer.short();
+        let lag = slowest.lag;
         let blocked = time(producer.blocked_ms);
         let detail = format!("{peer} is {lag} items behind, and has blocked sending for {blocked}");
         warning(

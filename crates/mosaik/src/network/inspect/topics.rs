@@ -15,8 +15,8 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     let (Some(topic), subject) = (&group.topic, &group.group) else {
         return;
     };
-    let copies = group.members.iter().filter(|it| {
-        it.standing == "voter" && !it.is_missing && !topic.incomplete.contains(&it.node)
+    let copies = group.members.iter().filter(|member| {
+        member.standing == "voter" && !member.is_missing && !topic.incomplete.contains(&member.node)
     });
     group.can_lose = group
         .can_lose
@@ -34,15 +34,15 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     let stalled = topic
         .groups
         .iter()
-        .filter(|it| it.stalled_ms >= STALLED_AFTER_MS)
+        .filter(|group| group.stalled_ms >= STALLED_AFTER_MS)
         .take(MAX_NAMED);
     let stalled: Vec<_> = stalled
-        .map(|it| {
+        .map(|lagging| {
             format!(
                 "{:?} has {} items, and has finished none for {} s",
-                it.name,
-                it.lag,
-                it.stalled_ms / 1_000
+                lagging.name,
+                lagging.lag,
+                lagging.stalled_ms / 1_000
             )
         })
         .collect();

@@ -102,11 +102,12 @@ impl Client {
 
     /// `stored` are the groups on disk that are not registered yet.
     async fn review(&self, group: Overview, stored: &[GroupId]) {
-        let (id, shared) = (*group.config.group_id(), &group.shared);
+        let id = *group.config.group_id();
+        let shared = &group.shared;
         let Some(kept) = shared
             .kept
             .as_ref()
-            .filter(|it| *it.ask_at.lock() <= Instant::now())
+            .filter(|kept| *kept.ask_at.lock() <= Instant::now())
         else {
             return;
         };
@@ -117,7 +118,7 @@ impl Client {
         }
         let has_leader = shared.leadership.borrow().leader.is_some();
         let (refusal, wait) = match reply.obstacle {
-            Some(it) if it.is_refusal => (Some(it), None),
+            Some(obstacle) if obstacle.is_refusal => (Some(obstacle), None),
             None if !has_leader => (
                 None,
                 Some(Obstacle::passing(

@@ -58,12 +58,15 @@ pub struct KeptGroup {
 
 impl Keeper {
     pub(crate) fn overview(&self) -> KeepersOverview {
-        let (running, problem) = (self.running(), self.check_registry().err());
+        let running = self.running();
+        let problem = self.check_registry().err();
         let refusal = self.check_admitted().err();
         let mut problems = self.registry.status().problems.into_iter();
         let fork = problems.find(|problem| problem.kind == problem_kind::FORKED_GROUP);
-        let fork = fork.map(|it| format!("the keepers' registry exists twice: {}", it.detail));
-        let (open, catalog) = (kept(&self.node.groups), self.node.discovery.catalog());
+        let fork =
+            fork.map(|problem| format!("the keepers' registry exists twice: {}", problem.detail));
+        let open = kept(&self.node.groups);
+        let catalog = self.node.discovery.catalog();
         let state = self.state.borrow();
         let nodes = state.nodes.iter().cloned().map(|(id, name)| KeeperNode {
             node: Subject { id, name },
@@ -87,7 +90,9 @@ impl Keeper {
             state.origins.keys().map(|id| unopened(*id, true)).collect();
         for Overview { config, shared, .. } in open {
             let exists = shared.has_history() || groups.contains_key(config.group_id());
-            let has_items = shared.topic().is_none_or(|it| it.incomplete.is_empty());
+            let has_items = shared
+                .topic()
+                .is_none_or(|topic| topic.incomplete.is_empty());
             let status = shared.status.lock();
             let is_settled = has_items
                 && status.is_membership_committed
@@ -121,7 +126,10 @@ impl Keeper {
             nodes: nodes.filter(|it| it.is_listed || it.is_running).collect(),
             groups: groups.into_values().collect(),
             is_refused: refusal.is_some(),
-            problem: refusal.or(problem).map(|it| it.to_string()).or(fork),
+            problem: refusal
+                .or(problem)
+                .map(|obstacle| obstacle.to_string())
+                .or(fork),
         }
     }
 

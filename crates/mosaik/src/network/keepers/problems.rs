@@ -60,7 +60,8 @@ fn has_leader(group: &Overview) -> bool {
 
 impl Keeper {
     pub(super) fn report(&self, groups: &[Overview], keepers: &[Digest]) {
-        let (registry, running) = (self.check_registry().err(), self.running());
+        let registry = self.check_registry().err();
+        let running = self.running();
         for group in groups {
             let is_registry = group.config.group_id() == self.registry.id();
             if is_registry {

@@ -24,7 +24,11 @@ impl Keeper {
     pub(crate) fn check_alive(&self) -> Result<(), String> {
         for group in self.node.groups.overview() {
             let status = group.shared.status.lock();
-            if let Some(halted) = status.halted.as_ref().filter(|it| it.needs_restart()) {
+            if let Some(halted) = status
+                .halted
+                .as_ref()
+                .filter(|halted| halted.needs_restart())
+            {
                 return Err(halted.to_string());
             }
             if let Some(problem) = status
@@ -99,18 +103,18 @@ impl Keeper {
         });
         let stopped = status
             .halted
-            .map(|it| it.to_string())
-            .or(status.stall.map(|it| it.to_string()));
+            .map(|halted| halted.to_string())
+            .or(status.stall.map(|stall| stall.to_string()));
         let mut causes: Vec<_> = stopped
             .into_iter()
-            .chain(errors.map(|it| it.detail))
+            .chain(errors.map(|problem| problem.detail))
             .collect();
         if !is_online || !group.is_observer && !self.live_voters(group).contains(&self.id) {
             causes.push("this node is not an up-to-date voter yet".to_owned());
         }
         if topic
             .as_ref()
-            .is_some_and(|it| it.incomplete.contains(&self.id))
+            .is_some_and(|topic| topic.incomplete.contains(&self.id))
         {
             causes.push("this node does not have all items of the topic yet".to_owned());
         }

@@ -302,7 +302,8 @@ async fn claim<T: Datum>(
 
 /// Starts the leases anew, and returns the jobs that are still this worker's.
 async fn renewed<T>(jobs: VecDeque<Job<T>>, topic: &str) -> VecDeque<Job<T>> {
-    let (asked, mut kept) = (Instant::now(), VecDeque::new());
+    let asked = Instant::now();
+    let mut kept = VecDeque::new();
     let renewals: Vec<_> = jobs.iter().map(Job::renew).collect();
     let count = jobs.len();
     for (mut job, renewal) in jobs.into_iter().zip(renewals) {

@@ -146,7 +146,8 @@ impl Replica {
 
     fn show_trouble(&self) {
         let files = &self.store.files;
-        let (trouble, failure) = (files.trouble.lock().clone(), files.failure.get().cloned());
+        let trouble = files.trouble.lock().clone();
+        let failure = files.failure.get().cloned();
         self.node.disks.note(&self.name, trouble.clone());
         self.show(
             problem_kind::NO_ROOM_FOR_ITEMS,
@@ -185,10 +186,13 @@ impl Replica {
     }
 
     async fn tidy(&self) {
-        let (mut swept, mut sealed, mut review_at) = (0, 0, Instant::now());
+        let mut swept = 0;
+        let mut sealed = 0;
+        let mut review_at = Instant::now();
         loop {
             self.caught_up().await;
-            let (mut unchecked, mut outcome) = (self.store.doubted(false), None);
+            let mut unchecked = self.store.doubted(false);
+            let mut outcome = None;
             let first = {
                 let state = self.store.state.read();
                 sealed = state.end.position.min(sealed);
@@ -234,7 +238,8 @@ impl Replica {
         let mut had_failed = false;
         loop {
             self.caught_up().await;
-            let (missing, mut lost) = (self.store.doubted(true), Vec::new());
+            let missing = self.store.doubted(true);
+            let mut lost = Vec::new();
             if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
                 tracing::warn!(
                     topic = self.name,
