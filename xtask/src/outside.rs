@@ -15,8 +15,9 @@ use {
     },
 };
 
-const PACKAGES: [&str; 8] = [
+const PACKAGES: [&str; 9] = [
     "mosaik",
+    "mosaik-state",
     "mosaik-storage",
     "mosaik-protocol",
     "mosaik-macros",

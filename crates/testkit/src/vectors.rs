@@ -14,7 +14,9 @@ pub const DIRECTORY_VARIABLE: &str = "MOSAIK_VECTORS";
 /// Returns the path of a file in the vectors directory.
 pub fn file(name: &str) -> PathBuf {
     let Some(directory) = env::var_os(DIRECTORY_VARIABLE) else {
-        panic!("set {DIRECTORY_VARIABLE} to the directory that holds {name}; see docs/internals/testing.md");
+        panic!(
+            "set {DIRECTORY_VARIABLE} to the directory that holds {name}; see docs/internals/testing.md"
+        );
     };
     Path::new(&directory).join(name)
 }

@@ -7,6 +7,7 @@ pub(crate) const PURE: &[&str] = &[
     "mosaik-primitives",
     "mosaik-protocol",
     "mosaik-sim",
+    "mosaik-state",
     "near-intents-core",
     "zipnet-core",
 ];
@@ -40,8 +41,17 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("mosaik-protocol", &["mosaik-primitives"]),
     ("mosaik-storage", &["mosaik-primitives", "mosaik-protocol"]),
     (
-        "mosaik-sim",
+        "mosaik-state",
         &["mosaik-primitives", "mosaik-protocol", "mosaik-storage"],
+    ),
+    (
+        "mosaik-sim",
+        &[
+            "mosaik-primitives",
+            "mosaik-protocol",
+            "mosaik-state",
+            "mosaik-storage",
+        ],
     ),
     (
         "mosaik",
@@ -52,6 +62,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "mosaik-jwt",
             "mosaik-macros",
             "mosaik-protocol",
+            "mosaik-state",
             "mosaik-storage",
         ],
     ),

@@ -2,7 +2,7 @@
 
 use {
     super::{Violation, source::line_of},
-    crate::manual::{DIRECTORY, markdown},
+    crate::manual::{DIRECTORY, is_internal, markdown},
     std::collections::BTreeSet,
 };
 
@@ -35,7 +35,11 @@ pub(crate) fn check(pages: &[(String, String)], is_file: impl Fn(&str) -> bool) 
         }
     }
     for (name, _) in pages {
-        if name.starts_with(DIRECTORY) && name != SUMMARY && !listed.contains(name) {
+        if name.starts_with(DIRECTORY)
+            && name != SUMMARY
+            && !is_internal(name)
+            && !listed.contains(name)
+        {
             found.push(Violation::new(name, format!("not listed in {SUMMARY}")));
         }
     }

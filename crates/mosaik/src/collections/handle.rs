@@ -170,7 +170,7 @@ macro_rules! handle {
     };
 }
 
-/// Generates the methods shared by `Cell` and `Once`.
+/// Generates the methods shared by `Cell` and `Once`, whose modules each have a `check_config`.
 macro_rules! single {
     ($name:ident, $reader:ident, $kind:ident, $what:literal) => {
         impl<T: Value, const IS_WRITER: bool> Typed for $name<T, IS_WRITER> {
@@ -189,7 +189,7 @@ macro_rules! single {
                 config: CollectionConfig,
                 role: Role,
             ) -> Self {
-                $kind::check_config(network, role, &config);
+                check_config(network, role, &config);
                 Self {
                     shared: Self::blueprint(store, config).open(network, role),
                     types: PhantomData,

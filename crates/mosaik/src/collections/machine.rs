@@ -9,7 +9,7 @@ use {
         metrics::Metrics,
         replicated::ticking::Time,
         state::{
-            Cx, History, Item, Lease, Notes, PREFETCH_BATCH, State, Step,
+            Census, Cx, History, Item, Lease, Notes, PREFETCH_BATCH, State, Step,
             merge::{self, Findings, Journal, Rewriter},
             snapshot::{Command, Content, SUCCESSION_REVISION},
         },
@@ -22,7 +22,10 @@ use {
             Datum, Unreadable,
             encoding::{DecodeError, EncodeError},
         },
-        util::inspection::{Timeline, report::GroupReport},
+        util::inspection::{
+            Timeline,
+            report::{GroupReport, LocksReport, QueueReport},
+        },
     },
     bytes::{Bytes, BytesMut},
     mosaik_primitives::UniqueId,
@@ -158,9 +161,29 @@ impl<S: State> Store<S> {
 
     pub(crate) fn describe(&self, report: &mut GroupReport) {
         // Commands on a state that has been cloned must copy what they change.
-        if S::HAS_LEASES {
-            self.frozen()
-                .describe(report, |index| self.timeline.lock().age_ms(index));
+        if !S::HAS_LEASES {
+            return;
+        }
+        let state = self.frozen();
+        match state.census() {
+            Some(Census::Queue {
+                depth,
+                claimed,
+                dead_letters,
+                oldest,
+            }) => {
+                let oldest_ms = oldest.map(|index| self.timeline.lock().age_ms(index));
+                report.queue = Some(QueueReport {
+                    depth,
+                    claimed,
+                    dead_letters,
+                    oldest_ms,
+                });
+            }
+            Some(Census::Locks(holders)) => {
+                report.locks = Some(LocksReport::of(state.len(), holders))
+            }
+            None => {}
         }
     }
 

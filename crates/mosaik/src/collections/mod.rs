@@ -112,7 +112,6 @@ mod replicated;
 pub(crate) mod server;
 mod service;
 mod site;
-pub(crate) mod state;
 mod token;
 mod transaction;
 mod type_names;
@@ -121,6 +120,7 @@ mod value;
 mod version;
 mod when;
 
+pub(crate) use mosaik_state::collections as state;
 pub use {
     claims::{Claim, RetryPolicy},
     config::{CollectionConfig, SyncConfig},

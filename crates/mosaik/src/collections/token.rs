@@ -28,6 +28,13 @@ impl Token {
     pub const fn number(&self) -> u64 {
         self.number
     }
+
+    pub(super) const fn stored(self) -> super::state::Token {
+        super::state::Token {
+            lock: self.lock,
+            number: self.number,
+        }
+    }
 }
 
 /// Tokens of different locks have no order.

@@ -1,6 +1,9 @@
 //! [`Error`]: why an operation on a topic failed.
 
-use serde::{Deserialize, Serialize};
+use {
+    super::state::Refusal,
+    serde::{Deserialize, Serialize},
+};
 
 /// Why an operation on a topic failed. Except after `Unknown` and `Closed`, the operation had no effect.
 /// Every handle remains usable after an error.
@@ -128,5 +131,30 @@ impl Error {
 
     pub(super) fn invalid(why: impl core::fmt::Display) -> Self {
         Self::Invalid(why.to_string())
+    }
+}
+
+#[doc(hidden)]
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Unavailable(text) => Self::Unavailable(text),
+            Refusal::Unknown(text) => Self::Unknown(text),
+            Refusal::Closed => Self::Closed,
+            Refusal::NotFound => Self::NotFound,
+            Refusal::NoGroup(text) => Self::NoGroup(text),
+            Refusal::NotAllowed(text) => Self::NotAllowed(text),
+            Refusal::Invalid(text) => Self::Invalid(text),
+            Refusal::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
+            Refusal::Full { slowest } => Self::Full { slowest },
+            Refusal::DiskFull(text) => Self::DiskFull(text),
+            Refusal::Overloaded => Self::Overloaded,
+            Refusal::WrongType(text) => Self::WrongType(text),
+            Refusal::Unreadable { offset, reason } => Self::Unreadable { offset, reason },
+            Refusal::Gap { missed, first } => Self::Gap { missed, first },
+            Refusal::Ahead { next } => Self::Ahead { next },
+            Refusal::Stale => Self::Stale,
+            Refusal::Damaged { first, next } => Self::Damaged { first, next },
+        }
     }
 }

@@ -2,8 +2,7 @@
 
 use {
     super::{
-        config::Settings,
-        state::{Command, Operation, State},
+        state::{Command, Operation, Settings, State},
         wire::{Call, Reply},
     },
     bytes::Bytes,

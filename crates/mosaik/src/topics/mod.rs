@@ -28,9 +28,9 @@ mod error;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 pub(crate) mod keeper;
-mod state;
 mod wire;
 
+use mosaik_state::topics as state;
 pub use {
     client::{
         Topic,
@@ -46,4 +46,6 @@ pub use {
 };
 
 /// The largest encoded item.
-pub const MAX_ITEM_BYTES: usize = 1 << 20;
+pub const MAX_ITEM_BYTES: usize = state::MAX_ITEM_BYTES;
+
+crate::util::pinned::shapes!("topics' commands and state": state::Command, state::State, DeadLetter);

@@ -3,8 +3,7 @@
 use {
     super::{
         Error, Start,
-        config::Settings,
-        state::{Claim, Operation, Outcome, Place, Turn, Type},
+        state::{Claim, Operation, Outcome, Place, Refusal, Settings, Turn, Type},
     },
     crate::{
         discovery::Discovery,
@@ -24,9 +23,6 @@ use {
 
 /// How long a keeper waits for items before it answers that there are none.
 pub(super) const POLL: Duration = Duration::from_secs(2);
-/// The suffix of the topic that holds another's dead letters.
-pub(super) const DEAD: &str = ".dead";
-const MAX_NAME_BYTES: usize = 128;
 
 pub(super) type Calls = Caller<Call, Reply, Fault>;
 
@@ -143,6 +139,12 @@ impl From<Error> for Fault {
     }
 }
 
+impl From<Refusal> for Fault {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
 impl From<Fault> for Error {
     fn from(fault: Fault) -> Self {
         match fault {
@@ -151,22 +153,6 @@ impl From<Fault> for Error {
             Fault::Unknown(why) => Self::Unknown(why),
         }
     }
-}
-
-/// Returns the topic whose access rules apply to `name`.
-pub(super) fn root(name: &str) -> &str {
-    name.trim_end_matches(DEAD)
-}
-
-/// Checks the name of a topic or consumer group. The suffix for dead letters may exceed the limit.
-pub(super) fn check_name(name: &str) -> Result<(), Error> {
-    let fits = (1..=MAX_NAME_BYTES).contains(&root(name).len()) && name.len() <= 2 * MAX_NAME_BYTES;
-    if fits && name.trim() == name && !name.contains(char::is_control) {
-        return Ok(());
-    }
-    Err(Error::Invalid(format!(
-        "the name of a topic or consumer group must have 1 to {MAX_NAME_BYTES} bytes, without control characters or spaces at its ends"
-    )))
 }
 
 /// Checks the current tickets of a client or keeper.

@@ -70,7 +70,9 @@ fn main() {
     if std::env::var_os(DIRECTORY_VARIABLE).is_some() {
         verify_published_messages();
     } else {
-        eprintln!("set {DIRECTORY_VARIABLE} to measure signature checks too; see docs/internals/testing.md");
+        eprintln!(
+            "set {DIRECTORY_VARIABLE} to measure signature checks too; see docs/internals/testing.md"
+        );
     }
 
     let [usdc, near]: [TokenId; 2] =

@@ -92,3 +92,10 @@ pub(super) fn next(new: &Succession, id: &GroupId, old: &Succession) -> Step {
         (None, _) => Step::Seal(old.transitions, Phase::Pending),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::collections::state::succession::{Attempt, Legacy, Succession};
+
+    crate::util::pinned::shapes!("the state of migrations": Succession, Attempt, Legacy);
+}

@@ -96,7 +96,7 @@ impl<S: State> Replicated<S> {
     /// Returns whether this replica has seen a later token than this handle's.
     pub(super) fn is_fenced_out(&self) -> bool {
         self.token
-            .is_some_and(|token| self.store.read().fences.is_stale(token))
+            .is_some_and(|token| self.store.read().fences.is_stale(token.stored()))
     }
 
     /// Returns a clone whose writes may erase what the program cannot read.
@@ -268,7 +268,7 @@ impl<S: State> Replicated<S> {
         };
         let operation = pack(&match self.token {
             None => Command::Operate(schema.fingerprint, operation),
-            Some(token) => Command::Fenced(token, schema.fingerprint, operation),
+            Some(token) => Command::Fenced(token.stored(), schema.fingerprint, operation),
         })?;
         let is_known = self.store.read().schemas.has(schema);
         if is_known {

@@ -229,7 +229,7 @@ impl<S: Served> Replicated<S> {
                     is_fenced_out: write
                         .author
                         .token
-                        .is_some_and(|token| self.store.read().fences.is_stale(token)),
+                        .is_some_and(|token| self.store.read().fences.is_stale(token.stored())),
                     item: written
                         .as_ref()
                         .filter(|it| it.value().len() <= MAX_SUM_BYTES)

@@ -50,9 +50,7 @@ pub type CellWriter<T> = Cell<T, WRITER>;
 handle!(Cell [T: Value] [T] T);
 single!(Cell, CellReader, CellKind, "cell");
 
-impl CellKind {
-    const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
-}
+const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
 
 impl<T: Value> Cell<T, WRITER> {
     /// Returns a handle whose writes may erase what this program cannot read. See

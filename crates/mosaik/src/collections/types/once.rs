@@ -54,17 +54,15 @@ pub type OnceWriter<T> = Once<T, WRITER>;
 handle!(Once [T: Value] [T] T);
 single!(Once, OnceReader, OnceKind, "value");
 
-impl OnceKind {
-    /// Warns if the settings allow two different values to be written.
-    fn check_config(network: &Network, role: Role, config: &CollectionConfig) {
-        if role == Role::Writer {
-            let what = "a value that is written once can be written twice";
-            warn_if_split_brain_possible(
-                &config.consensus,
-                config.is_founded_once(network.groups()),
-                what,
-            );
-        }
+/// Warns if the settings allow two different values to be written.
+fn check_config(network: &Network, role: Role, config: &CollectionConfig) {
+    if role == Role::Writer {
+        let what = "a value that is written once can be written twice";
+        warn_if_split_brain_possible(
+            &config.consensus,
+            config.is_founded_once(network.groups()),
+            what,
+        );
     }
 }
 

@@ -10,8 +10,7 @@ use {
         tickets::Policy,
         topics::{
             Error, Start,
-            config::Settings,
-            state::{Operation, Outcome, Place, Turn, hash},
+            state::{Operation, Outcome, Place, Settings, Turn, check_name, hash},
             wire::{self, Answer, Call, Calls, Fault, POLL, Reply, Request},
         },
         util::{
@@ -229,7 +228,7 @@ impl Connection {
             keepers,
             ..
         } = &self.target;
-        wire::check_name(name)?;
+        check_name(name)?;
         declared.validate()?;
         if declared.is_protected() && keepers.is_none() {
             return Err(wire::unguarded("this client").into());
@@ -349,7 +348,7 @@ impl Connection {
             Ok(Answer::Done(Outcome::Forgotten, _)) if is_uncertain => Err(Error::Unknown(
                 "the servers no longer remember the first attempt".to_owned(),
             )),
-            Ok(Answer::Done(Outcome::Refused(error), _)) => Err(error),
+            Ok(Answer::Done(Outcome::Refused(refusal), _)) => Err(refusal.into()),
             Err(error) if is_uncertain => Err(Error::Unknown(error.to_string())),
             outcome => outcome,
         }

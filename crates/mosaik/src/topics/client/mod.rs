@@ -13,9 +13,8 @@ pub(super) mod worker;
 use {
     super::{
         Config, Error, Publisher, Reader, Start, Worker,
-        config::Settings,
-        state::{Operation, Outcome},
-        wire::{Answer, DEAD, Request},
+        state::{DEAD, Operation, Outcome, Settings},
+        wire::{Answer, Request},
     },
     crate::{
         dynamic::{Shape, Value},

@@ -98,7 +98,7 @@ impl<T: Datum> Publisher<T> {
     /// Checks an item's size and encoding without publishing it. After [`online`](Self::online), this also
     /// checks a dynamic value against the topic's types.
     pub fn check(&self, item: &T) -> Result<(), Error> {
-        Draft::check(&[], &self.encode(item)?.1)
+        Ok(Draft::check(&[], &self.encode(item)?.1)?)
     }
 
     fn encode(&self, item: &T) -> Result<(u32, Bytes), Error> {
@@ -299,7 +299,7 @@ async fn send(
             .execute(Operation::Publish(drafts(batch, nested)?))
             .await?
         {
-            Outcome::Published(runs, refusal) => return Ok((runs, refusal)),
+            Outcome::Published(runs, refusal) => return Ok((runs, refusal.map(Error::from))),
             Outcome::Undeclared if ours.is_undeclared() => {
                 return Err(Error::WrongType(
                     "the topic has been created anew".to_owned(),

@@ -11,8 +11,8 @@ use {
     crate::{
         topics::{
             Error, Start,
-            state::{Claim, MAX_CLAIMED, Operation, Outcome, Verdict},
-            wire::{Answer, Request, check_name},
+            state::{Claim, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
+            wire::{Answer, Request},
         },
         util::{Backoff, impl_debug, inspection::millis},
     },

@@ -6,9 +6,8 @@ use {
         collections::state::Raw,
         topics::{
             DeadLetter, Error, MAX_ITEM_BYTES,
-            config::Settings,
-            state::{Draft, Grant, MAX_CLAIMED, Operation, hash},
-            wire::{DEAD, Fault, POLL},
+            state::{DEAD, Draft, Grant, MAX_CLAIMED, Operation, Settings, hash},
+            wire::{Fault, POLL},
         },
         util::inspection::problem_kind,
     },

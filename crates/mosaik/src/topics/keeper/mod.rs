@@ -12,6 +12,7 @@ mod marks;
 mod polling;
 mod reading;
 mod replica;
+mod report;
 mod requests;
 pub(crate) mod stored;
 mod upkeep;

@@ -181,7 +181,7 @@ impl Replica {
                 .read()
                 .locate(at.offset)
                 .err()
-                .unwrap_or(damaged)
+                .map_or(damaged, Error::from)
         })?;
         Ok(excerpt(&whole, segment.id(), at.offset, len))
     }

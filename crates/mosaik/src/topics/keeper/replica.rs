@@ -66,7 +66,7 @@ fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicRep
     let own = (!store.is_current() || !store.doubts.lock().is_empty()).then_some(local);
     TopicReport {
         incomplete: others.map(|(id, _)| id).chain(own).collect(),
-        ..state.report(name, wall_clock())
+        ..super::report::of_topic(&state, name, wall_clock())
     }
 }
 

@@ -6,9 +6,8 @@ use {
         tickets::Policy,
         topics::{
             Error, MAX_ITEM_BYTES,
-            config::{Rules, Settings},
-            state::{MAX_BATCH, Operation, Outcome},
-            wire::{self, Answer, Call, Fault, Reply, Request, admit, check_name, root},
+            state::{MAX_BATCH, Operation, Outcome, Rules, Settings, check_name, root},
+            wire::{self, Answer, Call, Fault, Reply, Request, admit},
         },
         util::PeerId,
     },

@@ -1,0 +1,49 @@
+//! Describes a topic's state for reports.
+
+use crate::{
+    topics::state::{Consumers, State},
+    util::inspection::report::{ConsumerGroupReport, TopicReport},
+};
+
+pub(super) fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
+    TopicReport {
+        name: name.to_owned(),
+        exists: state.exists,
+        item_type: state
+            .types
+            .last()
+            .map(|latest| latest.name.clone())
+            .unwrap_or_default(),
+        first: state.first().offset,
+        next: state.end.offset,
+        bytes: state.bytes(),
+        max_bytes: state.settings.max_bytes(),
+        max_age_ms: state.settings.max_age_ms.filter(|max| *max < u64::MAX),
+        drops_oldest: state.settings.drops_oldest(),
+        requires_tickets: state.settings.is_protected(),
+        blocked_by: state.blocked_by().map(str::to_owned),
+        groups: state
+            .groups
+            .iter()
+            .map(|(name, group)| of_group(group, name, state.end.offset, now))
+            .collect(),
+        incomplete: Vec::new(),
+    }
+}
+
+fn of_group(group: &Consumers, name: &str, end: u64, now: u64) -> ConsumerGroupReport {
+    let lag = group.lag(end);
+    ConsumerGroupReport {
+        name: name.to_owned(),
+        offset: group.floor(),
+        lag,
+        leased: group.leased_count(),
+        dead_letters: group.dead_letter_count(),
+        missed: group.missed,
+        stalled_ms: if lag == 0 {
+            0
+        } else {
+            now.saturating_sub(group.progressed_at)
+        },
+    }
+}

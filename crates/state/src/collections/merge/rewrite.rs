@@ -1,0 +1,181 @@
+//! [`Rewriter`]: rewrites the losing side's commands so that the winning side can apply them.
+
+use {
+    super::{Carried, Form, Journal, Past, Rules, Trailer, expiry::Timeline},
+    crate::collections::{
+        Cx, Fingerprint, Notes, State,
+        snapshot::{Command, Content, encode},
+    },
+    bytes::Bytes,
+};
+
+/// Returns whether `command` has the same effect on older mosaik versions, which ignore the
+/// metadata (trailer) that follows the operation.
+pub fn is_portable<S: State>(command: &[u8]) -> bool {
+    match postcard::take_from_bytes::<Command<'_, S::Operation<'_>>>(command) {
+        Ok((Command::Guarded(..) | Command::RaiseTokens(_) | Command::Salt(_), _)) => false,
+        Ok((Command::Operate(_, operation) | Command::Fenced(_, _, operation), _))
+            if S::Merge::upgrades(&operation) =>
+        {
+            false
+        }
+        Ok((_, trailer)) => Trailer::read(trailer).is_none_or(|trailer| trailer.ttls.is_empty()),
+        Err(_) => true,
+    }
+}
+
+/// Rewrites commands for a merge, using a private copy of the losing side's state.
+#[derive(Clone)]
+pub struct Rewriter<S> {
+    pub content: Content<S>,
+    pub journal: Journal,
+}
+
+impl<S: State> Rewriter<S> {
+    /// Applies the next command to this rewriter's copy of the state and records what it changed.
+    pub fn apply(&mut self, command: &[u8], cx: Cx) {
+        let mut notes = Notes::default();
+        self.content.apply(command, cx, &mut notes);
+        self.journal.add(cx.index, &mut notes.findings);
+    }
+
+    /// Rewrites each of `commands`, which start at log index `first`. Their total size grows by at
+    /// most `spare` bytes. If `can_guard` is false, all results are [portable](is_portable).
+    pub fn rewrite(
+        &self,
+        first: u64,
+        commands: &[Bytes],
+        mut spare: usize,
+        can_guard: bool,
+    ) -> Vec<Bytes> {
+        let expired = self.journal.expired();
+        let timeline = Timeline::new(&self.content, &self.journal);
+        let rewritten = commands.iter().zip(first..).map(|(command, index)| {
+            let found = self.journal.found(index);
+            let alive = self.journal.read(index);
+            let expired = |key: &[u8]| {
+                let all = expired.get(key).filter(|_| !alive.contains(key))?;
+                let earlier = &all[..all.partition_point(|(at, _)| *at <= index)];
+                earlier.last().map(|(_, item)| item.clone())
+            };
+            spare += command.len();
+            // First try to include the items that the write replaced (`found`). If the result does
+            // not fit in `spare`, try again without them.
+            let mut attempts = [found.as_deref(), None].into_iter().map(|found| {
+                let past = Past {
+                    found,
+                    expired: &expired,
+                    can_guard,
+                };
+                self.rewrite_one(index, command, past, &timeline)
+            });
+            let rewritten = attempts
+                .find(|rewritten| rewritten.len() <= spare)
+                .unwrap_or_else(|| Self::displace(command));
+            spare = spare.saturating_sub(rewritten.len());
+            rewritten.into()
+        });
+        rewritten.collect()
+    }
+
+    fn rewrite_one<'a>(
+        &self,
+        index: u64,
+        command: &'a [u8],
+        past: Past<'a>,
+        timeline: &Timeline<'_, S>,
+    ) -> Vec<u8> {
+        let (schema, operation, trailer) = match postcard::take_from_bytes(command) {
+            // Drop the fencing token, which the losing side has already checked. The winning side
+            // issued its own tokens, and would reject their holders' writes after seeing a higher
+            // one.
+            Ok((
+                Command::Operate(schema, operation)
+                | Command::Fenced(_, schema, operation)
+                | Command::Guarded(schema, operation),
+                trailer,
+            )) => (schema, operation, Trailer::read(trailer)),
+            // The winning side keeps its own salt.
+            Ok((Command::RaiseTokens(_) | Command::Salt(_), _)) => return self.raise_tokens(past),
+            Ok((Command::Transition(it), _))
+                if !it.is_carried() || self.content.had_effect(index) == Some(false) =>
+            {
+                return Self::pack(&Command::Tick);
+            }
+            Ok((
+                Command::Transition(_)
+                | Command::Declare(_)
+                | Command::Tick
+                | Command::Displaced(..),
+                _,
+            ))
+            | Err(_) => {
+                return command.to_vec();
+            }
+        };
+        if let Some(carried) = S::Merge::carry_effect(&self.content, &operation, past) {
+            return Self::pack_carried(schema, carried);
+        }
+        if S::Merge::grants(&operation) {
+            return self.raise_tokens(past);
+        }
+        let carried = match (self.content.had_effect(index), trailer) {
+            (Some(false), None) => None,
+            (Some(true), earlier) => S::Merge::carry(operation, past).map(|mut carried| {
+                carried.trailer.is_blind |= earlier.is_some_and(|earlier| earlier.is_blind);
+                if past.can_guard && past.found.is_some() {
+                    carried.trailer.ttls = timeline.ttls(index, &carried.operation);
+                }
+                carried
+            }),
+            // An earlier merge rejected this write, or its outcome is unknown, so report it as a
+            // conflict instead of applying it.
+            (_, trailer) => Some(Carried {
+                trailer: Trailer {
+                    ttls: Vec::new(),
+                    ..trailer.unwrap_or_default()
+                },
+                ..Carried::new(Form::Displaced, operation)
+            }),
+        };
+        carried.map_or_else(
+            || Self::pack(&Command::Tick),
+            |carried| Self::pack_carried(schema, carried),
+        )
+    }
+
+    /// Builds a command that raises the winning side's fencing tokens above the losing side's.
+    fn raise_tokens(&self, past: Past<'_>) -> Vec<u8> {
+        let timers = self.content.state.timers().filter(|_| past.can_guard);
+        Self::pack(&timers.map_or(Command::Tick, |timers| {
+            Command::RaiseTokens(timers.token(self.content.version))
+        }))
+    }
+
+    /// Converts `command` into one that is only reported as a conflict, and not applied. The result
+    /// is never longer than `command`.
+    fn displace(command: &[u8]) -> Vec<u8> {
+        Self::pack(&match postcard::from_bytes(command) {
+            Ok(
+                Command::Operate(schema, operation)
+                | Command::Fenced(_, schema, operation)
+                | Command::Guarded(schema, operation),
+            ) => Command::Displaced(schema, operation),
+            _ => Command::Tick,
+        })
+    }
+
+    fn pack_carried(schema: Fingerprint, carried: Carried<S::Operation<'_>>) -> Vec<u8> {
+        let schema = carried.schema.unwrap_or(schema);
+        let command = Self::pack(&match carried.form {
+            Form::Plain => Command::Operate(schema, carried.operation),
+            Form::Guarded => Command::Guarded(schema, carried.operation),
+            Form::Displaced => Command::Displaced(schema, carried.operation),
+        });
+        carried.trailer.append_to(command)
+    }
+
+    fn pack(command: &Command<'_, S::Operation<'_>>) -> Vec<u8> {
+        encode(command).expect("numbers and bytes can be encoded")
+    }
+}

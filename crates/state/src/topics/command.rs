@@ -1,0 +1,246 @@
+//! The commands in a topic's log, and their outcomes. Both are stored and sent, and the servers and clients of
+//! 0.6.0 refuse a peer that has further variants.
+
+use {
+    super::{Refusal, Rules, Settings},
+    crate::collections::{Declared, Raw, Schema},
+    bytes::Bytes,
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+};
+
+/// The most items that one command publishes or settles.
+pub const MAX_BATCH: usize = 8_192;
+pub const MAX_REASON_BYTES: usize = 512;
+pub const MAX_ITEM_BYTES: usize = 1 << 20;
+const MAX_KEY_BYTES: usize = 255;
+const MAX_NOTE_BYTES: usize = 1_024;
+
+/// An item's offset, and the number of bytes that the topic had stored before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    pub offset: u64,
+    pub position: u64,
+}
+
+impl Place {
+    /// Returns the place that follows a record of this size.
+    pub const fn after(self, size: usize) -> Self {
+        Self {
+            offset: self.offset.saturating_add(1),
+            position: self.position.saturating_add(size as u64),
+        }
+    }
+}
+
+/// Identifies a request across retries. A session has one request in flight.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Turn {
+    pub session: u128,
+    pub number: u64,
+    /// A version of the state from before the request was first sent.
+    pub after: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Command(pub Option<Turn>, pub Operation);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Operation {
+    /// Creates the topic, and sets the limits that it lacks, if its rules are still the `checked` ones.
+    Create {
+        declared: Settings,
+        checked: Option<Rules>,
+    },
+    Configure(Settings),
+    Delete,
+    /// Adds a type, unless the types have changed since this version.
+    Declare(Type, u64),
+    /// Appends consecutive encoded [`Draft`]s, up to the first that is refused.
+    Publish(Bytes),
+    /// Creates a consumer group at this offset unless it exists.
+    Join(String, u64),
+    Reset(String, u64),
+    Leave(String),
+    Claim(Claim, Listing),
+    Settle(String, Vec<Settlement>),
+    /// Forgets the dead letters with these offsets and tokens, because their topic has them. Without a group, see
+    /// [`Operation::accept_loss`].
+    Buried(String, Vec<(u64, u64)>),
+    /// Applies the limit on age, and ends leases.
+    Tick,
+    /// Records that this incarnation of a keeper has every item, or with `None`, that the keeper lacks some.
+    Holds(Digest, Option<u64>),
+    /// Makes the next item start a new segment.
+    Roll,
+}
+
+impl Operation {
+    /// Removes these segments, of which no copy is left. Clients leave the list to the keeper. The outcome is
+    /// `Published`, with the offsets that were given up.
+    pub fn accept_loss(lost: impl IntoIterator<Item = super::Segment>) -> Self {
+        // No group has an empty name, so no earlier log has this command.
+        Self::Buried(
+            String::new(),
+            lost.into_iter()
+                .map(|it| (it.start.offset, it.end.offset))
+                .collect(),
+        )
+    }
+
+    pub fn is_accept_loss(&self) -> bool {
+        matches!(self, Self::Buried(group, _) if group.is_empty())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Done,
+    Refused(Refusal),
+    /// The request may repeat one whose outcome is no longer known. It was not executed again.
+    Forgotten,
+    /// The batch has a type that the topic lacks, and none of it was stored.
+    Undeclared,
+    /// The offsets as runs of a first offset and a count, and why the remaining items were refused.
+    Published(Vec<(u64, u32)>, Option<Refusal>),
+    Claimed {
+        token: u64,
+        grants: Vec<Grant>,
+    },
+    /// The indices of the settlements that were stale.
+    Settled(Vec<u32>),
+}
+
+/// A declared item type.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Type {
+    pub fingerprint: u32,
+    pub name: String,
+    pub shape: Bytes,
+}
+
+impl Type {
+    pub fn of(schema: &Schema) -> Self {
+        let Declared {
+            fingerprint,
+            name,
+            shape,
+        } = schema.declared();
+        Self {
+            fingerprint,
+            name: name.to_owned(),
+            shape: Bytes::copy_from_slice(shape.0),
+        }
+    }
+
+    pub fn declared(&self) -> Declared<'_> {
+        Declared {
+            fingerprint: self.fingerprint,
+            name: &self.name,
+            shape: Raw(&self.shape),
+        }
+    }
+}
+
+/// An item that has no offset yet.
+#[derive(Serialize, Deserialize)]
+pub struct Draft<'a> {
+    pub id: Option<u128>,
+    pub schema: u32,
+    #[serde(borrow)]
+    pub key: Raw<'a>,
+    pub note: Raw<'a>,
+    pub value: Raw<'a>,
+}
+
+impl<'a> Draft<'a> {
+    pub fn check(key: &[u8], value: &[u8]) -> Result<(), Refusal> {
+        if value.len() > MAX_ITEM_BYTES {
+            Err(Refusal::TooLarge {
+                bytes: value.len() as u64,
+                max: MAX_ITEM_BYTES as u64,
+            })
+        } else if key.len() > MAX_KEY_BYTES {
+            Err(Refusal::Invalid(format!(
+                "the key has {} bytes, and the limit is {MAX_KEY_BYTES}",
+                key.len()
+            )))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        *out = postcard::to_extend(self, core::mem::take(out))
+            .expect("numbers and bytes can be encoded");
+    }
+
+    pub(super) fn decode_all(mut bytes: &'a [u8]) -> Result<Vec<Self>, Refusal> {
+        let mut drafts = Vec::new();
+        while !bytes.is_empty() {
+            let draft: Self;
+            (draft, bytes) = postcard::take_from_bytes(bytes).map_err(Refusal::invalid)?;
+            Self::check(draft.key.0, draft.value.0)?;
+            if drafts.len() == MAX_BATCH || draft.note.0.len() > MAX_NOTE_BYTES {
+                return Err(Refusal::invalid("malformed batch"));
+            }
+            drafts.push(draft);
+        }
+        Ok(drafts)
+    }
+}
+
+/// Shortens an id or a key.
+pub fn hash(bytes: &[u8]) -> u128 {
+    u128::from_le_bytes(
+        *blake3::hash(bytes)
+            .as_bytes()
+            .first_chunk()
+            .expect("32 bytes"),
+    )
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Claim {
+    pub group: String,
+    pub count: u32,
+    pub lease_ms: u64,
+    pub max_deliveries: u32,
+    pub until_drained: bool,
+}
+
+/// The sizes and key hashes of consecutive items. A keeper reads them for a claim, because the state
+/// machine never reads the disk.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Listing {
+    pub at: Place,
+    pub items: Vec<(u32, Option<u64>)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    pub at: Place,
+    pub size: u32,
+    pub deliveries: u32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Settlement {
+    pub offset: u64,
+    pub token: u64,
+    pub verdict: Verdict,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Verdict {
+    Ack,
+    Extend {
+        lease_ms: u64,
+    },
+    Retry {
+        delay_ms: u64,
+    },
+    /// The worker has not started on the item, so the delivery does not count.
+    Release,
+    Reject(String),
+}

@@ -1,0 +1,98 @@
+//! The bounded tables that recognise repeated requests and items.
+
+use {
+    super::{Outcome, Turn},
+    serde::{Deserialize, Serialize},
+    std::collections::{BTreeMap, VecDeque},
+};
+
+const MAX_IDS: usize = 100_000;
+/// A session weighs 64, plus the entries of its outcome. This is room for about 4,000.
+const MAX_WEIGHT: u64 = 256 << 10;
+
+/// The latest request of each session, with its outcome.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Sessions {
+    /// The number and outcome of a request, and its session, by the version that executed it.
+    requests: BTreeMap<u64, (u64, Outcome, u128)>,
+    versions: BTreeMap<u128, u64>,
+    weight: u64,
+    /// The latest version whose request has been evicted.
+    forgotten: u64,
+}
+
+fn weight(outcome: &Outcome) -> u64 {
+    64 + match outcome {
+        Outcome::Published(runs, _) => runs.len(),
+        Outcome::Claimed { grants, .. } => grants.len(),
+        Outcome::Settled(stale) => stale.len(),
+
+        _ => 0,
+    } as u64
+}
+
+impl Sessions {
+    /// Returns the outcome of a request that must not be executed, because it may have been already.
+    pub fn recall(&self, turn: &Turn) -> Option<Outcome> {
+        match self
+            .versions
+            .get(&turn.session)
+            .and_then(|version| self.requests.get(version))
+        {
+            Some((number, outcome, _)) if *number == turn.number => Some(outcome.clone()),
+            Some((number, ..)) => (*number > turn.number).then_some(Outcome::Forgotten),
+            None => (turn.after < self.forgotten).then_some(Outcome::Forgotten),
+        }
+    }
+
+    pub(super) fn record(&mut self, turn: &Turn, version: u64, outcome: Outcome) {
+        let before = self
+            .versions
+            .insert(turn.session, version)
+            .and_then(|before| self.requests.remove(&before));
+        self.weight += weight(&outcome);
+        self.weight -= before.map_or(0, |(_, outcome, _)| weight(&outcome));
+        self.requests
+            .insert(version, (turn.number, outcome, turn.session));
+        while self.weight > MAX_WEIGHT
+            && let Some((version, (_, outcome, session))) = self.requests.pop_first()
+        {
+            self.versions.remove(&session);
+            self.weight -= weight(&outcome);
+            self.forgotten = version;
+        }
+    }
+}
+
+/// The offsets of the latest items that had an id.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Ids {
+    latest: VecDeque<(u128, u64)>,
+    #[serde(skip)]
+    index: BTreeMap<u128, u64>,
+}
+
+impl Ids {
+    pub(super) fn reindex(&mut self) {
+        self.index = self.latest.iter().copied().collect();
+    }
+
+    pub(super) fn forget(&mut self, is_lost: impl Fn(u64) -> bool) {
+        self.latest.retain(|(_, offset)| !is_lost(*offset));
+        self.reindex();
+    }
+
+    pub(super) fn get(&self, id: u128) -> Option<u64> {
+        self.index.get(&id).copied()
+    }
+
+    pub(super) fn insert(&mut self, id: u128, offset: u64) {
+        if self.latest.len() == MAX_IDS
+            && let Some((oldest, _)) = self.latest.pop_front()
+        {
+            self.index.remove(&oldest);
+        }
+        self.latest.push_back((id, offset));
+        self.index.insert(id, offset);
+    }
+}

@@ -1,0 +1,273 @@
+//! Drives the state with seeded commands, on a virtual clock.
+
+use {
+    super::*, crate::collections::Raw, mosaik_primitives::prng::Prng, std::collections::BTreeSet,
+};
+
+const GROUP: &str = "group";
+
+#[derive(Default)]
+struct Topic {
+    state: State,
+    /// Gets the same commands, and is often restored from a snapshot.
+    twin: State,
+    log: Vec<u8>,
+    now: u64,
+}
+
+fn publish(id: Option<u128>, key: &[u8]) -> Operation {
+    let mut drafts = Vec::new();
+    Draft {
+        id,
+        schema: 0,
+        key: Raw(key),
+        note: Raw(&[]),
+        value: Raw(b"value"),
+    }
+    .encode(&mut drafts);
+    Operation::Publish(drafts.into())
+}
+
+impl Topic {
+    fn new(declared: Settings) -> Self {
+        let mut topic = Self::default();
+        topic.run(Operation::Create {
+            declared,
+            checked: None,
+        });
+        topic
+    }
+
+    fn apply(&mut self, command: Command) -> Outcome {
+        let mut appended = Vec::new();
+        let outcome = self.state.apply(command.clone(), self.now, &mut appended);
+        assert_eq!(self.twin.apply(command, self.now, &mut Vec::new()), outcome);
+        self.log
+            .extend(appended.into_iter().flat_map(|it| it.records));
+        outcome
+    }
+
+    /// Applies an operation twice, as after a lost reply.
+    fn run(&mut self, operation: Operation) -> Outcome {
+        let command = Command(
+            Some(Turn {
+                session: 0,
+                number: self.state.version,
+                after: self.state.version,
+            }),
+            operation,
+        );
+        let outcome = self.apply(command.clone());
+        assert_eq!(self.apply(command), outcome);
+        outcome
+    }
+
+    fn record(&self, at: Place) -> Record<'_> {
+        Record::decode(&self.log[at.position as usize..]).unwrap()
+    }
+
+    fn claim(&mut self, count: u32) -> Outcome {
+        // Like a keeper, list nothing beyond a hole.
+        let next = self.state.groups[GROUP].next.offset;
+        let at = self
+            .state
+            .locate(next)
+            .ok()
+            .flatten()
+            .map_or(self.state.end, |it| it.start);
+        let items = Record::all(&self.log[at.position as usize..])
+            .take_while(|it| self.state.locate(it.offset).is_ok())
+            .map(|it| (it.size() as u32, it.key.first().copied().map(u64::from)));
+        let claim = Claim {
+            group: GROUP.into(),
+            count,
+            lease_ms: 500,
+            max_deliveries: 3,
+            until_drained: false,
+        };
+        self.run(Operation::Claim(
+            claim,
+            Listing {
+                at,
+                items: items.collect(),
+            },
+        ))
+    }
+}
+
+// Guarantees: L2, L3
+#[test]
+fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() {
+    for seed in 0..80 {
+        let has_losses = seed >= 60;
+        let (mut random, policy) = (
+            Prng::new(seed),
+            [WhenFull::Refuse, WhenFull::DropOldest][seed as usize % 2],
+        );
+        let mut topic = Topic::new(Settings {
+            max_bytes: Some(2_000),
+            max_age_ms: Some(3_000),
+            when_full: Some(policy),
+            rules: None,
+        });
+        topic.run(Operation::Join(GROUP.into(), 0));
+        let (mut keys, mut held, mut tokens, mut finished, mut gaps) =
+            (Vec::new(), Vec::new(), BTreeMap::new(), BTreeSet::new(), 0);
+        for step in 0..2_000 {
+            topic.now += random.below(20) as u64;
+            let mut granted = Vec::new();
+            if has_losses && step % 40 == 0 {
+                let lost = topic
+                    .state
+                    .segments
+                    .iter()
+                    .copied()
+                    .filter(|_| random.below(4) == 0);
+                topic.run(Operation::accept_loss(lost));
+            }
+            match random.below(8) {
+                0..=2 if step < 800 => {
+                    let key = Vec::from_iter((random.below(6) as u8).checked_sub(2));
+                    match topic.run(publish(None, &key)) {
+                        Outcome::Published(_, Some(Refusal::Full { .. })) => {
+                            assert_eq!(policy, WhenFull::Refuse);
+                        }
+                        outcome => {
+                            assert_eq!(
+                                outcome,
+                                Outcome::Published(vec![(keys.len() as u64, 1)], None)
+                            );
+                            keys.push(key);
+                        }
+                    }
+                }
+                3 | 4 => match topic.claim(1 + random.below(4) as u32) {
+                    Outcome::Claimed { token, grants } => {
+                        granted.extend(grants.into_iter().map(|it| (it, token)));
+                    }
+                    Outcome::Refused(Refusal::Gap { missed, .. }) => gaps += missed,
+                    other => panic!("{other:?}"),
+                },
+                _ if held.is_empty() => topic.twin = State::decode(&topic.state.encode()).unwrap(),
+                _ => {
+                    let (offset, token) = held.swap_remove(random.below(held.len()));
+                    let verdicts = [
+                        Verdict::Retry { delay_ms: 100 },
+                        Verdict::Release,
+                        Verdict::Extend { lease_ms: 50 },
+                        Verdict::Reject("é".repeat(999)),
+                    ];
+                    let verdict = verdicts
+                        .into_iter()
+                        .nth(random.below(7))
+                        .unwrap_or(Verdict::Ack);
+                    // A worker that has extended its lease comes back, often too late.
+                    held.extend(
+                        matches!(verdict, Verdict::Extend { .. }).then_some((offset, token)),
+                    );
+                    let is_ack = matches!(verdict, Verdict::Ack);
+                    if topic.run(Operation::Settle(
+                        GROUP.into(),
+                        vec![Settlement {
+                            offset,
+                            token,
+                            verdict,
+                        }],
+                    )) == Outcome::Settled(Vec::new())
+                    {
+                        assert_eq!(
+                            tokens[&offset], token,
+                            "seed {seed}: a stale verdict counts"
+                        );
+                        assert!(!is_ack || finished.insert(offset));
+                    }
+                }
+            }
+            let dead: Vec<_> = topic.state.groups[GROUP]
+                .dead()
+                .map(|(grant, token, _)| (grant.at.offset, token))
+                .collect();
+            assert!(dead.iter().all(|(offset, _)| finished.insert(*offset)));
+            topic.run(Operation::Buried(GROUP.into(), dead));
+            for (Grant { at, deliveries, .. }, token) in granted {
+                let Record { offset, key, .. } = topic.record(at);
+                let mut earlier = (topic.state.first().offset..offset).filter(|it| {
+                    !key.is_empty() && keys[*it as usize] == key && topic.state.locate(*it).is_ok()
+                });
+                assert!(
+                    earlier.all(|it| finished.contains(&it)),
+                    "seed {seed}: out of order"
+                );
+                assert!(offset == at.offset && deliveries <= 3 && !finished.contains(&offset));
+                tokens.insert(offset, token);
+                held.push((offset, token));
+            }
+            assert!(topic.state.bytes() <= 2_000);
+        }
+        let group = &topic.state.groups[GROUP];
+        assert_eq!(
+            (
+                topic.state.bytes(),
+                group.lag(topic.state.end.offset),
+                finished.len() as u64 + gaps
+            ),
+            (0, 0, keys.len() as u64),
+            "seed {seed}"
+        );
+        assert_eq!(
+            gaps == 0,
+            policy == WhenFull::Refuse && !has_losses,
+            "seed {seed}"
+        );
+        assert_eq!(topic.state.encode(), topic.twin.encode());
+    }
+}
+
+// Guarantees: L1
+#[test]
+fn a_late_or_forgotten_request_is_not_executed_again() {
+    let mut topic = Topic::new(Settings::default());
+    let command = |session, number, after| {
+        Command(
+            Some(Turn {
+                session,
+                number,
+                after,
+            }),
+            publish(None, b""),
+        )
+    };
+    topic.apply(command(1, 2, 0));
+    assert_eq!(topic.apply(command(1, 1, 0)), Outcome::Forgotten);
+    for session in 2..=5_000 {
+        topic.apply(command(session, 1, topic.state.version));
+    }
+    assert_eq!(topic.apply(command(1, 2, 0)), Outcome::Forgotten);
+    assert_eq!(topic.state.end.offset, 5_000);
+}
+
+#[test]
+fn ids_survive_snapshots_and_the_files_have_a_pinned_format() {
+    let mut topic = Topic::new(Settings::default());
+    for id in [0, 1, 0, 2, 1] {
+        assert_eq!(
+            topic.run(publish(Some(id), b"key")),
+            Outcome::Published(vec![(id as u64, 1)], None)
+        );
+        topic.twin = State::decode(&topic.state.encode()).unwrap();
+    }
+    let Operation::Publish(drafts) = publish(Some(hash(b"id")), b"key") else {
+        unreachable!()
+    };
+    for len in 1..drafts.len() {
+        assert!(matches!(
+            topic.run(Operation::Publish(drafts.slice(..len))),
+            Outcome::Refused(Refusal::Invalid(_))
+        ));
+    }
+    let seal = mosaik_storage::segments::seal(topic.state.segments[0].checksum);
+    assert_eq!(
+        crate::pin([topic.log, seal, drafts.into()]),
+        "8ced1b37693f1098"
+    );
+}
