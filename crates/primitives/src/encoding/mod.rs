@@ -73,7 +73,7 @@ impl Plan {
         match LAST.get() {
             Some((last, plan)) if last == id => plan,
             _ => {
-                let plan = Self::find::<T>(id);
+                let plan = Self::find(id, probe::<T>);
                 LAST.set(Some((id, plan)));
                 plan
             }
@@ -81,7 +81,7 @@ impl Plan {
     }
 
     #[cold]
-    fn find<T: DeserializeOwned>(id: TypeId) -> &'static Self {
+    fn find(id: TypeId, probe: fn() -> Probed) -> &'static Self {
         /// Caches how each type is encoded. Each `Plan` is leaked, but there is only one per type.
         static PLANS: RwLock<Option<HashMap<TypeId, &'static Plan>>> = RwLock::new(None);
         // Poisoning can be ignored: a panic cannot leave the map half updated.
@@ -90,7 +90,7 @@ impl Plan {
             return plan;
         }
         drop(plans);
-        let probed = probe::<T>();
+        let probed = probe();
         let plan = Self {
             is_compact: match &probed {
                 Probed::Shape(shape) => !shape.needs_names(),
@@ -116,12 +116,12 @@ impl Plan {
     /// passed this check, returns `true` without checking.
     #[inline]
     fn is_readable<T: Serialize + DeserializeOwned + 'static>(&self, bytes: &[u8]) -> bool {
-        self.read_back.load(Ordering::Relaxed) == READ_BACK || self.reads_back::<T>(bytes)
+        self.read_back.load(Ordering::Relaxed) == READ_BACK
+            || self.count_check(is_written_back::<T>(bytes))
     }
 
     #[cold]
-    fn reads_back<T: Serialize + DeserializeOwned + 'static>(&self, bytes: &[u8]) -> bool {
-        let is_same = is_written_back::<T>(bytes);
+    fn count_check(&self, is_same: bool) -> bool {
         let next = |read_back| match read_back {
             NEVER_TRUSTED => None,
             _ if !is_same => Some(NEVER_TRUSTED),
@@ -139,6 +139,7 @@ impl Plan {
 /// Returns whether decoding `bytes` as `T` and encoding the result gives the same length
 /// and the same checksum (the sum of all bytes). An exact comparison would fail for maps,
 /// whose entries may be reordered.
+#[inline(never)]
 fn is_written_back<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> bool {
     // User serde code may panic. Unwinding is safe because partial results are discarded.
     let again = catch_unwind(AssertUnwindSafe(|| {
@@ -147,8 +148,12 @@ fn is_written_back<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> b
         compact::write(&value, &mut again).ok()?;
         rest.is_empty().then_some(again)
     }));
+    matches!(again, Ok(Some(again)) if is_similar(&again, bytes))
+}
+
+fn is_similar(one: &[u8], other: &[u8]) -> bool {
     let sum = |bytes: &[u8]| bytes.iter().map(|byte| u64::from(*byte)).sum::<u64>();
-    matches!(again, Ok(Some(again)) if again.len() == bytes.len() && sum(&again) == sum(bytes))
+    one.len() == other.len() && sum(one) == sum(other)
 }
 
 /// Returns a description of the serde structure of `T`, or `None` if it cannot be determined.
@@ -200,6 +205,7 @@ enum Refused {
     Read(Unreadable),
 }
 
+#[inline(never)]
 fn encode_with_names<T>(value: &T, buffer: &mut BytesMut) -> Result<(), Refused>
 where
     T: Serialize + DeserializeOwned,
@@ -231,6 +237,7 @@ pub(crate) fn why_refused<T: Serialize + DeserializeOwned>(value: &T) -> String 
     }
 }
 
+#[inline(never)]
 fn read<T: DeserializeOwned>(form: Form<'_>, bytes: &[u8]) -> Result<T, Unreadable> {
     let mut input = Input::new(bytes);
     let value = T::deserialize(Value::read(&mut input, form)?)?;

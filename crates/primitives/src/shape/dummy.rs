@@ -206,12 +206,15 @@ impl Several<'_> {
 impl<'de> SeqAccess<'de> for Several<'_> {
     type Error = Stop;
 
+    #[inline(never)]
     fn next_element_seed<T: DeserializeSeed<'de>>(
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Stop> {
-        let next = self.next().then(|| seed.deserialize(self.0.inner()?));
-        next.transpose()
+        if !self.next() {
+            return Ok(None);
+        }
+        seed.deserialize(self.0.inner()?).map(Some)
     }
 }
 

@@ -17,7 +17,11 @@ use {
         Field, Id, MAX_NODES, MAX_WIRE_BYTES, Node, Number, Record, Shape, Variant,
         dummy::{ATTEMPTS, Dummy},
     },
-    core::{any::type_name, cell::Cell, fmt},
+    core::{
+        any::{type_name, type_name_of_val},
+        cell::Cell,
+        fmt,
+    },
     serde::de::{
         self, DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer,
         MapAccess, SeqAccess, VariantAccess, Visitor,
@@ -43,6 +47,7 @@ pub(crate) enum Probed {
     Nothing,
 }
 
+#[inline(never)]
 pub(crate) fn probe<T: DeserializeOwned>() -> Probed {
     // Ignore the result: only the calls recorded in the prober matter.
     probe_with(|probe| drop(T::deserialize(probe)))
@@ -273,38 +278,114 @@ impl Probe<'_> {
         Err(Stop::Done)
     }
 
-    /// Runs one step of discovering the shape of a compound type. `fresh` creates an empty draft of
-    /// the shape when the type is first seen, and `learn` adds to that draft.
-    fn learn<V, T>(
-        self,
-        what: &'static str,
-        names: &'static [&'static str],
-        len: usize,
-        fresh: impl FnOnce() -> Draft,
-        learn: impl FnOnce(&mut Prober, Draft) -> Draft,
-    ) -> Result<T, Stop> {
-        let key = NodeKey {
-            visitor: type_name::<V>(),
-            what,
-            names,
-            len,
-        };
-        let prober = self.prober;
+    /// Runs one step of discovering the shape of a compound type. `visitor` names its visitor's type.
+    fn learn(self, visitor: &'static str, request: Request<'_>) -> Stop {
+        let Self { prober, depth } = self;
+        let key = request.key(visitor);
         let known = prober.ids_by_key.get(&key).copied();
         let id = known.unwrap_or_else(|| {
-            let id = prober.add(fresh());
+            let id = prober.add(request.empty_draft());
             prober.ids_by_key.insert(key, id);
             id
         });
         if !prober.is_settled(id) && !prober.is_too_large {
             let at = usize::from(id);
             let draft = core::mem::replace(&mut prober.drafts[at], (Draft::Known(Node::Any), true));
-            let draft = learn(prober, draft.0);
+            let draft = request.learn(prober, depth, draft.0);
             prober.drafts[at] = (draft, false);
         }
         prober.last = Some(id);
-        Err(Stop::Done)
+        Stop::Done
     }
+}
+
+type VisitSeq<'v> = &'v mut dyn FnMut(&mut Elements<'_>) -> Result<(), Stop>;
+type VisitFields<'v> = &'v mut dyn FnMut(&mut Given<'_>) -> Result<(), Stop>;
+type VisitEnum<'v> = &'v mut dyn FnMut(Pick<'_>) -> Result<(), Stop>;
+
+/// A compound type's call of the deserializer. Its visitor is behind a trait object, so that the
+/// drafts' code is compiled once for all types.
+enum Request<'v> {
+    Option(&'v mut dyn FnMut(Probe<'_>) -> Result<(), Stop>),
+    Seq(VisitSeq<'v>),
+    Map(&'v mut dyn FnMut(Entry<'_>) -> Result<(), Stop>),
+    Tuple(usize, VisitSeq<'v>),
+    Struct(&'static [&'static str], VisitFields<'v>),
+    Enum(&'static [&'static str], VisitEnum<'v>),
+}
+
+impl Request<'_> {
+    const fn key(&self, visitor: &'static str) -> NodeKey {
+        let (what, names, len): (_, &[_], _) = match *self {
+            Self::Option(_) => ("option", &[], 0),
+            Self::Seq(_) => ("seq", &[], 0),
+            Self::Map(_) => ("map", &[], 0),
+            Self::Tuple(len, _) => ("tuple", &[], len),
+            Self::Struct(names, _) => ("struct", names, 0),
+            Self::Enum(names, _) => ("enum", names, 0),
+        };
+        NodeKey {
+            visitor,
+            what,
+            names,
+            len,
+        }
+    }
+
+    fn empty_draft(&self) -> Draft {
+        match *self {
+            Self::Option(_) | Self::Seq(_) => Draft::Unknown,
+            Self::Map(_) => Draft::Map(None),
+            Self::Tuple(len, _) => Draft::Tuple(TupleDraft::new(len)),
+            Self::Struct(names, _) => Draft::Struct(StructDraft::new(names)),
+            Self::Enum(names, _) => Draft::Enum(EnumDraft::new(names)),
+        }
+    }
+
+    /// Runs the visitor at most once, and adds its calls to `draft`.
+    fn learn(self, prober: &mut Prober, depth: usize, draft: Draft) -> Draft {
+        match (self, draft) {
+            (Self::Option(visit), _) => {
+                drop(visit(Probe { prober, depth }));
+                let of = prober.asked();
+                prober.when_settled(&[of], || Node::Option(of))
+            }
+            (Self::Seq(visit), _) => {
+                drop(visit(&mut Elements::first(prober, depth)));
+                let of = prober.asked();
+                prober.when_settled(&[of], || Node::Seq(of))
+            }
+            (Self::Map(visit), Draft::Map(key)) => {
+                drop(visit(Entry {
+                    prober,
+                    depth,
+                    is_key_known: key.is_some(),
+                }));
+                let asked = prober.asked();
+                match key {
+                    _ if !prober.is_settled(asked) => Draft::Map(key),
+                    None => Draft::Map(Some(asked)),
+                    Some(key) => Draft::Known(Node::Map(key, asked)),
+                }
+            }
+            (Self::Tuple(_, visit), Draft::Tuple(draft)) => draft.learn(prober, depth, visit),
+            (Self::Struct(_, visit), Draft::Struct(draft)) => draft.learn(prober, depth, visit),
+            (Self::Enum(_, visit), Draft::Enum(draft)) => draft.learn(prober, depth, visit),
+            (_, draft) => draft,
+        }
+    }
+}
+
+/// Hands a [`Request`] to the probe, with a closure that calls one method of the visitor.
+macro_rules! request {
+    ($probe:ident, $kind:ident($($detail:ident)?), $visitor:ident.$method:ident) => {{
+        let name = type_name_of_val(&$visitor);
+        let mut visitor = Some($visitor);
+        Err($probe.learn(name, Request::$kind($($detail,)? &mut |access| match visitor.take() {
+            Some(visitor) => visitor.$method(access).map(drop),
+            None => Err(Stop::Done),
+        })))
+    }};
 }
 
 macro_rules! leaves {
@@ -383,67 +464,19 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        let depth = self.depth;
-        self.learn::<V, _>(
-            "option",
-            &[],
-            0,
-            || Draft::Unknown,
-            |prober, _| {
-                drop(visitor.visit_some(Probe { prober, depth }));
-                let of = prober.asked();
-                prober.when_settled(&[of], || Node::Option(of))
-            },
-        )
+        request!(self, Option(), visitor.visit_some)
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        let depth = self.depth;
-        self.learn::<V, _>(
-            "seq",
-            &[],
-            0,
-            || Draft::Unknown,
-            |prober, _| {
-                drop(visitor.visit_seq(Elements::first(prober, depth)));
-                let of = prober.asked();
-                prober.when_settled(&[of], || Node::Seq(of))
-            },
-        )
+        request!(self, Seq(), visitor.visit_seq)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        let depth = self.depth;
-        self.learn::<V, _>(
-            "map",
-            &[],
-            0,
-            || Draft::Map(None),
-            |prober, draft| {
-                let Draft::Map(key) = draft else { return draft };
-                drop(visitor.visit_map(Entry {
-                    prober: &mut *prober,
-                    depth,
-                    is_key_known: key.is_some(),
-                }));
-                let asked = prober.asked();
-                match key {
-                    None if prober.is_settled(asked) => Draft::Map(Some(asked)),
-                    None => Draft::Map(None),
-                    Some(key) if prober.is_settled(asked) => Draft::Known(Node::Map(key, asked)),
-                    Some(_) => Draft::Map(key),
-                }
-            },
-        )
+        request!(self, Map(), visitor.visit_map)
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Stop> {
-        let depth = self.depth;
-        let fresh = || Draft::Tuple(TupleDraft::new(len));
-        self.learn::<V, _>("tuple", &[], len, fresh, |prober, draft| match draft {
-            Draft::Tuple(tuple) => tuple.learn(prober, depth, visitor),
-            other => other,
-        })
+        request!(self, Tuple(len), visitor.visit_seq)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -461,12 +494,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        let depth = self.depth;
-        let fresh = || Draft::Struct(StructDraft::new(names));
-        self.learn::<V, _>("struct", names, 0, fresh, |prober, draft| match draft {
-            Draft::Struct(draft) => draft.learn(prober, depth, visitor),
-            other => other,
-        })
+        request!(self, Struct(names), visitor.visit_map)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -475,12 +503,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        let depth = self.depth;
-        let fresh = || Draft::Enum(EnumDraft::new(names));
-        self.learn::<V, _>("enum", names, 0, fresh, |prober, draft| match draft {
-            Draft::Enum(draft) => draft.learn(prober, depth, visitor),
-            other => other,
-        })
+        request!(self, Enum(names), visitor.visit_enum)
     }
 }
 
@@ -493,12 +516,7 @@ impl TupleDraft {
         }
     }
 
-    fn learn<'de, V: Visitor<'de>>(
-        mut self,
-        prober: &mut Prober,
-        depth: usize,
-        visitor: V,
-    ) -> Draft {
+    fn learn(mut self, prober: &mut Prober, depth: usize, visit: VisitSeq<'_>) -> Draft {
         let Some(kinds) = &self.kinds else {
             let mut elements = Elements {
                 prober,
@@ -508,7 +526,7 @@ impl TupleDraft {
                 kinds: Vec::new(),
                 left: Cell::new(MAX_DUMMIES),
             };
-            let is_made = visitor.visit_seq(&mut elements).is_ok();
+            let is_made = visit(&mut elements).is_ok();
             let kinds = elements.kinds;
             match self.attempts.get_mut(kinds.len().wrapping_sub(1)) {
                 // The last element visited may have rejected its placeholder. Try another value.
@@ -533,7 +551,7 @@ impl TupleDraft {
             self.of[at..].fill(Some(any));
             return Draft::Known(self.node());
         };
-        let elements = Elements {
+        let mut elements = Elements {
             prober: &mut *prober,
             depth,
             attempts: &self.attempts,
@@ -541,7 +559,7 @@ impl TupleDraft {
             kinds: Vec::new(),
             left: Cell::new(MAX_DUMMIES),
         };
-        drop(visitor.visit_seq(elements));
+        drop(visit(&mut elements));
         let asked = prober.asked();
         if prober.is_settled(asked) {
             for (of, _) in self
@@ -590,32 +608,57 @@ impl<'p> Elements<'p> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Elements<'_> {
-    type Error = Stop;
+/// Where the next element or field comes from.
+enum Source<'p> {
+    Placeholder(Dummy<'p>),
+    Probe(Probe<'p>),
+}
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(
-        &mut self,
-        seed: T,
-    ) -> Result<Option<T::Value>, Stop> {
+impl Source<'_> {
+    fn feed<'de, T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Stop> {
+        match self {
+            Self::Placeholder(dummy) => seed.deserialize(dummy),
+            Self::Probe(probe) => {
+                drop(seed.deserialize(probe));
+                Err(Stop::Done)
+            }
+        }
+    }
+}
+
+impl Elements<'_> {
+    /// Notes that the next element has the type `name`.
+    fn next(&mut self, name: &'static str) -> Option<Source<'_>> {
         let at = self.kinds.len();
-        let Some(attempt) = self.attempts.get(at) else {
-            return Ok(None);
-        };
-        let name = type_name::<T>();
+        let attempt = self.attempts.get(at)?;
         // serde gives all `deserialize_with` wrappers in a type the same name, so tell them apart
         // by position.
         let has_unique_name = !name.contains("__DeserializeWith");
         self.kinds
             .push((name, if has_unique_name { 0 } else { at }));
         if self.wanted != Some(at) {
-            return seed.deserialize(Dummy::new(*attempt, &self.left)).map(Some);
+            return Some(Source::Placeholder(Dummy::new(*attempt, &self.left)));
         }
         self.prober.last = None;
-        drop(seed.deserialize(Probe {
+        Some(Source::Probe(Probe {
             prober: self.prober,
             depth: self.depth,
-        }));
-        Err(Stop::Done)
+        }))
+    }
+}
+
+impl<'de> SeqAccess<'de> for &mut Elements<'_> {
+    type Error = Stop;
+
+    #[inline(never)]
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Stop> {
+        match self.next(type_name::<T>()) {
+            Some(source) => source.feed(seed).map(Some),
+            None => Ok(None),
+        }
     }
 }
 
@@ -679,17 +722,12 @@ impl StructDraft {
         }
     }
 
-    fn learn<'de, V: Visitor<'de>>(
-        mut self,
-        prober: &mut Prober,
-        depth: usize,
-        visitor: V,
-    ) -> Draft {
+    fn learn(mut self, prober: &mut Prober, depth: usize, visit: VisitFields<'_>) -> Draft {
         match self.stage {
             Stage::Fields => match self.names.iter().position(|name| name.of.is_none()) {
                 Some(at) => {
                     let field = vec![(self.names[at].text, None)];
-                    drop(visitor.visit_map(&mut Given::new(prober, depth, field)));
+                    drop(visit(&mut Given::new(prober, depth, field)));
                     let asked = prober.asked();
                     if prober.is_settled(asked) {
                         self.names[at].of = Some(asked);
@@ -697,11 +735,11 @@ impl StructDraft {
                 }
                 None => self.stage = Stage::Aliases,
             },
-            Stage::Aliases => self.learn_aliases(prober, depth, visitor),
-            Stage::Required => self.learn_required(prober, depth, visitor),
+            Stage::Aliases => self.learn_aliases(prober, depth, visit),
+            Stage::Required => self.learn_required(prober, depth, visit),
             Stage::Strict => {
                 let mut fields = Given::new(prober, depth, vec![(UNKNOWN, Some(0))]);
-                let end = visitor.visit_map(&mut fields);
+                let end = visit(&mut fields);
                 self.is_strict = matches!(end, Err(Stop::UnknownField));
                 if self.is_ambiguous() {
                     return Draft::Known(Node::Any);
@@ -727,15 +765,10 @@ impl StructDraft {
     }
 
     /// Finds aliases by supplying a value for every name: an alias causes a duplicate field error.
-    fn learn_aliases<'de, V: Visitor<'de>>(
-        &mut self,
-        prober: &mut Prober,
-        depth: usize,
-        visitor: V,
-    ) {
+    fn learn_aliases(&mut self, prober: &mut Prober, depth: usize, visit: VisitFields<'_>) {
         let (places, given) = self.given(|_| true);
         let mut fields = Given::new(prober, depth, given);
-        let end = visitor.visit_map(&mut fields);
+        let end = visit(&mut fields);
         let (asked, refused) = (fields.asked, fields.refused);
         match end {
             _ if refused => self.names[places[asked - 1]].attempt += 1,
@@ -761,14 +794,9 @@ impl StructDraft {
 
     /// Finds one more required field: supplies only the fields known to be required, and sees which
     /// field serde reports as missing.
-    fn learn_required<'de, V: Visitor<'de>>(
-        &mut self,
-        prober: &mut Prober,
-        depth: usize,
-        visitor: V,
-    ) {
+    fn learn_required(&mut self, prober: &mut Prober, depth: usize, visit: VisitFields<'_>) {
         let (_, given) = self.given(|name| name.is_required);
-        let end = visitor.visit_map(&mut Given::new(prober, depth, given));
+        let end = visit(&mut Given::new(prober, depth, given));
         if end.is_ok() {
             self.stage = Stage::Strict;
             return;
@@ -854,7 +882,7 @@ impl<'p> Given<'p> {
     }
 }
 
-impl<'de> MapAccess<'de> for Given<'_> {
+impl<'de> MapAccess<'de> for &mut Given<'_> {
     type Error = Stop;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
@@ -869,6 +897,7 @@ impl<'de> MapAccess<'de> for Given<'_> {
             .map(Some)
     }
 
+    #[inline(never)]
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
         let (_, attempt) = self.fields[self.asked - 1];
         if let Some(attempt) = attempt {
@@ -893,12 +922,7 @@ impl EnumDraft {
         }
     }
 
-    fn learn<'de, V: Visitor<'de>>(
-        mut self,
-        prober: &mut Prober,
-        depth: usize,
-        visitor: V,
-    ) -> Draft {
+    fn learn(mut self, prober: &mut Prober, depth: usize, visit: VisitEnum<'_>) -> Draft {
         prober.last = None;
         let index = match self.checked {
             0 => self.names.len(),
@@ -906,7 +930,7 @@ impl EnumDraft {
             _ => self.of.len(),
         };
         let mut seen = Seen::default();
-        drop(visitor.visit_enum(Pick {
+        drop(visit(Pick {
             prober: &mut *prober,
             depth,
             index: index as u32,
