@@ -26,6 +26,7 @@ pub mod rng;
 pub mod run;
 pub mod scenario;
 pub mod setup;
+mod states;
 pub mod story;
 pub mod trace;
 pub mod world;

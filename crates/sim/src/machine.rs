@@ -1,9 +1,12 @@
 //! The simulation's replicated state machine: registers, and a hash of the commands applied.
 
 use {
-    crate::history::{Call, Register, Reply},
+    crate::{
+        history::{Call, Register, Reply},
+        states::States,
+    },
     bytes::{Buf, BufMut, Bytes, BytesMut},
-    std::collections::BTreeMap,
+    std::{collections::BTreeMap, sync::Arc},
 };
 
 /// A client's command.
@@ -63,6 +66,8 @@ pub struct Machine {
     pub commands: u64,
     /// A running hash of the applied commands' ids. Equal command sequences give equal hashes.
     pub digest: u64,
+    /// Shared with snapshots until the next command.
+    states: Option<Arc<States>>,
 }
 
 impl Machine {
@@ -74,6 +79,13 @@ impl Machine {
         self.commands += 1;
         self.digest = crate::rng::splitmix64(self.digest ^ command.tag);
         reply
+    }
+
+    /// Gives the command that was applied last to the library's states too.
+    pub(crate) fn check_states(&mut self, command: &Command) {
+        let value = self.read(command.key);
+        let states = self.states.get_or_insert_with(|| Arc::new(States::new()));
+        Arc::make_mut(states).apply(command, self.commands, value);
     }
 
     /// The value of a register.

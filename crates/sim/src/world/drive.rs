@@ -315,6 +315,10 @@ impl World {
         }
         let state = &mut self.nodes[node];
         let reply = state.machine.apply(command);
+        // The real states are slower than the model, so only some runs have them.
+        if self.seed.is_multiple_of(8) {
+            state.machine.check_states(command);
+        }
         let waiting = state.waiting.values_mut().flatten();
         for waiting in waiting.filter(|waiting| waiting.tag == command.tag) {
             waiting.reply = Some(reply);
