@@ -18,6 +18,7 @@ mod function;
 mod generics;
 mod id;
 mod input;
+mod precompiled;
 mod stream;
 mod topic;
 
@@ -70,6 +71,16 @@ pub fn __deployment_impl(input: proc_macro::TokenStream) -> proc_macro::TokenStr
 )]
 pub fn derive_configuration(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     run(input, configuration::expand)
+}
+
+/// Compiles a method or a free `async fn` once, instead of in each program. Every call allocates.
+#[doc(hidden)]
+#[proc_macro_attribute]
+pub fn precompiled(
+    _: proc_macro::TokenStream,
+    item: proc_macro::TokenStream,
+) -> proc_macro::TokenStream {
+    run(item, precompiled::expand)
 }
 
 fn run(

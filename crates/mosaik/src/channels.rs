@@ -199,6 +199,7 @@ async fn serve(incoming: Incoming, listener: Option<mpsc::Sender<Channel>>) {
 
 impl Listener {
     /// Returns the next channel, or `None` once the network has closed. Cancel safe.
+    #[mosaik_macros::precompiled]
     pub async fn accept(&mut self) -> Option<Channel> {
         tokio::select! {
             biased;

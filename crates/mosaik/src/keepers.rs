@@ -40,6 +40,7 @@ use {
 impl Server {
     /// Keeps the collections and topics until the future is dropped. Fails if the node is no keeper, or already
     /// runs a server, and when the registry stops on this node. Restart the process then.
+    #[mosaik_macros::precompiled]
     pub async fn run(self, network: &Network) -> Result<Infallible, RoleError> {
         let keeper = keeper(network)?;
         let topics = topics::keeper::run(network, keeper, &self.validators.0, self.max_collections);

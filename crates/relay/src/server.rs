@@ -101,6 +101,18 @@ pub struct Relay {
 impl Relay {
     /// Starts a relay and returns once it is listening.
     pub async fn start(config: Config) -> Result<Self, Error> {
+        Self::start_boxed(config).await
+    }
+
+    /// Compiles the relay in this crate, instead of in each program that awaits it (ADR 48).
+    #[inline(never)]
+    fn start_boxed(
+        config: Config,
+    ) -> core::pin::Pin<Box<dyn Future<Output = Result<Self, Error>> + Send + Sync>> {
+        Box::pin(Self::bind(config))
+    }
+
+    async fn bind(config: Config) -> Result<Self, Error> {
         let urls: Result<Vec<_>, _> = config.urls.iter().map(|url| canonical(url)).collect();
         let shared = Shared::new(config.access, config.limits, urls?);
         let certificate = config.tls.map(Certificate::load).transpose()?;

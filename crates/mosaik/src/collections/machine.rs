@@ -181,7 +181,7 @@ impl<S: State> Store<S> {
                 });
             }
             Some(Census::Locks(holders)) => {
-                report.locks = Some(LocksReport::of(state.len(), holders))
+                report.locks = Some(LocksReport::of(state.len(), holders));
             }
             None => {}
         }
@@ -238,13 +238,6 @@ impl<S: State> Store<S> {
         drop(before);
         if has_moved {
             self.standing.send_replace(());
-        }
-    }
-
-    /// Wakes watchers after a batch of commands.
-    fn notify_watchers(&self) {
-        if self.is_watched.load(Ordering::Relaxed) {
-            self.applied.send_replace(());
         }
     }
 
@@ -382,15 +375,98 @@ impl<S: State> Carrier for Store<S> {
     }
 }
 
+/// A [`Store`] of any kind, so that the code of groups is compiled once for all collections.
+pub(crate) trait AnyStore: Send + Sync {
+    /// Applies up to [`PREFETCH_BATCH`] commands. `findings` is a buffer.
+    fn apply_all(&self, commands: &[(Bytes, Cx)], findings: &mut Findings);
+
+    /// Wakes watchers after a batch of commands.
+    fn notify_watchers(&self);
+
+    fn start_over(&self);
+
+    fn save(&self, out: &mut dyn Write) -> io::Result<()>;
+
+    fn freeze(&self) -> Arc<dyn AnyStore>;
+
+    fn restore(&self, from: &mut dyn Read) -> io::Result<()>;
+
+    fn digest(&self) -> Option<UniqueId>;
+
+    fn count_sync(&self);
+}
+
+impl<S: State> AnyStore for Store<S> {
+    fn apply_all(&self, commands: &[(Bytes, Cx)], findings: &mut Findings) {
+        if S::HAS_LEASES {
+            let mut timeline = self.timeline.lock();
+            for (_, cx) in commands {
+                timeline.note(cx.index, cx.at);
+            }
+        }
+        self.read()
+            .touch(commands.iter().map(|(command, _)| &**command));
+        let mut journal = self.journal.lock();
+        for (command, cx) in commands {
+            self.apply(command, *cx, findings);
+            journal.add(cx.index, findings);
+        }
+    }
+
+    fn notify_watchers(&self) {
+        if self.is_watched.load(Ordering::Relaxed) {
+            self.applied.send_replace(());
+        }
+    }
+
+    fn start_over(&self) {
+        self.reported.store(0, Ordering::Relaxed);
+        self.restart(|content| {
+            content.clear();
+            None
+        });
+    }
+
+    fn save(&self, out: &mut dyn Write) -> io::Result<()> {
+        // Clone to release the lock early: a waiting writer would block all readers.
+        let content = self.read().clone();
+        content.save(out)
+    }
+
+    fn freeze(&self) -> Arc<dyn AnyStore> {
+        Arc::new(Self::of(self.read().clone()))
+    }
+
+    fn restore(&self, from: &mut dyn Read) -> io::Result<()> {
+        let mut empty = self.frozen();
+        empty.clear();
+        // Readers see the old content until the restore completes.
+        let restored = Content::restore(empty, from)?;
+        self.restart(|content| Some(core::mem::replace(content, restored)));
+        Ok(())
+    }
+
+    fn digest(&self) -> Option<UniqueId> {
+        let content = self.read().clone();
+        content.digest().ok()
+    }
+
+    fn count_sync(&self) {
+        if let Some(metrics) = self.metrics.get() {
+            metrics.counters.syncs.increment(1);
+        }
+    }
+}
+
 /// Adapts a collection to its group's state machine interface.
-pub(crate) struct Machine<S> {
-    pub(crate) store: Arc<Store<S>>,
+pub(crate) struct Machine {
+    pub(crate) store: Arc<dyn AnyStore>,
     pub(crate) signature: UniqueId,
     pub(crate) preference: LeadershipPreference,
     pub(crate) sync: SyncConfig,
 }
 
-impl Machine<Lease> {
+impl Machine {
     /// Returns a machine that has the signatures of any collection with this description, for
     /// computing the id of its group.
     pub(crate) fn named(description: &str) -> Self {
@@ -403,7 +479,7 @@ impl Machine<Lease> {
     }
 }
 
-impl<S: State> StateMachine for Machine<S> {
+impl StateMachine for Machine {
     type Command = Packed;
     /// An empty query only waits for this node to catch up. Handles then read the content directly.
     type Query = ();
@@ -435,26 +511,15 @@ impl<S: State> StateMachine for Machine<S> {
             };
             (command, cx)
         });
-        let (mut next, mut findings) = (Vec::new(), Findings::default());
+        let mut next = Vec::new();
+        let mut findings = Findings::default();
         loop {
             next.extend(commands.by_ref().take(PREFETCH_BATCH));
             if next.is_empty() {
                 break;
             }
-            if S::HAS_LEASES {
-                let mut timeline = self.store.timeline.lock();
-                for (_, cx) in &next {
-                    timeline.note(cx.index, cx.at);
-                }
-            }
-            self.store
-                .read()
-                .touch(next.iter().map(|(command, _)| &**command));
-            let mut journal = self.store.journal.lock();
-            for (command, cx) in next.drain(..) {
-                self.store.apply(&command, cx, &mut findings);
-                journal.add(cx.index, &mut findings);
-            }
+            self.store.apply_all(&next, &mut findings);
+            next.clear();
         }
         self.store.notify_watchers();
     }
@@ -462,51 +527,35 @@ impl<S: State> StateMachine for Machine<S> {
     fn query(&self, (): ()) {}
 
     fn start_over(&mut self) -> bool {
-        self.store.reported.store(0, Ordering::Relaxed);
-        self.store.restart(|content| {
-            content.clear();
-            None
-        });
+        self.store.start_over();
         true
     }
 
     fn save(&self, out: &mut dyn Write) -> io::Result<bool> {
-        // Clone to release the lock early: a waiting writer would block all readers.
-        let content = self.store.read().clone();
-        content.save(out).map(|()| true)
+        self.store.save(out).map(|()| true)
     }
 
     fn freeze(&self) -> Option<Self> {
         Some(Self {
-            store: Arc::new(Store::of(self.store.read().clone())),
-            signature: self.signature,
-            preference: self.preference,
+            store: self.store.freeze(),
             sync: self.sync.clone(),
+            ..*self
         })
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> io::Result<bool> {
-        let mut empty = self.store.frozen();
-        empty.clear();
-        // Readers see the old content until the restore completes.
-        let restored = Content::restore(empty, from)?;
-        self.store
-            .restart(|content| Some(core::mem::replace(content, restored)));
-        Ok(true)
+        self.store.restore(from).map(|()| true)
     }
 
     fn digest(&self) -> Option<UniqueId> {
-        let content = self.store.read().clone();
-        content.digest().ok()
+        self.store.digest()
     }
 
     fn state_sync(&self) -> LogReplaySync<Self> {
         let store = Arc::clone(&self.store);
-        self.sync.for_machine().on_session(move || {
-            if let Some(metrics) = store.metrics.get() {
-                metrics.counters.syncs.increment(1);
-            }
-        })
+        self.sync
+            .for_machine()
+            .on_session(move || store.count_sync())
     }
 
     fn leadership_preference(&self) -> LeadershipPreference {

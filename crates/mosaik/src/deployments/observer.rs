@@ -127,6 +127,7 @@ impl Observer {
     }
 
     /// Follows the catalog, and reports mismatches and conflicting successors.
+    #[mosaik_macros::precompiled]
     pub(super) async fn run(self: Arc<Self>) {
         let mut catalog = self.discovery.catalog_watch();
         let mut reports = Reports::new(&self);

@@ -567,6 +567,7 @@ impl Discovery {
     /// Waits until this node has synced with its initial peers or failed to reach them, but no
     /// longer than until 3 s after startup. [`Catalog::wanting`] then lists the consumers that a
     /// new producer should expect.
+    #[mosaik_macros::precompiled]
     pub(crate) async fn settled(&self) {
         let Introducer {
             settling, state, ..
@@ -609,6 +610,7 @@ impl Discovery {
     }
 
     /// Looks up a peer that just contacted this node, and requests its entry if it is unknown.
+    #[mosaik_macros::precompiled]
     pub(crate) async fn resolve(&self, peer: PeerId) -> Option<PeerInfo> {
         if let Some(info) = self.entry(&peer) {
             return Some(info);
@@ -617,6 +619,7 @@ impl Discovery {
     }
 
     /// Requests a peer's current entry, and returns the newest one that is known afterwards.
+    #[mosaik_macros::precompiled]
     pub(crate) async fn refresh(&self, peer: PeerId) -> Option<PeerInfo> {
         let asking = self.0.introducer.resolve(peer);
         match tokio::time::timeout(RESOLVE_TIMEOUT, asking).await {
@@ -651,6 +654,7 @@ impl Discovery {
     }
 
     /// Measures the round-trip time to a peer, connecting first if necessary.
+    #[mosaik_macros::precompiled]
     pub(crate) async fn measure(&self, peer: PeerId) {
         let links = self.0.introducer.transport.links();
         let exchange = || {

@@ -315,9 +315,12 @@ impl<M: StateMachine> Bonds<M> {
 
     /// Returns each connected peer, and its revision of the group protocol.
     pub(crate) fn revisions(&self) -> BTreeMap<PeerId, u8> {
-        let now = self.now();
-        let bonds = now.iter();
-        bonds.map(|(peer, bond)| (*peer, bond.revision())).collect()
+        // `collect` would compile a sorting function for each state machine.
+        let mut revisions = BTreeMap::new();
+        for (peer, bond) in self.now().iter() {
+            revisions.insert(*peer, bond.revision());
+        }
+        revisions
     }
 
     #[cfg(test)]

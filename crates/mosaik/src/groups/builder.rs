@@ -233,6 +233,7 @@ where
     }
 
     /// Joins the group with further validators, which are not part of its id.
+    #[inline(never)]
     pub(crate) fn join_gated(self, gate: &[Arc<dyn TicketValidator>]) -> Group<M> {
         let mut config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
             .with_writers(self.writers)

@@ -35,7 +35,10 @@ use {
         transport::links::Links,
         util::{GroupId, PeerId, impl_debug, label},
     },
-    core::{any::Any, time::Duration},
+    core::{
+        any::{Any, TypeId},
+        time::Duration,
+    },
     managed::Managed,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
@@ -83,6 +86,11 @@ fn core_config<M: StateMachine>(
     }
     core.preference = machine.leadership_preference().into();
     core
+}
+
+/// All collections have one type of state machine, and differ in the types of their views.
+fn view_type(view: Option<&View>) -> Option<TypeId> {
+    view.map(|view| (&**view as &dyn Any).type_id())
 }
 
 /// Ends this node's groups while an older process runs with the same key.
@@ -362,7 +370,7 @@ impl Groups {
             return false;
         };
         let (done, found) = oneshot::channel();
-        let read = tokio::task::spawn_blocking(move || super::has_history(&mut store, group));
+        let read = crate::util::spawn_blocking(move || super::has_history(&mut store, group));
         self.0
             .links
             .tasks()
@@ -460,7 +468,7 @@ impl Groups {
             _ if config.has_empty_secret() => Some(Halted::Other(EMPTY_SECRET.into())),
             None => None,
             Some(existing) => match existing.downcast::<GroupInner<M>>() {
-                Ok(existing) => {
+                Ok(existing) if view_type(existing.view.as_ref()) == view_type(view.as_ref()) => {
                     let preference = machine.leadership_preference();
                     if preference != LeadershipPreference::Observer {
                         joined
@@ -475,7 +483,7 @@ impl Groups {
                 }
                 // This node has already joined the group with a state machine of a different Rust
                 // type that has the same signature.
-                Err(_) => Some(Halted::Other(OTHER_MACHINE.into())),
+                _ => Some(Halted::Other(OTHER_MACHINE.into())),
             },
         };
         let is_observer = machine.leadership_preference() == LeadershipPreference::Observer;

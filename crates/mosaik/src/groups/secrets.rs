@@ -68,7 +68,7 @@ async fn stored_groups(store: Option<DiskStore>) -> Result<Vec<GroupId>, String>
     let Some(mut store) = store else {
         return Ok(Vec::new());
     };
-    let read = tokio::task::spawn_blocking(move || store.groups().map_err(|why| why.to_string()));
+    let read = crate::util::spawn_blocking(move || store.groups().map_err(|why| why.to_string()));
     read.await.map_err(|why| why.to_string())?
 }
 

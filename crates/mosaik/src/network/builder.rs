@@ -448,6 +448,7 @@ impl NetworkBuilder {
     ///
     /// # Cancel safety
     /// A cancelled call stops what it has started, in the background.
+    #[mosaik_macros::precompiled]
     pub async fn build(self) -> Result<Network, Error> {
         // Boxed to keep the caller's future small.
         Box::pin(Network::start(self.config()?)).await

@@ -406,6 +406,7 @@ impl Network {
     /// the network return errors.
     ///
     /// If the future is dropped, for example by a timeout, closing continues in the background.
+    #[mosaik_macros::precompiled]
     pub async fn close(mut self) {
         let Some(running) = self.running.take() else {
             return;

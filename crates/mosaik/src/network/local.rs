@@ -56,6 +56,7 @@ impl LocalNode {
     /// Resolves when the node has a relay or a non-loopback address.
     ///
     /// This may never happen: with the presets Isolated and Local, a node has neither.
+    #[mosaik_macros::precompiled]
     pub async fn reachable(&self) {
         let mut addresses = self.endpoint.watch_addr();
         let mut addr = addresses.get();

@@ -102,7 +102,7 @@ async fn respond(
     } else if request.uri().path() == "/health" {
         (StatusCode::OK, "OK".to_owned())
     } else {
-        let rendering = tokio::task::spawn_blocking(move || metrics.render());
+        let rendering = crate::util::spawn_blocking(move || metrics.render());
         (StatusCode::OK, rendering.await?)
     };
     let response = Response::builder().header("content-type", "text/plain; version=0.0.4");

@@ -64,7 +64,7 @@ pub(super) async fn open(
     let observer: SyncObserver = Arc::new(move |took| syncs.record(took));
     #[cfg(test)]
     let observer = tests::freezable(directory.clone(), observer);
-    let opening = tokio::task::spawn_blocking(move || open_now(directory, damaged, &observer));
+    let opening = crate::util::spawn_blocking(move || open_now(directory, damaged, &observer));
     let opened = opening.await.map_err(io::Error::other);
     opened.map_err(Error::DataDir)?
 }

@@ -46,7 +46,7 @@ impl TicketFile {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let path = self.path.clone();
-            let read = tokio::task::spawn_blocking(move || Self::read(&path)).await;
+            let read = crate::util::spawn_blocking(move || Self::read(&path)).await;
             let read = read.unwrap_or_else(|error| Err(error.to_string()));
             let is_news = !core::mem::replace(&mut has_warned, read.is_err());
             match read {

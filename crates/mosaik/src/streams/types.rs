@@ -163,8 +163,10 @@ fn is_anything(shape: &Shape) -> bool {
 }
 
 /// The schema of a consumer's item type, against which producers' types are checked.
-#[derive(Default)]
 pub(super) struct Wanted {
+    /// Returns the shape of the consumer's Rust type.
+    of_type: fn() -> Option<Arc<Shape>>,
+    is_dynamic: bool,
     /// The shape that replaces the item type's, if any.
     pub(super) chosen: Option<Arc<Shape>>,
     /// The shape of the latest producer. Only consumers of [`Value`] keep it.
@@ -172,8 +174,17 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn shape<D: Datum>(&self) -> Option<Arc<Shape>> {
-        self.chosen.clone().or_else(Shape::of::<D>)
+    pub(super) fn of<D: Datum>() -> Self {
+        Self {
+            of_type: Shape::of::<D>,
+            is_dynamic: TypeId::of::<D>() == TypeId::of::<Value>(),
+            chosen: None,
+            offered: Mutex::default(),
+        }
+    }
+
+    pub(super) fn shape(&self) -> Option<Arc<Shape>> {
+        self.chosen.clone().or_else(self.of_type)
     }
 
     /// Returns the form with nested unions that a producer with the encoded schema `offered` sends.
@@ -185,21 +196,21 @@ impl Wanted {
     }
 
     /// Returns the encoded schema, or its `nested` form. Returns no bytes if there is none or it exceeds `max` bytes.
-    pub(super) fn to_wire<D: Datum>(&self, nested: Option<Arc<Shape>>, max: usize) -> Bytes {
+    pub(super) fn to_wire(&self, nested: Option<Arc<Shape>>, max: usize) -> Bytes {
         let shape = nested
-            .or_else(|| self.shape::<D>())
+            .or_else(|| self.shape())
             .map(|shape| shape.to_marked_wire());
         shape.filter(|wire| wire.len() <= max).unwrap_or_default()
     }
 
-    /// Returns how to decode a producer's items as `D`. `offered` is the producer's encoded schema.
-    pub(super) fn reading<D: Datum>(&self, offered: &[u8]) -> Result<Reading, Mismatch> {
+    /// Returns how to decode a producer's items. `offered` is the producer's encoded schema.
+    pub(super) fn reading(&self, offered: &[u8]) -> Result<Reading, Mismatch> {
         let writer = Shape::from_wire(offered).ok().map(Arc::new);
-        if TypeId::of::<D>() == TypeId::of::<Value>() {
+        if self.is_dynamic {
             self.offered.lock().clone_from(&writer);
         }
         let chosen = self.nested_for(offered).or_else(|| self.chosen.clone());
-        let reading = match (chosen.clone().or_else(Shape::of::<D>), writer) {
+        let reading = match (chosen.clone().or_else(self.of_type), writer) {
             (Some(reader), Some(writer)) => reader.reads(&writer)?,
             _ => Reading::default(),
         };

@@ -55,7 +55,7 @@ impl Tasks {
 
     /// Spawns `future` without cancelling it on close. It must watch [`Tasks::cancelled`] itself.
     pub(crate) fn spawn_to_end(&self, future: impl Future<Output = ()> + Send + 'static) {
-        drop(self.start(Box::pin(future) as Task));
+        drop(self.start(Box::pin(future)));
     }
 
     /// Like [`Tasks::spawn`], for work that should end before the node leaves its groups.
@@ -85,16 +85,16 @@ impl Tasks {
 
     fn start_cancellable(&self, task: Task) -> JoinHandle<()> {
         let cancelled = self.cancelled();
-        self.start(async move {
+        self.start(Box::pin(async move {
             tokio::select! {
                 biased;
                 () = cancelled => {}
                 () = task => {}
             }
-        })
+        }))
     }
 
-    fn start(&self, future: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    fn start(&self, future: Task) -> JoinHandle<()> {
         match &self.runtime {
             Some(runtime) => self.tracker.spawn_on(future, runtime),
             None => self.tracker.spawn(future),

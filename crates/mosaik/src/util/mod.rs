@@ -13,6 +13,7 @@ mod meter;
 pub(crate) mod pinned;
 mod quota;
 mod short;
+mod threads;
 mod timeouts;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
@@ -28,7 +29,8 @@ pub(crate) use {
     mosaik_primitives::backoff::Backoff,
     quota::{Permit, Quota},
     short::show_short,
-    timeouts::{BlockingCalls, SLOW_WARNING_INTERVAL, blocking, warn_while_slow},
+    threads::{Blocking, blocking, spawn_blocking},
+    timeouts::{BlockingCalls, SLOW_WARNING_INTERVAL, warn_while_slow},
 };
 
 /// The name of the file in a data directory that holds the node's key.

@@ -1,11 +1,11 @@
 //! Time limits and warnings for work that may never finish, such as the program's callbacks.
 
 use {
-    core::{pin::pin, time::Duration},
+    core::{convert::Infallible, time::Duration},
     std::{io, sync::Arc},
     tokio::{
         sync::Semaphore,
-        time::{Instant, timeout},
+        time::{Instant, sleep, timeout},
     },
 };
 
@@ -16,11 +16,18 @@ const MAX_THREADS: usize = 4;
 
 /// Awaits `work` without a time limit, and warns at intervals that `what` has not finished.
 pub(crate) async fn warn_while_slow<T>(what: &str, work: impl Future<Output = T>) -> T {
-    let (started, mut work) = (Instant::now(), pin!(work));
+    tokio::select! {
+        biased;
+        result = work => result,
+        never = warn_at_intervals(what) => match never {},
+    }
+}
+
+#[mosaik_macros::precompiled]
+async fn warn_at_intervals(what: &str) -> Infallible {
+    let started = Instant::now();
     loop {
-        if let Ok(result) = timeout(SLOW_WARNING_INTERVAL, &mut work).await {
-            return result;
-        }
+        sleep(SLOW_WARNING_INTERVAL).await;
         let elapsed_s = started.elapsed().as_secs();
         tracing::warn!(elapsed_s, "{what} has not finished");
     }
@@ -51,7 +58,7 @@ impl BlockingCalls {
     ) -> io::Result<T> {
         let work = async {
             let thread = Arc::clone(&self.threads).acquire_owned().await;
-            let running = tokio::task::spawn_blocking(move || {
+            let running = crate::util::spawn_blocking(move || {
                 let _thread = thread;
                 call()
             });
@@ -61,19 +68,6 @@ impl BlockingCalls {
             let why = format!("timed out after {:?}", self.limit);
             Err(io::Error::new(io::ErrorKind::TimedOut, why))
         })
-    }
-}
-
-/// Runs blocking work, and passes on its panic.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work)
-        .await
-        .map_err(tokio::task::JoinError::try_into_panic)
-    {
-        Ok(result) => result,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, and will drop this task.
-        Err(Err(_)) => core::future::pending().await,
     }
 }
 

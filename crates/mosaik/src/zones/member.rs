@@ -118,6 +118,7 @@ impl Member {
     }
 
     /// Leaves the zone. Close the parent network afterwards. See [`Network::close`].
+    #[mosaik_macros::precompiled]
     pub async fn close(self) {
         self.network.close().await;
     }

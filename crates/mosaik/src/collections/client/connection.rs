@@ -143,6 +143,7 @@ impl Connection {
     }
 
     /// Sends a request once.
+    #[mosaik_macros::precompiled]
     pub(super) async fn ask(&self, server: PeerId, request: Request) -> Result<Reply, Fault> {
         let stamp =
             (!matches!(request, Request::Hello)).then(|| self.access.store.read().schemas.stamp());
@@ -199,6 +200,7 @@ impl Connection {
     }
 
     /// Returns at least one answer. A write is sent again only if it certainly did not run.
+    #[mosaik_macros::precompiled]
     pub(super) async fn exchange(
         &self,
         request: &Request,
@@ -246,6 +248,7 @@ impl Connection {
         self.doubt.notify_one();
     }
 
+    #[mosaik_macros::precompiled]
     pub(super) async fn scan(&self, server: PeerId, scan: Scan) -> Result<Pages, Fault> {
         if server == self.local() {
             let service = self

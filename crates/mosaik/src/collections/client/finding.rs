@@ -33,6 +33,7 @@ pub(super) type Migrating = BoxFuture<'static, Result<(), Fault>>;
 /// Why there is no server: a refusal, or `Offline` with an explanation.
 type Absence = (Fault, String);
 
+#[mosaik_macros::precompiled]
 pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migrating>) {
     let (mut candidates, mut backoff) = (connection.calls.requests.candidates(), BACKOFF);
     let (mut since, mut keepers, mut refused_at) = (Instant::now(), None, None);
@@ -118,6 +119,7 @@ impl Connection {
     }
 
     /// Has the keepers create the collection, and returns them. Returns `None` without a client's role.
+    #[mosaik_macros::precompiled]
     pub(super) async fn keepers(&self) -> Result<Option<Vec<Digest>>, Absence> {
         let Some(keepers) = self
             .site

@@ -88,7 +88,7 @@ impl Disposal {
         }
         let floor = Arc::clone(&self.floor);
         let raised =
-            tokio::task::spawn_blocking(move || floor.raise(token.saturating_add(reserved)));
+            crate::util::spawn_blocking(move || floor.raise(token.saturating_add(reserved)));
         if let Err(error) = raised
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))

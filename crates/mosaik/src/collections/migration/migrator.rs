@@ -207,7 +207,7 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
     async fn convert(&mut self, state: Old::State) -> Result<Vec<Moved>, String> {
         let (conversion, access) = (Arc::clone(&self.conversion), self.old().access);
         let converted =
-            tokio::task::spawn_blocking(move || conversion.convert_all(&access, &state));
+            crate::util::spawn_blocking(move || conversion.convert_all(&access, &state));
         converted.await.map_err(|why| why.to_string())?
     }
 

@@ -24,7 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 pub(in crate::collections) struct Gate<S: State> {
     pub(super) store: Arc<Store<S>>,
-    pub(super) group: Group<Machine<S>>,
+    pub(super) group: Group<Machine>,
     /// Whether the handle has a migration, and so must not use the collection before that has begun.
     pub(super) expects_migration: bool,
     /// On a client, whether it has verified a keeper. A replica joins any node that has the group's key.

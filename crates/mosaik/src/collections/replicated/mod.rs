@@ -44,7 +44,7 @@ const REMIND_EVERY: Duration = Duration::from_secs(30);
 pub(super) struct Replicated<S: State> {
     pub(super) access: Access<S>,
     pub(super) when: When,
-    pub(super) group: Group<Machine<S>>,
+    pub(super) group: Group<Machine>,
     pub(super) gate: Arc<Gate<S>>,
     /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
@@ -253,6 +253,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Encodes the operation, preceded by the value schema if that is not yet registered.
+    #[inline(never)]
     pub(super) fn commands(&self, operation: S::Operation<'_>) -> Result<Vec<Packed>, Refusal> {
         if !self.permit.is_granted() {
             return Err(Refusal::NotAllowed);

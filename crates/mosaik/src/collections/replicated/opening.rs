@@ -158,6 +158,8 @@ impl<S: Served> Blueprint<S> {
         self.open_at(&Site::of(network), role)
     }
 
+    // Programs reuse the library's instances of a function that is never inlined (ADR 48).
+    #[inline(never)]
     pub(in crate::collections) fn open_at(self, site: &Arc<Site>, role: Role) -> Replicated<S> {
         let Self {
             opening,
@@ -198,7 +200,7 @@ impl<S: Served> Blueprint<S> {
             );
         }
         let machine = Machine {
-            store: Arc::clone(&store),
+            store: Arc::clone(&store) as _,
             signature: UniqueId::hash(description.as_bytes()),
             preference: if is_voter {
                 LeadershipPreference::Normal

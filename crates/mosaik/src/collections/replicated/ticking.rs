@@ -128,7 +128,7 @@ impl Ticker {
     pub(crate) fn of<S: State>(
         tasks: &Tasks,
         store: &Arc<Store<S>>,
-        group: &Group<Machine<S>>,
+        group: &Group<Machine>,
     ) -> Option<Arc<Self>> {
         store.read().state.timers()?;
         let mut there = store.time.ticker.lock();
@@ -144,7 +144,7 @@ impl Ticker {
     }
 }
 
-async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
+async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine>) {
     let tick = encode::<()>(&Command::Tick).expect("a tick always encodes");
     let tick = Packed(tick.into());
     let mut due = store.time.due.subscribe();

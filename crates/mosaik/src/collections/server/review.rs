@@ -25,7 +25,7 @@ pub(super) async fn run(hosting: &Hosting, max_bytes: u64) -> Infallible {
         let open = hosting.open();
         let measured = open.clone();
         // The task fails only when the runtime shuts down.
-        sizes = tokio::task::spawn_blocking(move || measure(&measured, &sizes))
+        sizes = crate::util::spawn_blocking(move || measure(&measured, &sizes))
             .await
             .unwrap_or_default();
         let is_full = sizes.values().map(|(_, bytes)| bytes).sum::<u64>() > max_bytes;

@@ -142,11 +142,13 @@ impl Lock {
     /// Keeps waiting while there is no quorum, and logs why; select on [`When::stalled`] to give
     /// up. Dropping the future cancels the attempt. Fails if the network closes, the lock has
     /// stopped on this node, or this node has no ticket.
+    #[mosaik_macros::precompiled]
     pub async fn acquire(&self) -> Result<Guard, Error<()>> {
         self.shared.wait_for("a lock", self.attempt().wait()).await
     }
 
     /// Acquires the lock if it is free, even if others are waiting for it.
+    #[mosaik_macros::precompiled]
     pub async fn try_acquire(&self) -> Result<Option<Guard>, Error<()>> {
         self.attempt().once().await
     }
@@ -419,6 +421,7 @@ impl Guard {
     }
 
     /// Releases the lock, unless it was already lost. On failure, the lease is left to expire.
+    #[mosaik_macros::precompiled]
     pub async fn release(mut self) -> Result<(), Error<()>> {
         let released = release_with_retry(self.attempt.release()).await;
         self.attempt.is_pending = false;

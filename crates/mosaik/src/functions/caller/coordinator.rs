@@ -18,6 +18,7 @@ use {
 };
 
 /// Maintains the candidates and idle sub-streams until the caller or network stops.
+#[mosaik_macros::precompiled]
 pub(super) async fn run(pool: Arc<Pool>) {
     tokio::select! {
         () = watch(&pool) => {}

@@ -167,6 +167,7 @@ impl Progress {
 
 impl Pool {
     /// Executes a request on a handler that accepts it.
+    #[mosaik_macros::precompiled]
     pub(super) async fn call(&self, encoded_call: &EncodedCall) -> Result<Answered, Failure> {
         let mut progress = Progress::new();
         // Set while a handler may have received the request without having answered it.
@@ -278,6 +279,7 @@ impl Pool {
         }
     }
 
+    #[mosaik_macros::precompiled]
     pub(super) async fn call_all(
         &self,
         encoded_call: &EncodedCall,
@@ -290,6 +292,7 @@ impl Pool {
     }
 
     /// Makes one attempt on the given handler.
+    #[mosaik_macros::precompiled]
     pub(super) async fn call_once(
         &self,
         candidate: &CandidateInfo,

@@ -369,7 +369,7 @@ impl<M: StateMachine> Runner<M> {
 
     /// Spawns blocking work. Network shutdown waits for it.
     fn block(&self, what: impl FnOnce() + Send + 'static) {
-        let running = tokio::task::spawn_blocking(what);
+        let running = crate::util::spawn_blocking(what);
         self.applier.tasks.spawn_to_end(async move {
             // The join result can be ignored, because the task itself catches panics in user code.
             drop(running.await);

@@ -142,7 +142,7 @@ impl Io {
 
     /// Spawns blocking disk work. Network shutdown waits for it.
     pub(super) fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
-        let running = tokio::task::spawn_blocking(work);
+        let running = crate::util::spawn_blocking(work);
         self.links.tasks().spawn_to_end(async move {
             // Ignore a panic in `work`: the panic hook reports it, and callers waiting on the work
             // time out.

@@ -411,10 +411,11 @@ fn is_store_read<M: StateMachine, S: Storage<M::Command>>() -> bool {
 /// Runs user code and converts a panic to [`Halted`].
 fn guarded<T>(what: &str, code: impl FnOnce() -> T) -> Result<T, Halted> {
     // `AssertUnwindSafe` holds: after a panic the replica halts and never uses its state again.
-    catch_unwind(AssertUnwindSafe(code)).map_err(|panic| {
-        let why = format!("{what} panicked: {}", panic_text(&*panic));
-        Halted::Other(why.into())
-    })
+    catch_unwind(AssertUnwindSafe(code)).map_err(|panic| panicked(what, &*panic))
+}
+
+fn panicked(what: &str, panic: &(dyn Any + Send)) -> Halted {
+    Halted::Other(format!("{what} panicked: {}", panic_text(panic)).into())
 }
 
 pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {

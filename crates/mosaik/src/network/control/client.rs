@@ -44,12 +44,14 @@ pub enum Target {
 
 impl Target {
     /// Continues a group from this node after a majority of its voters was lost for good.
+    #[mosaik_macros::precompiled]
     pub async fn recover(&self, group: GroupId) -> Result<GroupOverview, Refused> {
         self.change(request(message::RECOVER, Some(group), None))
             .await
     }
 
     /// Removes a stopped member from a group, and waits until that is committed.
+    #[mosaik_macros::precompiled]
     pub async fn remove_member(
         &self,
         group: GroupId,
@@ -61,6 +63,7 @@ impl Target {
     }
 
     /// Adds and retires the given keepers, if any, in one change. Returns the registry's content.
+    #[mosaik_macros::precompiled]
     pub async fn keepers(
         &self,
         added: Option<Digest>,
@@ -85,6 +88,7 @@ impl Target {
 
 /// Lists the current user's nodes on this machine that have joined a group. A node that does not
 /// answer is listed as an error.
+#[mosaik_macros::precompiled]
 pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
     #[cfg(unix)]
     let sockets = super::local::sockets();
@@ -111,6 +115,7 @@ pub(in crate::network) fn listed() -> Vec<Listed> {
 }
 
 /// Asks for a node's report. Returns `None` if no node listens on the socket.
+#[mosaik_macros::precompiled]
 pub(in crate::network) async fn inspect(socket: &Path) -> Result<Option<Report>, Refused> {
     let asked = request(message::INSPECT, None, None);
     ask(
@@ -123,6 +128,7 @@ pub(in crate::network) async fn inspect(socket: &Path) -> Result<Option<Report>,
 }
 
 /// Like [`inspect`], for the status of the node's groups.
+#[mosaik_macros::precompiled]
 pub(in crate::network) async fn status_at(socket: &Path) -> Result<Option<NodeOverview>, Refused> {
     let asked = request(message::STATUS, None, None);
     ask(
@@ -135,6 +141,7 @@ pub(in crate::network) async fn status_at(socket: &Path) -> Result<Option<NodeOv
 }
 
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.
+#[mosaik_macros::precompiled]
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
     let asked = request(message::STATUS, None, None);
     let target = Target::Directory(directory.to_owned());
@@ -204,7 +211,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Path) -> Result<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {
     let directory = directory.to_owned();
-    let done = tokio::task::spawn_blocking(move || work(&directory)).await;
+    let done = crate::util::spawn_blocking(move || work(&directory)).await;
     done.map_err(Refused::new)?
 }
 

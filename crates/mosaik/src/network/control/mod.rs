@@ -111,7 +111,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {
     let (done, result) = tokio::sync::oneshot::channel();
-    let running = tokio::task::spawn_blocking(work);
+    let running = crate::util::spawn_blocking(work);
     tasks.spawn_to_end(async move {
         // The caller may have been cancelled.
         let _ = done.send(running.await);

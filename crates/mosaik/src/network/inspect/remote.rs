@@ -88,6 +88,7 @@ impl Remote {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
+    #[mosaik_macros::precompiled]
     pub async fn report(&self, peer: PeerId) -> Result<Report, InspectError> {
         match self.0.call_peer(&peer, ()).await {
             Ok(report) if report.node.id == node(&peer) => Ok(report),

@@ -145,6 +145,7 @@ impl Client {
     }
 
     /// Asks the keepers to keep a group, which this node knows to have a history if `exists`.
+    #[mosaik_macros::precompiled]
     pub(crate) async fn request(&self, config: &GroupConfig, exists: bool) -> Reply {
         let (description, is_withheld) = match &config.custody {
             Custody::Described(_) if config.is_protected() && !self.keepers.needs_tickets() => {

@@ -45,7 +45,7 @@ pub(super) async fn stored_groups(
     let Some(mut store) = settings.role.and(disk).map(|disk| disk.store.clone()) else {
         return Ok(Vec::new());
     };
-    let read = tokio::task::spawn_blocking(move || {
+    let read = crate::util::spawn_blocking(move || {
         let mut stored = Vec::new();
         for group in store.groups()? {
             if has_history(&mut store, group)? {

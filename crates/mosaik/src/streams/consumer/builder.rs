@@ -2,8 +2,8 @@
 
 use {
     super::{
-        ConsumerEvent, coordinator, handle::Consumer, offsets::ResumeOffsets, preferred::Preferred,
-        queue::Queue, sources::Sources,
+        ConsumerEvent, coordinator, handle::Consumer, intake::AnyQueue, offsets::ResumeOffsets,
+        preferred::Preferred, queue::Queue, sources::Sources,
     },
     crate::{
         discovery::waiting,
@@ -32,6 +32,7 @@ use {
         time::Instant,
     },
     tokio::sync::{Notify, broadcast},
+    tokio_util::task::AbortOnDropHandle,
 };
 
 const EVENTS_BACKLOG: usize = 256;
@@ -90,7 +91,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             config,
             preferred: None,
             share: None,
-            wanted: Wanted::default(),
+            wanted: Wanted::of::<D>(),
             datum: core::marker::PhantomData,
         }
     }
@@ -216,57 +217,25 @@ impl<'s, D: Datum> Builder<'s, D> {
 
     /// Creates the consumer. It subscribes to every eligible producer, including those that appear
     /// later.
-    pub fn build(mut self) -> Consumer<D> {
-        let streams = self.streams;
-        let (network, validators) = (streams.0.links.network_id(), &self.config.ticket_validators);
-        let (probes, subject) = (streams.0.links.probes(), Subject::of(self.config.stream_id));
-        let policy = Policy::sharing(network, "a consumer", &mut self.config.require, validators)
-            .recording(probes, "stream", subject.clone());
-        let limits = streams.0.links.limits();
-        let labels = streams.labels(&self.config.stream_id);
-        let channels = ChannelsSender::new();
-        let conditions = (self.config.online_when)(ChannelConditions::new(channels.subscribe(), 1));
-        let online = Online::new(conditions.is_condition_met());
-        let when = When::new(online.subscribe(), channels.subscribe());
+    pub fn build(self) -> Consumer<D> {
+        let limits = self.streams.0.links.limits();
         // With room for one item, an item that leaves the queue has reached the program.
         let items = if self.share.is_some() {
             1
         } else {
             limits.consumer_items
         };
-        let shared = Arc::new(Shared {
-            share: self.share,
-            queue: Arc::new(Queue::new(items, limits.consumer_bytes)),
-            stats: Arc::new(Stats::new(labels.clone())),
-            events: OnceLock::new(),
-            meter: Meter::new(&labels),
-            recheck: Notify::new(),
-            offsets: Mutex::default(),
-            sources: Sources::new(),
-            since: Instant::now(),
-            taken: Taken::default(),
-            subject,
-            unconnected: Lasting::new(true),
-            config: self.config,
-            preferred: self.preferred,
-            wanted: self.wanted,
-            policy,
-            streams: streams.clone(),
-            channels,
-            conditions,
-            online,
-        });
-        probes.add(&shared);
-        let wanted = Advertisement::new(streams, shared.config.stream_id);
-        let coordinator = coordinator::run(Arc::clone(&shared), wanted);
-        let coordinator = streams.0.links.tasks().spawn_owned(coordinator);
-        if streams.0.links.tasks().is_cancelled() {
-            shared.queue.close();
-        }
-        let (discovery, stream) = (&streams.0.discovery, shared.config.stream_id);
-        waiting::name_by_type::<D>(discovery, &stream);
-        waiting::for_producers(discovery, stream, shared.online.subscribe());
-        Consumer::new(shared, when, coordinator)
+        let queue = Arc::new(Queue::new(items, limits.consumer_bytes));
+        let (shared, when, coordinator) = Shared::start(
+            self.streams,
+            self.config,
+            self.share,
+            self.preferred,
+            self.wanted,
+            Arc::clone(&queue) as _,
+        );
+        waiting::name_by_type::<D>(&self.streams.0.discovery, &shared.config.stream_id);
+        Consumer::new(shared, queue, when, coordinator)
     }
 }
 
@@ -306,7 +275,7 @@ impl Taken {
     }
 }
 
-pub(super) struct Shared<D> {
+pub(super) struct Shared {
     pub(super) config: ConsumerConfig,
     pub(super) policy: Policy,
     pub(super) share: Option<UniqueId>,
@@ -314,7 +283,7 @@ pub(super) struct Shared<D> {
     pub(super) preferred: Option<Preferred>,
     pub(super) wanted: Wanted,
     pub(super) streams: Streams,
-    pub(super) queue: Arc<Queue<D>>,
+    pub(super) queue: Arc<dyn AnyQueue>,
     pub(super) stats: Arc<Stats>,
     /// The event channel. Created lazily, because it is larger than the rest of the consumer.
     events: OnceLock<broadcast::Sender<ConsumerEvent>>,
@@ -333,7 +302,62 @@ pub(super) struct Shared<D> {
     online: Online,
 }
 
-impl<D> Shared<D> {
+impl Shared {
+    /// Starts a consumer's coordinator.
+    fn start(
+        streams: &Streams,
+        mut config: ConsumerConfig,
+        share: Option<UniqueId>,
+        preferred: Option<Preferred>,
+        wanted: Wanted,
+        queue: Arc<dyn AnyQueue>,
+    ) -> (Arc<Self>, When, AbortOnDropHandle<()>) {
+        let network = streams.0.links.network_id();
+        let validators = &config.ticket_validators;
+        let probes = streams.0.links.probes();
+        let subject = Subject::of(config.stream_id);
+        let policy = Policy::sharing(network, "a consumer", &mut config.require, validators)
+            .recording(probes, "stream", subject.clone());
+        let labels = streams.labels(&config.stream_id);
+        let channels = ChannelsSender::new();
+        let conditions = (config.online_when)(ChannelConditions::new(channels.subscribe(), 1));
+        let online = Online::new(conditions.is_condition_met());
+        let when = When::new(online.subscribe(), channels.subscribe());
+        let shared = Arc::new(Self {
+            share,
+            queue,
+            stats: Arc::new(Stats::new(labels.clone())),
+            events: OnceLock::new(),
+            meter: Meter::new(&labels),
+            recheck: Notify::new(),
+            offsets: Mutex::default(),
+            sources: Sources::new(),
+            since: Instant::now(),
+            taken: Taken::default(),
+            subject,
+            unconnected: Lasting::new(true),
+            config,
+            preferred,
+            wanted,
+            policy,
+            streams: streams.clone(),
+            channels,
+            conditions,
+            online,
+        });
+        probes.add(&shared);
+        let wanted = Advertisement::new(streams, shared.config.stream_id);
+        let coordinator = coordinator::run(Arc::clone(&shared), wanted);
+        let coordinator = streams.0.links.tasks().spawn_owned(coordinator);
+        if streams.0.links.tasks().is_cancelled() {
+            shared.queue.close();
+        }
+        let discovery = &streams.0.discovery;
+        let stream = shared.config.stream_id;
+        waiting::for_producers(discovery, stream, shared.online.subscribe());
+        (shared, when, coordinator)
+    }
+
     /// Recomputes the online and connected state. Call this after the channels change.
     pub(super) fn update_online(&self) {
         self.channels.touch();

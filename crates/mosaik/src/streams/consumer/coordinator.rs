@@ -10,7 +10,6 @@ use {
     crate::{
         discovery::{Catalog, eligibility::Eligibility},
         peer::{PeerEntryVersion, PeerInfo},
-        primitives::Datum,
         tickets::Expiration,
         util::PeerId,
     },
@@ -46,16 +45,16 @@ impl Worker {
 }
 
 /// Closes the queue when the coordinator ends, however it ends.
-struct CloseQueue<D: Datum>(Arc<Shared<D>>);
+struct CloseQueue(Arc<Shared>);
 
-impl<D: Datum> CloseQueue<D> {
-    fn open(shared: Arc<Shared<D>>) -> Self {
+impl CloseQueue {
+    fn open(shared: Arc<Shared>) -> Self {
         shared.meter.active.increment(1.0);
         Self(shared)
     }
 }
 
-impl<D: Datum> Drop for CloseQueue<D> {
+impl Drop for CloseQueue {
     fn drop(&mut self) {
         self.0.meter.active.decrement(1.0);
         self.0.queue.close();
@@ -66,7 +65,7 @@ impl<D: Datum> Drop for CloseQueue<D> {
 ///
 /// Only producers that are no longer admitted are disconnected here. A producer that leaves the
 /// catalog or stops advertising the stream ends its subscriptions itself, or its link is lost.
-pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement) {
+pub(super) async fn run(shared: Arc<Shared>, _wanted: Advertisement) {
     let _close = CloseQueue::open(Arc::clone(&shared));
     let discovery = shared.streams.0.discovery.clone();
     let has_preferred = shared.preferred.is_some();
@@ -130,8 +129,8 @@ type Refused = HashMap<PeerId, &'static str>;
 
 /// Starts and stops workers so that each eligible producer has one. Returns whether the choice of
 /// producers depends on round-trip times.
-fn reconcile<D: Datum>(
-    shared: &Arc<Shared<D>>,
+fn reconcile(
+    shared: &Arc<Shared>,
     workers: &mut HashMap<PeerId, Worker>,
     refused: &mut Refused,
     measuring: &mut Measuring,
@@ -220,8 +219,8 @@ fn reconcile<D: Datum>(
 }
 
 /// Updates a producer's worker, or spawns one.
-fn assign<D: Datum>(
-    shared: &Arc<Shared<D>>,
+fn assign(
+    shared: &Arc<Shared>,
     workers: &mut HashMap<PeerId, Worker>,
     info: PeerInfo,
     expiration: Expiration,

@@ -4,6 +4,7 @@ use {
     super::{
         builder::{ConsumerConfig, Shared},
         event::Events,
+        queue::Queue,
         sources::Source,
     },
     crate::{
@@ -33,7 +34,8 @@ use {
 /// # Cancel safety
 /// `recv`, `recv_until_end` and `next` are cancel safe: a cancelled call has taken no item.
 pub struct Consumer<D: Datum> {
-    pub(super) shared: Arc<Shared<D>>,
+    pub(super) shared: Arc<Shared>,
+    queue: Arc<Queue<D>>,
     when: When,
     /// Items moved out of the queue but not yet returned to the application. `SyncWrapper`
     /// makes the consumer `Sync` without requiring `D: Sync`.
@@ -43,12 +45,14 @@ pub struct Consumer<D: Datum> {
 
 impl<D: Datum> Consumer<D> {
     pub(super) fn new(
-        shared: Arc<Shared<D>>,
+        shared: Arc<Shared>,
+        queue: Arc<Queue<D>>,
         when: When,
         coordinator: AbortOnDropHandle<()>,
     ) -> Self {
         Self {
             shared,
+            queue,
             when,
             taken: SyncWrapper::new(VecDeque::new()),
             _coordinator: coordinator,
@@ -143,7 +147,7 @@ impl<D: Datum> Consumer<D> {
     pub fn try_recv(&mut self) -> Result<D, TryRecvError> {
         let taken = self.taken.get_mut();
         if taken.is_empty() {
-            match self.shared.queue.poll_take(taken, None) {
+            match self.queue.poll_take(taken, None) {
                 Poll::Ready(Some(())) => {}
                 Poll::Ready(None) => return Err(TryRecvError::Disconnected),
                 Poll::Pending => return Err(TryRecvError::Empty),
@@ -174,7 +178,7 @@ impl<D: Datum> Stream for Consumer<D> {
         let this = &mut *self;
         let taken = this.taken.get_mut();
         if taken.is_empty() {
-            match this.shared.queue.poll_take(taken, Some(cx)) {
+            match this.queue.poll_take(taken, Some(cx)) {
                 Poll::Ready(Some(())) => {}
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => return Poll::Pending,

@@ -4,7 +4,6 @@ use {
     super::builder::Shared,
     crate::{
         discovery::waiting::Need,
-        primitives::Datum,
         streams::inspection::{flow, item_type},
         util::inspection::{
             Probe,
@@ -13,14 +12,14 @@ use {
     },
 };
 
-impl<D: Datum> Probe for Shared<D> {
+impl Probe for Shared {
     fn report(&self, report: &mut Report) {
         let channels = self.channels.snapshot();
         let connected = channels.values().filter(|channel| channel.is_connected());
         let flows = connected.map(|channel| flow(&channel.producer_id, channel, 0));
         report.consumers.push(ConsumerReport {
             stream: self.subject.clone(),
-            item_type: item_type(self.wanted.shape::<D>().as_deref()),
+            item_type: item_type(self.wanted.shape().as_deref()),
             items: self.stats.datums() as u64,
             lost: self.stats.missed() as u64,
             producers: flows.collect(),

@@ -6,6 +6,7 @@ mod dynamic;
 mod event;
 mod handle;
 mod inspection;
+mod intake;
 mod offsets;
 mod preferred;
 mod queue;

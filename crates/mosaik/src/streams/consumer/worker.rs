@@ -4,15 +4,14 @@ use {
     super::{
         builder::Shared,
         event::ConsumerEvent,
+        intake::Intake,
         offsets::{OffsetGuard, Received},
-        queue::{Batch, LaneGuard},
         reader::{Read, Reader, ReaderError},
         sources::{SourceState, Sources},
         waits::RetryDelays,
     },
     crate::{
         peer::PeerInfo,
-        primitives::Datum,
         streams::{
             frame::{Control, Reset},
             greeting::{Reply, Resume, Share, Since, Subscribe, Subscribed},
@@ -95,7 +94,7 @@ impl Drop for SourceGuard<'_> {
 }
 
 /// Reads from one producer, resubscribing until it is gone or the consumer no longer wants it.
-pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Receiver<Target>) {
+pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target>) {
     let mut waits = RetryDelays::new(&shared.config.backoff);
     let producer = *targets.borrow().info.id();
     let guard = SourceGuard {
@@ -174,8 +173,8 @@ enum Ended {
 }
 
 /// One subscription attempt, listed in `Consumer::producers` while it exists.
-struct Attempt<'s, D: Datum> {
-    shared: &'s Arc<Shared<D>>,
+struct Attempt<'s> {
+    shared: &'s Arc<Shared>,
     target: Target,
     /// Updates about the producer, watched to learn when its tickets expire or are rejected.
     admission: watch::Receiver<Target>,
@@ -193,8 +192,8 @@ struct Attempt<'s, D: Datum> {
     outcome: Option<ConsumerEvent>,
 }
 
-impl<'s, D: Datum> Attempt<'s, D> {
-    fn new(shared: &'s Arc<Shared<D>>, target: Target, admission: watch::Receiver<Target>) -> Self {
+impl<'s> Attempt<'s> {
+    fn new(shared: &'s Arc<Shared>, target: Target, admission: watch::Receiver<Target>) -> Self {
         let producer = *target.info.id();
         let (state, watcher) = watch::channel(State::Connecting);
         let key = Digest::from_bytes(*producer.as_bytes());
@@ -245,7 +244,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let Ok(reply) = Reply::from_versioned(&opened.reply, limits.reply_bytes) else {
             return self.refused(&LinkError::Malformed);
         };
-        let reading = match self.shared.wanted.reading::<D>(&reply.shape) {
+        let reading = match self.shared.wanted.reading(&reply.shape) {
             Ok(reading) => reading,
             Err(mismatch) => return self.handle_mismatch(&mismatch),
         };
@@ -269,12 +268,12 @@ impl<'s, D: Datum> Attempt<'s, D> {
         };
         let mut reader = Reader::new(opened.recv, limits.frame_bytes, reading);
         let mut reporter = Reporter::new(opened.send);
-        let lane = self.shared.queue.lane(self.producer);
+        let mut intake = Arc::clone(&self.shared.queue).intake(self.producer);
         let mut admission = self.admission.clone();
         let (reason, event_reason) = tokio::select! {
             biased;
             () = opened.link.expelled() => (NotAllowed::REASON, NotAllowed.into()),
-            reason = self.read(&mut reader, &mut reporter, &lane, &mut offset.received) => {
+            reason = self.read(&mut reader, &mut reporter, &mut *intake, &mut offset.received) => {
                 (reason, reason.into())
             }
             () = expired(&mut admission, |target| target.expiration) => {
@@ -393,7 +392,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let greeting = Subscribe {
             criteria,
             resume,
-            shape: self.shared.wanted.to_wire::<D>(nested, capacity),
+            shape: self.shared.wanted.to_wire(nested, capacity),
         };
         let greeting = match self.shared.share {
             Some(name) => Share {
@@ -481,16 +480,15 @@ impl<'s, D: Datum> Attempt<'s, D> {
         &self,
         reader: &mut Reader,
         reporter: &mut Reporter,
-        lane: &LaneGuard<D>,
+        intake: &mut dyn Intake,
         received: &mut Received,
     ) -> Reason {
-        let mut batch = Batch::default();
         loop {
-            let mut read = reader.parse(&mut batch, lane.capacity());
+            let mut read = intake.parse(reader);
             // Deliver the items decoded before any error.
-            self.deliver(&mut batch, lane, received, reporter).await;
+            self.deliver(intake, received, reporter).await;
             if self.shared.share.is_some() && reporter.is_behind(received.delivered) {
-                poll_fn(|cx| lane.poll_taken(cx)).await;
+                poll_fn(|cx| intake.poll_taken(cx)).await;
                 // Without the report, the producer gives the remaining items to another consumer.
                 if reporter.report_now(received.delivered).await.is_err() {
                     return UnexpectedClose::REASON;
@@ -548,15 +546,15 @@ impl<'s, D: Datum> Attempt<'s, D> {
     /// Moves a batch into the consumer's queue, waiting for capacity.
     async fn deliver(
         &self,
-        batch: &mut Batch<D>,
-        lane: &LaneGuard<D>,
+        intake: &mut dyn Intake,
         received: &mut Received,
         reporter: &mut Reporter,
     ) {
-        if batch.is_empty() {
+        let items = intake.batch_len();
+        if items == 0 {
             return;
         }
-        let (items, bytes) = (batch.len(), batch.bytes());
+        let bytes = intake.batch_bytes();
         // Update the stats before delivery, so they never lag behind what the application sees.
         self.stats.add(items, bytes);
         self.shared.stats.add(items, bytes);
@@ -568,9 +566,9 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let mut taken = self.shared.taken.get();
         loop {
             let pushed = poll_fn(|cx| {
-                let before = batch.len();
-                let pushed = lane.poll_push(batch, cx);
-                received.delivered += (before - batch.len()) as u64;
+                let before = intake.batch_len();
+                let pushed = intake.poll_push(cx);
+                received.delivered += (before - intake.batch_len()) as u64;
                 pushed
             });
             if tokio::time::timeout(report::HEARTBEAT_INTERVAL, pushed)
@@ -645,7 +643,7 @@ fn log_report_error(reported: &Result<(), WriteError>) {
     }
 }
 
-impl<D: Datum> Drop for Attempt<'_, D> {
+impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if self.shared.sources.state(&self.producer) == Some(SourceState::Connected) {
             // An attempt that ends normally changes the state from `Connected`, so this attempt

@@ -63,7 +63,7 @@ pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
         if written != Some(version) {
             let (saved, path) = (store.save(), file.clone());
             let done =
-                tokio::task::spawn_blocking(move || replace_file(&path, saved.as_bytes())).await;
+                crate::util::spawn_blocking(move || replace_file(&path, saved.as_bytes())).await;
             match done {
                 Ok(Ok(())) => written = Some(version),
                 Ok(Err(why)) => {

@@ -288,6 +288,7 @@ impl Connection {
         Ok(reply?.answer)
     }
 
+    #[mosaik_macros::precompiled]
     pub(super) async fn request(&self, request: Request) -> Result<Answer, Error> {
         let started = Instant::now();
         let mut limit = ATTEMPT_TIMEOUT;
@@ -433,6 +434,7 @@ impl Session {
         }
     }
 
+    #[mosaik_macros::precompiled]
     pub(super) async fn execute(&mut self, operation: Operation) -> Result<Outcome, Error> {
         match self
             .request(|turn| Request::Execute(turn, operation.clone()))

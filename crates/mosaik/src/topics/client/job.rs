@@ -20,6 +20,7 @@ use {
 /// Without a settlement, a request only waits for the earlier ones.
 pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settlement>, ()>>;
 
+#[mosaik_macros::precompiled]
 pub(super) async fn report(
     mut session: Session,
     group: String,

@@ -208,6 +208,7 @@ impl IntoFuture for Publish {
     }
 }
 
+#[mosaik_macros::precompiled]
 async fn run(
     mut session: Session,
     schema: Arc<Schema>,

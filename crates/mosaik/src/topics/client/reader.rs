@@ -162,6 +162,7 @@ impl<T: Datum> Reader<T> {
     }
 }
 
+#[mosaik_macros::precompiled]
 async fn fetch(connection: Arc<Connection>, mut next: Place, end: u64, pages: mpsc::Sender<Page>) {
     while next.offset < end
         && let Ok(slot) = pages.reserve().await

@@ -45,7 +45,7 @@ pub(super) async fn blocking<T: Send + Default + 'static>(
     let Some(data_dir) = data_dir else {
         return T::default();
     };
-    let done = tokio::task::spawn_blocking(move || work(&data_dir)).await;
+    let done = crate::util::spawn_blocking(move || work(&data_dir)).await;
     done.unwrap_or_default()
 }
 

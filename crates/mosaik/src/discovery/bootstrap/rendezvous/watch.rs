@@ -360,5 +360,5 @@ impl NoteFiles {
 
 /// Runs `work` on a blocking thread. Returns `None` if the runtime shuts down.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    tokio::task::spawn_blocking(work).await.ok()
+    crate::util::spawn_blocking(work).await.ok()
 }

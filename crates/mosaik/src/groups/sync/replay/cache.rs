@@ -16,7 +16,6 @@ use {
     },
     tokio::{
         runtime::{Handle, RuntimeFlavor},
-        task::JoinHandle,
         time::Instant,
     },
 };
@@ -50,7 +49,7 @@ struct Saving {
     position: Cursor,
     lineage: Option<UniqueId>,
     since: Instant,
-    task: JoinHandle<Saved>,
+    task: crate::util::Blocking<Saved>,
 }
 
 pub(super) enum Lookup<'a> {
@@ -95,13 +94,14 @@ impl SnapshotCache {
             None if self.saving.is_some() => return Lookup::Saving,
             None if position.index() < min_index || !self.has_capacity(now) => return Lookup::None,
             None => {
-                let frozen = Handle::try_current().ok().zip(machine.freeze());
-                if let Some((runtime, frozen)) = frozen {
+                if Handle::try_current().is_ok()
+                    && let Some(frozen) = machine.freeze()
+                {
                     self.saving = Some(Saving {
                         position,
                         lineage,
                         since: now,
-                        task: runtime.spawn_blocking(move || save(&frozen)),
+                        task: crate::util::spawn_blocking(move || save(&frozen)),
                     });
                     return Lookup::Saving;
                 }

@@ -217,11 +217,7 @@ impl<M: StateMachine> LogReplaySession<M> {
 
     /// Advances the snapshot download. Returns whether a snapshot was restored.
     fn fetch_state(&mut self, driver: Driver<'_, M>, now: Instant) -> bool {
-        // Saving a snapshot can pause the member that serves it, so ask the leader last. Start with
-        // the peer whose id follows ours, so that different nodes ask different members.
-        let (local, leader) = (driver.local_id(), driver.leader());
-        let mut peers = driver.bonds().peers();
-        peers.sort_by_key(|peer| (*peer == leader, *peer < local, *peer));
+        let peers = in_order_of_asking(driver.bonds().peers(), driver.local_id(), driver.leader());
         for (peer, wanted) in self.state.requests(&peers, now) {
             let request = match wanted {
                 Wanted::State => Message::<M>::StateRequest(self.target.index()),
@@ -426,4 +422,11 @@ impl<M: StateMachine> StateSyncSession for LogReplaySession<M> {
     fn buffer(&mut self, position: Cursor, entries: Vec<(M::Command, Term)>, _: Driver<'_, M>) {
         self.keep(position, entries);
     }
+}
+
+/// Saving a snapshot can pause the member that serves it, so the leader comes last. The peer whose id
+/// follows ours comes first, so that different nodes ask different members.
+fn in_order_of_asking(mut peers: Vec<PeerId>, local: PeerId, leader: PeerId) -> Vec<PeerId> {
+    peers.sort_by_key(|peer| (*peer == leader, *peer < local, *peer));
+    peers
 }

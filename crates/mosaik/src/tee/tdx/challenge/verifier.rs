@@ -176,7 +176,7 @@ impl Inner {
             let signer = Some(claims.processor).filter(|one| *one == signer);
             signer.is_some().then_some(Evidence { quote, signer })
         };
-        let Ok(Some(evidence)) = tokio::task::spawn_blocking(check).await else {
+        let Ok(Some(evidence)) = crate::util::spawn_blocking(check).await else {
             self.cut(&link);
             return;
         };

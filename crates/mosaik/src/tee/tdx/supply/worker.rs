@@ -218,7 +218,7 @@ fn time_left(store: &CollateralStore, family: Family) -> Duration {
 /// Loads the files on a thread that may block. Returns `None` if the runtime is shutting down.
 async fn load(files: Option<Files>, store: &CollateralStore) -> Option<Files> {
     let (mut files, store) = (files?, store.clone());
-    let loading = tokio::task::spawn_blocking(move || {
+    let loading = crate::util::spawn_blocking(move || {
         files.load(&store);
         files
     });
