@@ -314,6 +314,7 @@ impl<M: StateMachine> Bonds<M> {
     }
 
     /// Returns each connected peer, and its revision of the group protocol.
+    #[inline(never)]
     pub(crate) fn revisions(&self) -> BTreeMap<PeerId, u8> {
         // `collect` would compile a sorting function for each state machine.
         let mut revisions = BTreeMap::new();

@@ -391,6 +391,7 @@ impl DynamicQueueClient {
     }
 
     /// Claims the free job with the lowest priority, if there is one.
+    #[mosaik_macros::precompiled]
     pub async fn claim(
         &self,
         lease: Duration,
@@ -403,6 +404,7 @@ impl DynamicQueueClient {
     }
 
     /// Like [`claim`](Self::claim), but waits for a free job, and for a server.
+    #[mosaik_macros::precompiled]
     pub async fn claim_next(
         &self,
         lease: Duration,

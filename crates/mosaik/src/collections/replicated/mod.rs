@@ -235,6 +235,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Waits for a migration, replaces the types of an emptied collection, and salts tokens.
+    #[mosaik_macros::precompiled]
     async fn prepare(&self, needs_salt: bool) -> Result<(), Error<()>> {
         self.gate.arrived().await?;
         if self.mismatch_of_values().is_some() {

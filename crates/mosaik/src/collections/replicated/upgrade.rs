@@ -30,6 +30,7 @@ impl<S: State> Replicated<S> {
     ///
     /// A member that stays away is assumed to be up to date, so that a dead one does not hold the
     /// collection back. If that is wrong, it receives no writes until it is upgraded.
+    #[mosaik_macros::precompiled]
     pub(in crate::collections) async fn check_revision(
         &self,
         revision: u8,
@@ -85,6 +86,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Returns whether [`Replicated::salt_tokens`] must precede a command that issues a token.
+    #[inline(never)]
     pub(super) fn needs_salt(&self) -> bool {
         let salt = self.store.read().salt();
         match salt {

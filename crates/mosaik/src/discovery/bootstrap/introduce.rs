@@ -173,6 +173,7 @@ impl Introducer {
 
     /// Exchanges entries with a peer, merges its catalog, and makes it a `candidate` for a gossip
     /// neighbour.
+    #[mosaik_macros::precompiled]
     pub(in crate::discovery) async fn meet(
         &self,
         address: EndpointAddr,
