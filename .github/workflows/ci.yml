@@ -14,7 +14,6 @@ concurrency:
 
 env:
   CARGO_INCREMENTAL: "0"
-  CARGO_PROFILE_DEV_DEBUG: "false"
   MOSAIK_PRESET: local
   # A newer clippy has new warnings, which would fail an unrelated change.
   RUSTUP_TOOLCHAIN: "1.95.0"
@@ -33,7 +32,8 @@ jobs:
       matrix:
         steps:
           - fmt tidy manual receipts
-          - python outside test demo examples sdk
+          - python outside demo examples sdk
+          - test
           - simulator
     steps:
       - uses: actions/checkout@v6
@@ -41,6 +41,10 @@ jobs:
         with:
           node-version: 22
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ strategy.job-index }}
+          cache-on-failure: true
       - name: Install the manual's tools
         if: contains(matrix.steps, 'manual')
         run: |
@@ -65,11 +69,22 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: Swatinem/rust-cache@v2
       - run: |
           export MOSAIK_VECTORS="$RUNNER_TEMP/vectors"
           mkdir "$MOSAIK_VECTORS"
           curl --fail --location "$ARCHIVE" | tar --extract --gzip --directory "$MOSAIK_VECTORS"
           .ci/run vectors
+
+  # Reports first, because it builds neither the tool nor the services.
+  library:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo xtask test --library
 
   python-versions:
     runs-on: ubuntu-24.04
@@ -82,6 +97,7 @@ jobs:
             3.10
             3.15
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - run: cargo xtask python versions
 
   other-systems:
@@ -95,5 +111,6 @@ jobs:
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -- demo --seconds 5
       - run: cargo xtask test

@@ -35,7 +35,7 @@ use std::{
 };
 
 const USAGE: &str = "usage: cargo xtask \
-     <test [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
+     <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
      | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | upgrade OLD_TOOL \
      | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.

@@ -34,6 +34,8 @@ pub(crate) fn run(root: &Path) -> Result<()> {
             // Share the dependencies that are equal, but keep the programs apart from today's. Selecting a
             // test gives the dependencies the features that they have in the tests.
             .env("CARGO_BUILD_BUILD_DIR", &target)
+            .env("CARGO_PROFILE_DEV_DEBUG", "false")
+            .env("CARGO_INCREMENTAL", "0")
             .args([
                 "build",
                 "--target-dir=target",

@@ -34,6 +34,9 @@ const FIRST_STEPS: [&str; 2] = ["README.md", "docs/tutorial.md"];
 const ONE_PROGRAM: &str = "docs/build-your-own-service.md";
 /// The page whose program needs `mosaik-bft`, which is not packaged. It is a doctest of that crate.
 const DOCTESTED: &str = "docs/byzantine.md";
+/// A typical program, and how many functions its release build may hand to LLVM.
+const SAMPLE: &str = "examples/shop.rs";
+const MAX_FUNCTIONS: usize = 6_000;
 /// The manifest of a user's crate, without mosaik's packages. It has the name of the tutorial's
 /// crate, whose programs share a library.
 const MANIFEST: &str = r#"[package]
@@ -121,7 +124,33 @@ fn check_against_workspace(root: &Path, source: &Path) -> Result<(), String> {
             compile(rustc().args(["--extern=weather=libweather.rmeta", &program]))?;
         }
     }
-    Ok(())
+    compile(
+        rustc()
+            .args([
+                "-Copt-level=3",
+                "-Ccodegen-units=1",
+                "-Cno-prepopulate-passes",
+                "--emit=llvm-ir",
+            ])
+            .arg(root.join(SAMPLE))
+            .env("CARGO_MANIFEST_DIR", root.join("examples")),
+    )?;
+    check_functions(&source.join("shop.ll"))
+}
+
+/// Fails if programs have begun to compile a large part of the library again.
+fn check_functions(ir: &Path) -> Result<(), String> {
+    let text = fs::read_to_string(ir).map_err(|error| failed(ir, &error))?;
+    let count = text
+        .lines()
+        .filter(|line| line.starts_with("define "))
+        .count();
+    if (1..=MAX_FUNCTIONS).contains(&count) {
+        return Ok(());
+    }
+    Err(format!(
+        "{SAMPLE} compiles {count} functions, and the limit is {MAX_FUNCTIONS}; see docs/internals/building.md"
+    ))
 }
 
 fn compile(command: &mut Command) -> Result<(), String> {

@@ -7,6 +7,8 @@ use {
     },
     serde_json::Value,
     std::{
+        env,
+        ffi::OsStr,
         fmt,
         io::{Error, Result},
         path::{Path, PathBuf},
@@ -67,14 +69,48 @@ impl fmt::Display for Test {
     }
 }
 
+/// The option that selects the [`LIBRARY`].
+pub(super) const ONLY_LIBRARY: &str = "--library";
+/// The library and the crates below it that hold its logic.
+const LIBRARY: [&str; 7] = [
+    "mosaik",
+    "mosaik-jwt",
+    "mosaik-macros",
+    "mosaik-primitives",
+    "mosaik-protocol",
+    "mosaik-state",
+    "mosaik-storage",
+];
+
+/// Returns a Cargo command for the tests' build. The caller's environment overrides its settings.
+fn tuned(root: &Path, verb: &str) -> Command {
+    let mut command = cargo::fresh();
+    command.args([verb, "--locked"]).current_dir(root);
+    let mut default = |name: &str, value: &OsStr| {
+        if env::var_os(name).is_none() {
+            command.env(name, value);
+        }
+    };
+    // Incremental state takes gigabytes, and slows a first build down.
+    default("CARGO_INCREMENTAL", "0".as_ref());
+    if cfg!(unix) {
+        default(
+            "RUSTC_WORKSPACE_WRAPPER",
+            root.join("xtask/tune-rustc.sh").as_ref(),
+        );
+    }
+    if cfg!(target_os = "linux") {
+        // rustc's allocator is faster with huge pages.
+        default("MALLOC_CONF", "thp:always,metadata_thp:always".as_ref());
+    }
+    command
+}
+
 /// Returns a Cargo command for the whole workspace. Selecting only some packages
 /// would change the enabled features and force rebuilds.
 pub(crate) fn workspace(root: &Path, verb: &str) -> Command {
-    let mut command = cargo::fresh();
-    command
-        .args([verb, "--workspace", "--locked"])
-        .args(["--features", "mosaik-cli/attest"])
-        .current_dir(root);
+    let mut command = tuned(root, verb);
+    command.args(["--workspace", "--features", "mosaik-cli/attest"]);
     match bft::support(root) {
         Ok(()) => command.args(["--features", "near-intents/byzantine"]),
         Err(_) => command.args(["--exclude", bft::PACKAGE]),
@@ -90,7 +126,15 @@ pub(crate) fn cargo_test(root: &Path) -> Command {
 
 /// Builds the tests, and returns Cargo's description of everything that they need.
 pub(crate) fn artifacts(root: &Path, options: &[&str]) -> Result<Vec<Value>> {
-    messages(cargo_test(root).arg("--no-run").args(options))
+    if !options.contains(&ONLY_LIBRARY) {
+        return messages(cargo_test(root).arg("--no-run").args(options));
+    }
+    messages(
+        tuned(root, "test")
+            .args(LIBRARY.iter().flat_map(|name| ["--package", name]))
+            .args(["--no-run", "--features=mosaik/zones,mosaik/tee-testing"])
+            .args(options.iter().filter(|option| **option != ONLY_LIBRARY)),
+    )
 }
 
 /// Runs a build, and returns Cargo's messages about it.

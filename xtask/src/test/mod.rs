@@ -58,7 +58,7 @@ struct Outcome {
 
 /// Runs the tests whose binary or name contains one of the arguments, or all tests and the doctests.
 /// Options such as `--lib` and `--test=NAME` go to Cargo, which then builds only those binaries.
-/// `--python` selects the tests of the Python package.
+/// `--python` selects the tests of the Python package, and `--library` those of the library alone.
 pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     let (options, filters): (Vec<&str>, Vec<&str>) =
         arguments.iter().partition(|word| word.starts_with("--"));
@@ -75,7 +75,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     if only_python || options.is_empty() {
         skipped = list::add_python(root, is_wanted, &mut tests)?;
     }
-    let is_bft_wanted = !only_python && is_wanted("bft/");
+    let is_bft_wanted = !only_python && !options.contains(&list::ONLY_LIBRARY) && is_wanted("bft/");
     if is_bft_wanted
         && testkit::or_skip("a machine that builds mosaik-bft", bft::support(root)).is_none()
     {
