@@ -1,4 +1,4 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Adds the flags for the tests' build that a Cargo profile cannot express. `cargo xtask` makes Cargo
 # call this script for the workspace's crates, with the compiler's command line as its arguments.
 set -eu

@@ -93,17 +93,24 @@ fn tuned(root: &Path, verb: &str) -> Command {
     };
     // Incremental state takes gigabytes, and slows a first build down.
     default("CARGO_INCREMENTAL", "0".as_ref());
-    if cfg!(unix) {
-        default(
-            "RUSTC_WORKSPACE_WRAPPER",
-            root.join("xtask/tune-rustc.sh").as_ref(),
-        );
+    let wrapper = root.join("xtask/tune-rustc.sh");
+    if is_usable(&wrapper) {
+        default("RUSTC_WORKSPACE_WRAPPER", wrapper.as_ref());
     }
     if cfg!(target_os = "linux") {
         // rustc's allocator is faster with huge pages.
         default("MALLOC_CONF", "thp:always,metadata_thp:always".as_ref());
     }
     command
+}
+
+/// The script needs a bash that passes on Cargo's variables, some of which have hyphens in their names.
+fn is_usable(wrapper: &Path) -> bool {
+    let probe = Command::new(wrapper)
+        .args(["printenv", "A-B"])
+        .env("A-B", "1")
+        .output();
+    probe.is_ok_and(|output| output.status.success())
 }
 
 /// Returns a Cargo command for the whole workspace. Selecting only some packages
