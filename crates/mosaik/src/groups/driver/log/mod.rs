@@ -52,6 +52,8 @@ pub(super) struct Log {
     /// The stall that the consensus core has reported.
     stall: Option<Stall>,
     low_space: Option<mosaik_storage::Shortage>,
+    /// Whether the member has dropped a snapshot during this shortage, and so cannot catch up.
+    lacks_snapshot: bool,
     fitness: Fitness,
 }
 
@@ -76,6 +78,7 @@ impl Log {
             paced_as: None,
             stall: None,
             low_space: None,
+            lacks_snapshot: false,
             fitness: Fitness::default(),
         }
     }

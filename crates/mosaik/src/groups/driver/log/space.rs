@@ -3,7 +3,8 @@
 //! The consensus core's writes are essential batches, which may use the store's reserve and never
 //! fail for lack of space. To make the reserve last, members refuse new commands, and leaders hand
 //! over to other voters. Elections, joins and strong reads continue. If the reserve runs out too,
-//! the writes wait, and a follower cuts itself off so that its group counts it as missing.
+//! the writes wait, and a follower cuts itself off so that its group counts it as missing. So does a
+//! follower that needs a snapshot, which would otherwise stay online with ever older data.
 
 use {
     crate::groups::{
@@ -11,7 +12,7 @@ use {
         store::{Disk, Store},
     },
     core::time::Duration,
-    mosaik_protocol::consensus::{Body, RoleName},
+    mosaik_protocol::consensus::{Body, Message, RoleName},
     mosaik_storage::Shortage,
 };
 
@@ -65,6 +66,7 @@ impl Member {
         self.log.low_space = io
             .shortage
             .filter(|_| matches!(self.log.store, Store::Disk(_)));
+        self.log.lacks_snapshot &= self.log.low_space.is_some();
         self.review_fitness(&self.core.status(), io.now);
         self.publish_stall(io);
     }
@@ -75,8 +77,14 @@ impl Member {
     pub(crate) fn is_cut_off(&self) -> bool {
         self.log
             .low_space
-            .is_some_and(|shortage| shortage.is_blocked)
+            .is_some_and(|shortage| shortage.is_blocked || self.log.lacks_snapshot)
             && !matches!(self.core.status().role, RoleName::Leader | RoleName::Fresh)
+    }
+
+    /// Notes a message that was dropped for lack of space.
+    pub(crate) fn note_dropped(&mut self, message: &Message) {
+        self.log.lacks_snapshot |= matches!(message.body, Body::Snapshot(_))
+            && self.core.status().leader == Some(message.from);
     }
 
     /// Returns whether a message must be dropped for lack of space. Its sender will repeat it.

@@ -76,6 +76,7 @@ impl Member {
         }
         if self.lacks_space_for(&message.body) {
             metrics.messages_dropped.increment(1);
+            self.note_dropped(&message);
             return Ok(());
         }
         if !self.may_send(key, peer, &mut message) {
