@@ -36,6 +36,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
             .env("CARGO_BUILD_BUILD_DIR", &target)
             .env("CARGO_PROFILE_DEV_DEBUG", "false")
             .env("CARGO_INCREMENTAL", "0")
+            .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .args([
                 "build",
                 "--target-dir=target",

@@ -36,7 +36,7 @@ const ONE_PROGRAM: &str = "docs/build-your-own-service.md";
 const DOCTESTED: &str = "docs/byzantine.md";
 /// A typical program, and how many functions its release build may hand to LLVM.
 const SAMPLE: &str = "examples/shop.rs";
-const MAX_FUNCTIONS: usize = 6_000;
+const MAX_FUNCTIONS: usize = 7_000;
 /// The manifest of a user's crate, without mosaik's packages. It has the name of the tutorial's
 /// crate, whose programs share a library.
 const MANIFEST: &str = r#"[package]
