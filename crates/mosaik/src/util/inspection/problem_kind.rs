@@ -189,8 +189,8 @@ kinds! {
         SECOND_COPY = "second copy" {
             severity: "error",
             meaning: "Without servers, a data directory on this machine holds a separately created \
-                copy of the group, as when a new keeper started while the old one was down. \
-                A keeper started empty while the one with the data was down.",
+                copy of the group, as when a new server started while the old one was down. \
+                A server started empty while the one with the data was down.",
             remedy: "Start the old one, so that the copies [merge](merging.md), or remove its \
                 directory.",
         }
@@ -281,31 +281,31 @@ kinds! {
         }
         WAITING_FOR_KEEPERS = "waiting for keepers" {
             severity: "error or warning",
-            meaning: "A node with a [role](keepers.md) has waited 4 s for the keepers or for a \
+            meaning: "A node with a [role](keepers.md) has waited 4 s for the servers or for a \
                 group; a warning while its groups work without them.",
-            remedy: "Start the missing keepers, or correct their number, as the message says; see \
+            remedy: "Start the missing servers, or correct their number, as the message says; see \
                 [servers and roles](keepers.md).",
         }
         NOT_KEPT = "not kept" {
             severity: "error",
-            meaning: "The keepers [refuse the group](keepers.md#what-servers-refuse), or a server \
+            meaning: "The servers [refuse the group](keepers.md#what-servers-refuse), or a server \
                 cannot open a recorded collection.",
             remedy: "Follow the message; see [servers and roles](keepers.md).",
         }
         UNQUALIFIED_KEEPER = "unqualified keeper" {
             severity: "error",
-            meaning: "The keeper fails its own or the other keepers' rule for keepers.",
+            meaning: "The server fails its own or the other servers' rule for servers.",
             remedy: "Follow the message; see [servers and roles](keepers.md).",
         }
         FURTHER_KEEPER = "further keeper" {
             severity: "error",
-            meaning: "The node has the role of a keeper, but the registry does not list it.",
+            meaning: "The node has the role of a server, but the registry does not list it.",
             remedy: "Follow the message; see [servers and roles](keepers.md).",
         }
         MISSING_KEEPER = "missing keeper" {
             severity: "warning",
-            meaning: "A keeper is disconnected, or does not vote in the group.",
-            remedy: "Start or reconnect that keeper, and stop no other. If it is gone for good, \
+            meaning: "A server is disconnected, or does not vote in the group.",
+            remedy: "Start or reconnect that server, and stop no other. If it is gone for good, \
                 or was left out of a recovery, use `mosaik keeper replace`.",
         }
         NUMBER_OF_KEEPERS = "number of keepers" {
@@ -316,7 +316,7 @@ kinds! {
         }
         WRITER_WITHOUT_A_ROLE = "writer without a role" {
             severity: "warning",
-            meaning: "A member could create the group again when cut off from the keepers.",
+            meaning: "A member could create the group again when cut off from the servers.",
             remedy: "Restart that node with the role `client`.",
         }
         DIFFERENT_SECRET = "different secret" {
@@ -390,7 +390,7 @@ kinds! {
         }
         MISSING_ITEMS = "missing items" {
             severity: "error",
-            meaning: "No running keeper has an intact copy of some items.",
+            meaning: "No running server has an intact copy of some items.",
             remedy: "See [lost items](topics.md#lost-items).",
         }
         FAILED_DISK = "failed disk" {
@@ -415,8 +415,8 @@ kinds! {
         }
         INCOMPLETE_COPY = "incomplete copy" {
             severity: "warning",
-            meaning: "A keeper is still fetching a topic's items.",
-            remedy: "Stop no other keeper, including a retired one, until the items have been \
+            meaning: "A server is still fetching a topic's items.",
+            remedy: "Stop no other server, including a retired one, until the items have been \
                 fetched.",
         }
         STALLED_CONSUMER_GROUP = "stalled consumer group" {
