@@ -8,8 +8,12 @@ use {
         database::{Database, guard},
         group::{Attempt, Tables},
         journal::Replay,
+        lock::{failed, sync_directory},
+        medium::{Medium, TABLES},
         pipeline::{Frame, Work},
+        place,
         record::{GroupRecord, NodeRecord},
+        scrub::{MAX_RETAINED_BYTES, Order, SCRUBBED, interrupted},
         shared::Shared,
     },
     mosaik_protocol::store::{GroupId, StoreError, WriteBatch},
@@ -44,6 +48,8 @@ pub(super) struct Applier {
     /// Journal frames applied since the last fsync. A full disk forces the database to reopen,
     /// which rolls these frames back, so they are kept to be applied again.
     applied: VecDeque<Frame>,
+    /// While the tables are being copied, the durable frames that the copy may lack, and their size.
+    retained: Option<(VecDeque<Frame>, usize)>,
     must_reopen: bool,
     /// Whether the reserved disk space was already released in order to reopen the database.
     has_reserve: bool,
@@ -60,6 +66,7 @@ impl Applier {
             waiting: VecDeque::new(),
             uncounted_bytes: 0,
             applied: VecDeque::new(),
+            retained: None,
             must_reopen: false,
             has_reserve: false,
         }
@@ -154,12 +161,18 @@ impl Applier {
             };
             let Work {
                 frames,
+                order,
                 checkpoint,
                 idle,
                 closed,
             } = shared.pipeline.take(max_wait);
             self.uncounted_bytes += frames.iter().map(|frame| frame.bytes).sum::<usize>();
             self.waiting.extend(frames);
+            if let Some((order, done)) = order {
+                let result = self.obey(order);
+                // The caller has gone only if the store has stopped.
+                let _ = done.send(result);
+            }
             let garbage = if idle {
                 GARBAGE_WHEN_IDLE
             } else {
@@ -190,6 +203,75 @@ impl Applier {
     fn give_up(&self, error: &StoreError) {
         self.shared.stop(error);
         self.shared.pipeline.set_blocked(error.stopped());
+    }
+
+    fn obey(&mut self, order: Order) -> Result<(), StoreError> {
+        match order {
+            Order::Begin => {
+                while self.has_garbage {
+                    self.step_or_stop(GARBAGE_WHEN_IDLE)?;
+                }
+                self.retained = Some(Default::default());
+            }
+            Order::Replace {
+                database,
+                medium,
+                place,
+            } => {
+                self.step_or_stop(0)?;
+                let (frames, _) = self
+                    .retained
+                    .take()
+                    .ok_or_else(|| interrupted("too much was written during the copy"))?;
+                self.replace(database, medium, frames, place)?;
+            }
+            Order::Cancel => self.retained = None,
+        }
+        Ok(())
+    }
+
+    fn step_or_stop(&mut self, garbage: usize) -> Result<(), StoreError> {
+        self.step(garbage, true).inspect_err(|error| {
+            if error.is_fatal() {
+                self.give_up(error);
+            }
+        })
+    }
+
+    /// Brings a copy of the tables up to date with `frames`, and continues with it.
+    fn replace(
+        &mut self,
+        copy: Database,
+        medium: Arc<dyn Medium>,
+        frames: VecDeque<Frame>,
+        place: u64,
+    ) -> Result<(), StoreError> {
+        let node = copy
+            .node()
+            .map_err(|error| interrupted(&error.to_string()))?;
+        let behind = Self {
+            waiting: frames,
+            ..Self::new(Arc::clone(&self.shared), node)
+        };
+        let node = guard(&self.shared.file, || {
+            let (txn, attempt) = behind.prepare(&copy, 0, true)?;
+            txn.commit().map_err(|error| copy.error(error.into()))?;
+            Ok::<_, StoreError>(attempt.node)
+        })?;
+        assert_eq!(node.applied, self.node.applied, "the copy has every commit");
+        let directory = self.shared.directory();
+        let tables = directory.join(TABLES);
+        place::mark(directory, place, Some(SCRUBBED))?;
+        std::fs::rename(directory.join(SCRUBBED), &tables)
+            .map_err(|error| failed(&tables, "rename", &error))?;
+        self.shared.replace(copy, medium);
+        (self.node, self.has_garbage) = (node, true);
+        self.groups.clear();
+        // The journal may be reused from now on, so the old file must not return.
+        sync_directory(directory)
+            .map_err(|error| failed(directory, "fsync", &error))
+            .inspect_err(|error| self.give_up(error))?;
+        place::mark(directory, place, None)
     }
 
     fn step(&mut self, garbage: usize, durable: bool) -> Result<(), StoreError> {
@@ -227,17 +309,25 @@ impl Applier {
         self.node = attempt.node;
         self.has_garbage = attempt.has_garbage;
         for (group, record) in attempt.groups {
-            match record {
-                Some(record) => drop(self.groups.insert(group, record)),
-                None => drop(self.groups.remove(&group)),
+            if let Some(record) = record {
+                self.groups.insert(group, record);
+            } else {
+                self.groups.remove(&group);
+                self.shared.forget(group);
             }
         }
         for &group in &attempt.created {
             self.shared.set_verified(group);
         }
         if durable {
-            self.applied.clear();
-            self.waiting.clear();
+            for frame in self.applied.drain(..).chain(self.waiting.drain(..)) {
+                if let Some((frames, bytes)) = &mut self.retained {
+                    *bytes += frame.bytes;
+                    frames.push_back(frame);
+                }
+            }
+            self.retained
+                .take_if(|(_, bytes)| *bytes > MAX_RETAINED_BYTES);
         } else {
             self.applied.append(&mut self.waiting);
         }

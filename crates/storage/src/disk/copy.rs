@@ -316,6 +316,7 @@ impl Copy {
     }
 
     fn take_all(&mut self, from: &Shared, wanted: &dyn Fn() -> bool) -> Result<(), StoreError> {
+        let _tables_stay = super::queue::lock(&from.scrubbing);
         let database = from.database()?;
         // Get the `database` handle before waiting for the journal to be applied. If we waited
         // first, the file could be reopened in between, which can roll back applied commits.

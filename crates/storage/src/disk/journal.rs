@@ -10,6 +10,7 @@ use {
         frame::{self, FrameBuilder, StoreId},
         medium::{Medium, is_full},
     },
+    core::ops::Range,
     mosaik_protocol::store::{StoreError, WriteBatch},
     std::{io, sync::Arc},
 };
@@ -28,6 +29,8 @@ struct JournalFile {
     len: u64,
     /// The sequence number of the file's last commit, or 0 if none of its commits is needed.
     last: u64,
+    /// The part that may have other bytes than zeros.
+    written: Range<u64>,
 }
 
 impl JournalFile {
@@ -63,17 +66,27 @@ impl JournalFile {
 
     fn fill(&mut self, len: u64) -> Result<(), StoreError> {
         self.extend_to(len)?;
+        self.zero(0..len)
+    }
+
+    fn zero(&self, range: Range<u64>) -> Result<(), StoreError> {
+        if range.is_empty() {
+            return Ok(());
+        }
         let zeros = vec![0; FILL_BYTES];
-        for position in (0..len).step_by(FILL_BYTES) {
-            let piece = &zeros[..FILL_BYTES.min((len - position) as usize)];
-            let written = self.medium.write(position, piece);
-            written.map_err(|error| self.error("write", &error))?;
+        for position in range.clone().step_by(FILL_BYTES) {
+            let piece = &zeros[..FILL_BYTES.min((range.end - position) as usize)];
+            self.medium
+                .write(position, piece)
+                .map_err(|error| self.error("write", &error))?;
         }
         self.sync()
     }
 
     fn write(&mut self, position: u64, frame: &[u8]) -> Result<(), StoreError> {
-        self.extend_to(position + frame.len() as u64)?;
+        let end = position + frame.len() as u64;
+        self.extend_to(end)?;
+        self.written = self.written.start.min(position)..self.written.end.max(end);
         // Write the header's page last. A killed process then leaves no header without its body,
         // which would count as damage.
         let in_page = (PAGE_BYTES - position % PAGE_BYTES) as usize;
@@ -117,6 +130,8 @@ pub(super) struct Journal {
     files: [JournalFile; 2],
     active: usize,
     position: u64,
+    /// Where the last frame that this process has written starts.
+    last_position: u64,
     next: u64,
     capacity: u64,
     /// Where opening found a damaged frame that no intact one follows.
@@ -135,6 +150,7 @@ impl Journal {
                 name,
                 len: 0,
                 last: 0,
+                written: 0..u64::MAX,
             };
             // Fill the file with zeros to allocate its disk space before any commit needs it.
             file.fill(capacity)?;
@@ -154,6 +170,7 @@ impl Journal {
             name,
             len: 0,
             last: 0,
+            written: 0..u64::MAX,
         });
         let mut contents = Vec::new();
         for file in &mut files {
@@ -208,6 +225,7 @@ impl Journal {
                 files,
                 active,
                 position,
+                last_position: 0,
                 next,
                 capacity,
                 damaged_tail,
@@ -264,6 +282,22 @@ impl Journal {
         self.files[number].last = sequence;
         (self.active, self.position) = (number, position + len);
         self.next += 1;
+        self.last_position = position;
         Ok(sequence)
+    }
+
+    /// Overwrites everything but the frame that has just been appended. The tables must hold all commits durably.
+    pub(super) fn wipe(&mut self) -> Result<(), StoreError> {
+        for (number, file) in self.files.iter_mut().enumerate() {
+            let kept = if number == self.active {
+                self.last_position..self.position
+            } else {
+                0..0
+            };
+            file.zero(file.written.start..kept.start)?;
+            file.zero(kept.end..file.written.end.min(file.len))?;
+            file.written = kept;
+        }
+        Ok(())
     }
 }

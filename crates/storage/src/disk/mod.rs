@@ -29,6 +29,7 @@ mod queue;
 mod read;
 mod record;
 mod reserve;
+mod scrub;
 mod shared;
 mod shortage;
 mod store;

@@ -1,7 +1,10 @@
 //! Passes journaled commits to the applier thread, which writes them to the tables.
 
 use {
-    super::queue::lock,
+    super::{
+        queue::lock,
+        scrub::{Done, Order},
+    },
     mosaik_protocol::store::{StoreError, WriteBatch},
     std::{
         collections::VecDeque,
@@ -38,6 +41,7 @@ pub(super) struct Pipeline {
 #[derive(Debug, Default)]
 struct State {
     frames: VecDeque<Frame>,
+    order: Option<(Order, Done)>,
     backlog_bytes: usize,
     journaled: u64,
     applied: u64,
@@ -53,6 +57,7 @@ struct State {
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) frames: Vec<Frame>,
+    pub(super) order: Option<(Order, Done)>,
     pub(super) checkpoint: bool,
     /// Whether the wait for work timed out.
     pub(super) idle: bool,
@@ -63,6 +68,7 @@ pub(super) struct Work {
 impl State {
     fn is_urgent(&self) -> bool {
         self.waiters > 0
+            || self.order.is_some()
             || self.closed
             || self.wanted_checkpoint > self.checkpointed
             || self.backlog_bytes > FLUSH_BYTES
@@ -112,6 +118,11 @@ impl Pipeline {
         }
     }
 
+    pub(super) fn order(&self, order: Order, done: Done) {
+        lock(&self.state).order = Some((order, done));
+        self.changed.notify_all();
+    }
+
     /// Waits until the tables are durable up to `sequence`.
     pub(super) fn wait_checkpoint(&self, sequence: u64) -> Result<(), StoreError> {
         self.want_checkpoint(sequence);
@@ -152,6 +163,7 @@ impl Pipeline {
         let mut state = lock(&self.state);
         let mut idle = false;
         while state.frames.is_empty()
+            && state.order.is_none()
             && state.wanted_checkpoint <= state.checkpointed
             && !state.closed
             && !idle
@@ -180,6 +192,7 @@ impl Pipeline {
         }
         Work {
             frames: mem::take(&mut state.frames).into(),
+            order: state.order.take(),
             checkpoint: state.wanted_checkpoint > state.checkpointed,
             idle,
             closed: state.closed,

@@ -104,7 +104,7 @@ pub(super) fn settle(directory: &Path) -> Result<u64, StoreError> {
     };
     // The id must be unlikely to repeat, but need not be unpredictable.
     let number = known.unwrap_or_else(|| RandomState::new().build_hasher().finish().max(1));
-    match mark(directory, number) {
+    match mark(directory, number, None) {
         // On a full disk, keep the existing marker, which is still valid.
         Err(StoreError::NoSpace { .. }) if known.is_some() => Ok(number),
         marked => marked.map(|()| number),
@@ -142,19 +142,21 @@ fn recognize(directory: &Path, text: &str) -> Option<u64> {
     };
     #[cfg(not(target_os = "macos"))]
     let check_inode = false;
-    let mut matches = 0;
-    for line in lines {
-        let ((name, birth), (known, marked)) = (found.next()?, Birth::read(line)?);
-        if name != known || !birth.matches(&marked, check_inode) {
-            return None;
-        }
-        matches += 1;
-    }
-    (matches == 4 && number != 0).then_some(number)
+    let marked: Vec<_> = lines.map(Birth::read).collect::<Option<_>>()?;
+    let is_same = found.all(|(name, birth)| {
+        marked
+            .iter()
+            .any(|(known, marked)| name == *known && birth.matches(marked, check_inode))
+    });
+    (is_same && number != 0).then_some(number)
 }
 
-/// Atomically replaces the marker file.
-fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
+/// Atomically replaces the marker file. `next_tables` is about to replace the tables, and either file is recognized.
+pub(super) fn mark(
+    directory: &Path,
+    number: u64,
+    next_tables: Option<&str>,
+) -> Result<(), StoreError> {
     let (new, path) = (directory.join(NEW), directory.join(PLACE));
     // Remove any leftover from an interrupted attempt, so that the marker gets a new creation time.
     match fs::remove_file(&new) {
@@ -173,6 +175,9 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
         for (name, birth) in births(directory, NEW)? {
             let name = if name == NEW { PLACE } else { name.as_str() };
             birth.write(name, &mut text);
+        }
+        if let Some(next) = next_tables {
+            Birth::of(&fs::metadata(directory.join(next))?).write(TABLES, &mut text);
         }
         file.write_all(text.as_bytes())?;
         super::sync_file(&file)

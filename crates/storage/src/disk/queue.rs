@@ -1,6 +1,7 @@
 //! Carries batches from a store's handles to its writer thread, and results back.
 
 use {
+    super::scrub::Done,
     core::task::Waker,
     mosaik_protocol::store::{Completion, GroupId, StoreError, StoreLimits, Token, WriteBatch},
     std::{
@@ -175,6 +176,7 @@ pub(super) struct Queue {
 
 #[derive(Debug, Default)]
 struct QueueState {
+    wipe: Option<Done>,
     waiting: VecDeque<Pending>,
     batches: usize,
     bytes: usize,
@@ -272,7 +274,7 @@ impl Queue {
             if state.closed {
                 return Taken::Closed;
             }
-            if may_be_empty {
+            if may_be_empty || state.wipe.is_some() {
                 break;
             }
             state = self
@@ -290,6 +292,16 @@ impl Queue {
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         Taken::Batches(mem::take(&mut state.waiting).into())
+    }
+
+    /// Asks the writer to overwrite the journal's old commits.
+    pub(super) fn wipe_journal(&self, done: Done) {
+        lock(&self.state).wipe = Some(done);
+        self.arrived.notify_all();
+    }
+
+    pub(super) fn take_wipe(&self) -> Option<Done> {
+        lock(&self.state).wipe.take()
     }
 
     pub(super) fn waiting(&self) -> usize {

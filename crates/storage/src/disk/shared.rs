@@ -15,7 +15,7 @@ use {
     std::{
         collections::{BTreeMap, BTreeSet},
         path::Path,
-        sync::{Arc, Mutex},
+        sync::{Arc, Mutex, OnceLock},
         thread,
         time::{Duration, Instant},
     },
@@ -34,8 +34,10 @@ pub(super) struct Shared {
     pub(super) queue: Queue,
     pub(super) pipeline: Pipeline,
     pub(super) file: String,
-    medium: Arc<dyn Medium>,
-    cache_bytes: usize,
+    medium: Mutex<Arc<dyn Medium>>,
+    pub(super) cache_bytes: usize,
+    pub(super) scrubbing: Mutex<()>,
+    pub(super) observer: OnceLock<super::scrub::Observer>,
     /// Declared last, so that the directory lock is released only after the file is closed.
     pub(super) home: Home,
 }
@@ -72,7 +74,9 @@ impl Shared {
             status: Mutex::default(),
             queue,
             pipeline,
-            medium,
+            medium: Mutex::new(medium),
+            scrubbing: Mutex::default(),
+            observer: OnceLock::new(),
             cache_bytes,
             home,
         }
@@ -157,7 +161,7 @@ impl Shared {
         // Hold the lock throughout, so that reads wait until the file is open again.
         let mut current = lock(&self.database);
         *current = None;
-        let open = || Database::open(&self.medium, &self.file, self.cache_bytes);
+        let open = || Database::open(&lock(&self.medium), &self.file, self.cache_bytes);
         let mut is_released = false;
         let opened = match (open(), &self.home.reserve) {
             (Err(OpenError::Store(StoreError::NoSpace { .. })), Some(reserve))
@@ -180,6 +184,21 @@ impl Shared {
                 other.to_string(),
             )),
         }
+    }
+
+    /// Continues with a scrubbed copy of the tables.
+    pub(super) fn replace(&self, database: Database, medium: Arc<dyn Medium>) {
+        let old = {
+            let mut current = lock(&self.database);
+            *lock(&self.medium) = medium;
+            current.replace(Arc::new(database))
+        };
+        // Closing takes time, during which reads must not wait.
+        drop(old);
+    }
+
+    pub(super) fn forget(&self, group: GroupId) {
+        lock(&self.status).verified.remove(&group);
     }
 
     /// Stops the store because of `error`. Nothing writes to the file from now on.

@@ -16,6 +16,7 @@ use {
         read,
         record::{NodeRecord, Origin},
         reserve::{Reserve, space_for},
+        scrub,
         shared::{Home, Shared},
         shortage::Shortage,
         view::View,
@@ -166,6 +167,12 @@ impl DiskStore {
         Self::open_directory(directory.as_ref(), DiskOptions::DEFAULT, |media| {
             media.observed(observer)
         })
+        .inspect(|store| {
+            store
+                .shared
+                .observer
+                .get_or_init(|| scrub::Observer(Arc::clone(observer)));
+        })
     }
 
     /// Like [`Self::open`], but uses `options` instead of the default settings.
@@ -179,6 +186,7 @@ impl DiskStore {
         through: impl FnOnce(Media) -> Media,
     ) -> Result<Self, OpenError> {
         let directory_lock = DirectoryLock::take(directory)?;
+        scrub::clear(directory)?;
         let opened = open_files(directory, |media| initialize(media, options)).and_then(|media| {
             let reserve = Reserve::find(directory)?;
             let home = Home {
@@ -318,6 +326,19 @@ impl DiskStore {
     /// state came from the original store and may be out of date.
     pub fn is_copy(&self) -> bool {
         self.place.origin.copy != 0
+    }
+
+    /// Rewrites the store's files, so that they have no bytes of the records that were removed before the call.
+    ///
+    /// Blocks, and needs free space for a copy of the records that are in use. Writes continue meanwhile. Fails once `wanted`
+    /// returns `false`. The device may keep the old blocks.
+    pub fn scrub(&self, wanted: &dyn Fn() -> bool) -> Result<(), StoreError> {
+        if self.place.directory.is_none() {
+            return Err(scrub::interrupted(
+                "the store is read-only, or has no directory",
+            ));
+        }
+        scrub::run(&self.shared, self.place()? ^ self.place.origin.copy, wanted)
     }
 
     /// Returns the random id of this backup or restored store, or 0 if it is not a

@@ -94,6 +94,10 @@ impl Writer {
                 shared.queue.set_blocked_bytes(None);
             }
             shared.queue.answer(ended);
+            if let Some(done) = shared.queue.take_wipe() {
+                // The caller has gone only if the store has stopped.
+                let _ = done.send(self.wipe_journal());
+            }
         }
         shared.pipeline.close();
     }
@@ -153,6 +157,21 @@ impl Writer {
     /// Returns by how many bytes the current frame would extend the journal's files.
     fn journal_growth(&self) -> u64 {
         self.journal.size_with(self.frame.len()) - self.journal.size_with(0)
+    }
+
+    fn wipe_journal(&mut self) -> Result<(), StoreError> {
+        self.shared.database()?;
+        // A journal without the tables' last commit counts as damaged, so an empty commit stays.
+        self.frame.clear();
+        self.journal_frame(Vec::new())?;
+        self.shared.pipeline.wait_checkpoint(self.journal.last())?;
+        self.groups.retain(|_, ahead| ahead.state.is_some());
+        self.journal.wipe().inspect_err(|error| {
+            if error.is_fatal() {
+                self.shared.stop(error);
+                self.shared.pipeline.set_blocked(error.stopped());
+            }
+        })
     }
 
     /// Fails unless enough disk space is reserved to apply the current frame to the tables.

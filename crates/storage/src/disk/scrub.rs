@@ -1,0 +1,164 @@
+//! Removes the bytes of deleted records from a store's files.
+//!
+//! redb leaves such bytes in free pages, and in the unused parts of others. So the caller copies the tables to a new file
+//! while the store goes on. The applier then repeats the commits since on the copy, and puts it in place.
+
+use {
+    super::{
+        database::{Database, META, RECORDS, guard},
+        lock::{Access, failed, media},
+        medium::{Medium, SyncObserver},
+        queue::lock,
+        shared::Shared,
+    },
+    core::time::Duration,
+    mosaik_protocol::store::StoreError,
+    redb::ReadableTable,
+    std::{
+        fs, io,
+        path::Path,
+        sync::{Arc, mpsc},
+    },
+};
+
+pub(super) const SCRUBBED: &str = "groups.redb.scrubbed";
+/// The most commits that the applier keeps for the copy.
+pub(super) const MAX_RETAINED_BYTES: usize = 256 << 20;
+const TRANSACTION_BYTES: usize = 8 << 20;
+
+pub(super) type Done = mpsc::SyncSender<Result<(), StoreError>>;
+
+/// What the applier is asked to do.
+#[derive(Debug)]
+pub(super) enum Order {
+    /// Deletes all unused records, and starts to keep commits.
+    Begin,
+    Replace {
+        database: Database,
+        medium: Arc<dyn Medium>,
+        place: u64,
+    },
+    Cancel,
+}
+
+pub(super) fn interrupted(why: &str) -> StoreError {
+    StoreError::Io {
+        file: SCRUBBED.to_owned(),
+        operation: "write",
+        kind: io::ErrorKind::Interrupted,
+        detail: why.to_owned(),
+    }
+}
+
+/// Removes an unfinished copy.
+pub(super) fn clear(directory: &Path) -> Result<(), StoreError> {
+    let path = directory.join(SCRUBBED);
+    match fs::remove_file(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(failed(&path, "remove", &error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Waits for one of the store's threads, which end without an answer when the store stops.
+fn ask(shared: &Shared, send: impl FnOnce(Done)) -> Result<(), StoreError> {
+    let (done, result) = mpsc::sync_channel(1);
+    send(done);
+    loop {
+        match result.recv_timeout(Duration::from_millis(100)) {
+            Ok(result) => return result,
+            Err(mpsc::RecvTimeoutError::Disconnected) => {
+                return Err(interrupted("the store has stopped"));
+            }
+            Err(mpsc::RecvTimeoutError::Timeout) => {
+                if let Some(error) = shared.database().err().filter(StoreError::is_fatal) {
+                    return Err(error);
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn run(
+    shared: &Shared,
+    place: u64,
+    wanted: &dyn Fn() -> bool,
+) -> Result<(), StoreError> {
+    let _turn = lock(&shared.scrubbing);
+    let order = |order| ask(shared, |done| shared.pipeline.order(order, done));
+    clear(shared.directory())?;
+    ask(shared, |done| shared.queue.wipe_journal(done))?;
+    order(Order::Begin)?;
+    let replaced = guard(&shared.file, || copy(shared, wanted)).and_then(|(database, medium)| {
+        order(Order::Replace {
+            database,
+            medium,
+            place,
+        })
+    });
+    if replaced.is_err() {
+        order(Order::Cancel)?;
+        clear(shared.directory())?;
+    }
+    replaced
+}
+
+fn copy(
+    shared: &Shared,
+    wanted: &dyn Fn() -> bool,
+) -> Result<(Database, Arc<dyn Medium>), StoreError> {
+    let from = shared.database()?;
+    let reader = from.read()?;
+    let mut media = media(shared.directory(), SCRUBBED, Access::Create)?;
+    if let Some(observer) = shared.observer.get() {
+        media = media.observed(&observer.0);
+    }
+    let to = Database::create(&media.tables, &shared.file, shared.cache_bytes)?;
+    copy_table((&from, &reader.meta), (&to, META), wanted)?;
+    copy_table((&from, &reader.records), (&to, RECORDS), wanted)?;
+    // Pages that were read after a full disk forced a reopening may be invalid.
+    if shared.is_current(&from) {
+        Ok((to, media.tables))
+    } else {
+        Err(shared.no_space())
+    }
+}
+
+fn copy_table<K: redb::Key>(
+    (from, source): (&Database, &redb::ReadOnlyTable<K, &'static [u8]>),
+    (to, definition): (&Database, redb::TableDefinition<'_, K, &'static [u8]>),
+    wanted: &dyn Fn() -> bool,
+) -> Result<(), StoreError> {
+    let mut rows = source.iter().map_err(|error| from.error(error.into()))?;
+    while wanted() {
+        let (txn, mut bytes) = (to.begin_write(true)?, 0);
+        let mut table = txn
+            .open_table(definition)
+            .map_err(|error| to.error(error.into()))?;
+        while bytes < TRANSACTION_BYTES
+            && let Some(row) = rows.next()
+        {
+            let (key, value) = row.map_err(|error| from.error(error.into()))?;
+            bytes += value.value().len();
+            table
+                .insert(key.value(), value.value())
+                .map_err(|error| to.error(error.into()))?;
+        }
+        drop(table);
+        txn.commit().map_err(|error| to.error(error.into()))?;
+        if bytes < TRANSACTION_BYTES {
+            return Ok(());
+        }
+    }
+    Err(interrupted("the caller has cancelled"))
+}
+
+/// Times the syncs of the new file too.
+pub(super) struct Observer(pub(super) SyncObserver);
+
+impl core::fmt::Debug for Observer {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("Observer")
+    }
+}
