@@ -118,6 +118,10 @@ pub(crate) fn role() -> Result<Option<Role>, Failure> {
     }))
 }
 
+pub(crate) fn cluster() -> Result<Option<mosaik::keepers::ClusterId>, Failure> {
+    read(library::CLUSTER, library::cluster)
+}
+
 /// Keeps a child process from inheriting this node's secret, and what only one process can use.
 pub(crate) fn withhold(child: &mut Command) {
     for name in OF_ONE_NODE {

@@ -113,3 +113,18 @@ pub fn advert(bytes: &[u8]) -> bool {
 pub fn topic(bytes: &[u8]) -> bool {
     crate::topics::fuzzing::topic(bytes)
 }
+
+/// Decodes the messages of collections' clients, of keepers and of `Cluster`, and applies commands to a registry.
+pub fn servers(bytes: &[u8]) -> bool {
+    [
+        crate::collections::service::wire::fuzz(bytes),
+        crate::network::keepers::fuzz(bytes),
+        crate::keepers::admin::fuzzing::wire(bytes),
+    ]
+    .contains(&true)
+}
+
+/// Reads an export after its first line, and imports its commands.
+pub fn export(bytes: &[u8]) -> bool {
+    crate::keepers::admin::fuzzing::export(bytes)
+}

@@ -1,4 +1,4 @@
-//! The replicated states of mosaik's collections and topics: what commands do to them, and how they
+//! The replicated states of mosaik's collections, topics and clusters: what commands do to them, and how they
 //! are saved. The states do no I/O and read no clock, so the simulator can run them.
 //!
 //! Only mosaik's own crates use this one, and its API may change in any version. Its formats are
@@ -12,6 +12,7 @@
     reason = "these lints are for public APIs"
 )]
 
+pub mod cluster;
 pub mod collections;
 pub mod topics;
 

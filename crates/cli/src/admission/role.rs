@@ -4,7 +4,11 @@ use {
     super::{HEADING, Rule},
     crate::{environment, failure::Failure, session::Joining},
     clap::Args,
-    mosaik::{PeerId, keepers::Role, network::NetworkBuilder},
+    mosaik::{
+        PeerId,
+        keepers::{ClusterId, Role},
+        network::NetworkBuilder,
+    },
 };
 
 #[derive(Debug, Args)]
@@ -13,6 +17,10 @@ pub(crate) struct RoleArgs {
     /// while keepers take over an existing installation [default: `MOSAIK_ROLE` if set]
     #[arg(long, value_name = "ROLE")]
     role: Option<Role>,
+    /// Use only the servers of this cluster, whose id `mosaik ls` prints. A server with an empty data directory then joins that
+    /// cluster or waits [default: `MOSAIK_CLUSTER` if set, or else the first cluster that answers]
+    #[arg(long, value_name = "ID")]
+    cluster: Option<ClusterId>,
     /// Accept as keepers only nodes whose ticket meets the rule. Repeatable. See
     /// --require-network-ticket for the syntax.
     #[arg(long, value_name = "RULE", help_heading = HEADING)]
@@ -37,10 +45,16 @@ impl RoleArgs {
 
     pub(crate) fn apply(&self, node: Joining) -> Result<Joining, Failure> {
         let role = self.role()?;
+        let cluster = self
+            .cluster
+            .map_or_else(environment::cluster, |id| Ok(Some(id)))?;
         Ok(node.with(|mut builder| {
             if let Some(role) = role {
                 builder = builder.with_role(role);
             }
+            builder = cluster
+                .into_iter()
+                .fold(builder, NetworkBuilder::with_cluster);
             if !self.keeper_id.is_empty() {
                 builder = builder.with_keeper_ids(self.keeper_id.iter().copied());
             }

@@ -63,7 +63,7 @@ enum Command {
         /// The keeper to retire, running or not.
         old: String,
     },
-    /// Continue all stalled groups from one keeper, after a majority is gone for good.
+    /// Continue all stalled groups from one keeper, after a majority is gone for good, or resume superseded servers.
     Recover {
         /// Do not ask for confirmation.
         #[arg(short, long)]
@@ -168,6 +168,9 @@ impl Asked {
     }
 
     fn list(&self) -> Result<(), Failure> {
+        if let Some(cluster) = &self.registry.cluster {
+            say!("cluster {}", safe(cluster));
+        }
         let mut out = io::stdout().lock();
         for it in &self.registry.nodes {
             let what = if it.is_listed { "keeper" } else { "spare" };
@@ -299,13 +302,33 @@ impl Asked {
         if self.registry.is_refused {
             return self.check();
         }
+        let has_majority = self
+            .node
+            .groups
+            .iter()
+            .any(|it| Some(it.id) == self.registry.registry && it.leader.is_some());
+        if self.registry.is_superseded && has_majority {
+            say!(
+                "other servers have continued this cluster. Every write that they have acknowledged since will be lost."
+            );
+            if !is_confirmed {
+                confirm("continue the cluster from these servers").await?;
+            }
+            self.target.resume().await?;
+            say!(
+                "these servers serve again. Give the others empty data directories before they start"
+            );
+            return Ok(());
+        }
         let groups = self
             .node
             .groups
             .iter()
             .filter(|it| it.joined && self.is_kept(it.id));
         let stalled = groups.filter(|it| it.leader.is_none() || it.stall.is_some());
-        let (stalled, blank): (Vec<_>, Vec<_>) = stalled.partition(|it| it.lineage.is_some());
+        let (mut stalled, blank): (Vec<_>, Vec<_>) = stalled.partition(|it| it.lineage.is_some());
+        // The registry begins the new epoch, of which clients must learn before any recovered group serves them.
+        stalled.sort_by_key(|it| Some(it.id) != self.registry.registry);
         for group in blank {
             say!(
                 "warning: skipping group {}, because this keeper has none of its data",

@@ -15,6 +15,7 @@ pub(crate) mod inspect;
 pub(crate) mod keeper;
 pub(crate) mod lock;
 pub(crate) mod map;
+pub(crate) mod objects;
 pub(crate) mod peers;
 pub(crate) mod publish;
 pub(crate) mod queue;
@@ -117,6 +118,19 @@ pub(crate) enum Command {
     /// List, add, replace and retire the keepers of all groups.
     #[command(after_help = keeper::HELP)]
     Keeper(keeper::KeeperArgs),
+    /// List the servers' topics and collections.
+    Ls(objects::ListArgs),
+    /// Remove a topic or collection from the servers, and erase its data.
+    #[command(after_help = objects::DROP_HELP)]
+    Drop(objects::DropArgs),
+    /// Erase deleted and expired values from the servers' files.
+    Purge(objects::PurgeArgs),
+    /// Write topics and collections to a file, from the servers or from a backup.
+    #[command(after_help = objects::EXPORT_HELP)]
+    Export(objects::ExportArgs),
+    /// Create the topics and collections of an export on the servers.
+    #[command(after_help = objects::EXPORT_HELP)]
+    Import(objects::TransferArgs),
     /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
     #[command(subcommand, after_help = group::HELP)]
     Group(group::GroupCommand),
@@ -192,6 +206,11 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Topic(command) => Box::pin(topic::run(command)).await,
         Command::Server(args) => Box::pin(server::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,
+        Command::Ls(args) => Box::pin(objects::list(args)).await,
+        Command::Drop(args) => Box::pin(objects::drop(args)).await,
+        Command::Purge(args) => Box::pin(objects::purge(args)).await,
+        Command::Export(args) => Box::pin(objects::export(args)).await,
+        Command::Import(args) => Box::pin(objects::import(args)).await,
         Command::Group(command) => Box::pin(group::run(command)).await,
         #[cfg(feature = "attest")]
         Command::Attest(command) => Box::pin(attest::run(&command)).await,

@@ -27,7 +27,9 @@ use {
 };
 
 pub(crate) const HELP: &str = "\
-Start three, each with its own directory. Any one of them may then fail:
+Without --role, this is a single server:
+  mosaik server -n shop --data-dir data
+Or start three, each with its own directory. Any one of them may then fail:
   mosaik server -n shop --role keeper:3 --data-dir a --node-name a
 Programs and commands use them in the role of a client:
   mosaik map set -n shop --role client prices tea 250";
@@ -63,7 +65,7 @@ pub(crate) struct ServerArgs {
     /// Refuse new collections and topics beyond this number [default: 1000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     max_collections: Option<u32>,
-    /// Refuse writes that add data while all keys and values exceed this many bytes [default: 4294967296]
+    /// Refuse writes that add data while all keys, values and topics' state exceed this many bytes [default: 4294967296]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_bytes: Option<u64>,
 }
@@ -83,7 +85,8 @@ impl Health {
 }
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
-    if matches!(args.role.role()?, None | Some(Role::Client)) {
+    let role = args.role.role()?.unwrap_or(Role::Keeper { of: 1 });
+    if role == Role::Client {
         return Err(Failure::usage(
             "a server needs --role keeper:N, where N is the number of servers",
         ));
@@ -103,6 +106,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let node = args.role.apply(args.network.builder(Vec::new())?)?;
     let node = node.with(|it| {
         it.with_addresses(addresses)
+            .with_role(role)
             .with_prometheus_addr(args.metrics)
     });
     let network = session::start(node.with_data_dir(directory)).await?;

@@ -30,9 +30,9 @@ pub(super) const VERSION: &str = ", version ";
 pub struct CollectionConfig {
     pub(super) sync: SyncConfig,
     pub(super) consensus: ConsensusConfig,
-    pub(super) tickets: Vec<Arc<dyn TicketValidator>>,
-    pub(super) writer_tickets: Vec<Arc<dyn TicketValidator>>,
-    pub(super) secret: GroupSecret,
+    pub(crate) tickets: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) writer_tickets: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) secret: GroupSecret,
     pub(super) is_without_vote: bool,
     pub(super) is_without_keepers: bool,
     pub(super) version: u32,

@@ -221,7 +221,7 @@ impl<T> Error<T> {
         )
     }
 
-    pub(super) fn of_command<M: StateMachine>(error: CommandError<M>, item: T) -> Self {
+    pub(crate) fn of_command<M: StateMachine>(error: CommandError<M>, item: T) -> Self {
         match error {
             CommandError::Offline(_) | CommandError::NoCommands => Self::Offline(item),
             CommandError::GroupTerminated => Self::NetworkDown,

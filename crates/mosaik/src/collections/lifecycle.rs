@@ -13,7 +13,7 @@ use {
 };
 
 /// What deleting does to a collection's content.
-pub(super) enum Deletion<O> {
+pub(crate) enum Deletion<O> {
     /// Deleting executes the given operation, which clears the content on every node.
     Clear(O),
     /// The content cannot be cleared, as with `Once`, so only the last remaining member may
@@ -23,7 +23,7 @@ pub(super) enum Deletion<O> {
     IfEmpty,
 }
 
-pub(super) trait Delete: State {
+pub(crate) trait Delete: State {
     fn deletion() -> Deletion<Self::Operation<'static>>;
 }
 
@@ -71,7 +71,7 @@ impl<S: Delete> Replicated<S> {
 
     pub(super) async fn delete(&self) -> Result<(), ManageError> {
         self.confirm_majority().await?;
-        let is_sealed = self.store.read().succession.seal.is_some();
+        let is_sealed = self.store.read().succession.migration().is_some();
         if is_sealed {
             let discarded = self.transition(Transition::Discard);
             discarded.await.map_err(|error| manage_error(&error))?;

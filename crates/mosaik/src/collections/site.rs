@@ -12,20 +12,23 @@ use {
     std::sync::{Arc, Weak},
 };
 
-pub(super) struct Site {
-    pub(super) discovery: Discovery,
-    pub(super) functions: Functions,
-    pub(super) groups: Groups,
-    pub(super) preset: Preset,
+pub(crate) struct Site {
+    pub(crate) discovery: Discovery,
+    pub(crate) functions: Functions,
+    pub(crate) groups: Groups,
+    pub(crate) preset: Preset,
     /// Set if the node has the role of a client.
-    pub(super) keepers: Option<Arc<keepers::Client>>,
+    pub(crate) keepers: Option<Arc<keepers::Client>>,
+    pub(super) locator: Arc<keepers::Locator>,
+    /// Set if the node is a keeper.
+    pub(super) keeper: Weak<keepers::Keeper>,
     pub(super) services: Services,
     /// The callers of the handles without a replica, while there are any.
     pub(super) calls: Mutex<Weak<Calls>>,
 }
 
 impl Site {
-    pub(super) fn of(network: &Network) -> Arc<Self> {
+    pub(crate) fn of(network: &Network) -> Arc<Self> {
         let site = network.collections.get_or_init(|| {
             Arc::new(Self {
                 discovery: network.discovery().clone(),
@@ -33,6 +36,8 @@ impl Site {
                 groups: network.groups().clone(),
                 preset: network.preset(),
                 keepers: network.keepers.clone(),
+                locator: Arc::clone(&network.locator),
+                keeper: network.keeper().map(Arc::downgrade).unwrap_or_default(),
                 services: Services::default(),
                 calls: Mutex::default(),
             })

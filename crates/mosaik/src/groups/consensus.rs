@@ -207,6 +207,27 @@ impl ConsensusConfig {
         }
         Digest::hash(&bytes)
     }
+
+    /// Resets the settings that are not part of a group's id. Slow heartbeats keep the election timeout that they need.
+    pub(crate) fn shared_part(&self) -> Self {
+        let shared = Self {
+            heartbeat_interval: self.heartbeat_interval,
+            heartbeat_jitter: self.heartbeat_jitter,
+            max_missed_heartbeats: self.max_missed_heartbeats,
+            min_voters: self.min_voters,
+            max_voters: self.max_voters,
+            panic_policy: self.panic_policy,
+            ..Self::default()
+        };
+        if shared.validate().is_ok() {
+            shared
+        } else {
+            Self {
+                election_timeout: self.election_timeout,
+                ..shared
+            }
+        }
+    }
 }
 
 /// Builds a [`ConsensusConfig`].

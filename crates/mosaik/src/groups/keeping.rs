@@ -1,12 +1,20 @@
 //! The interface between a group and the task that plays its node's role (`network/keepers`).
 
 use {
-    super::driver::{peer_key, setup::Shared},
+    super::{
+        driver::{peer_key, setup::Shared},
+        terms::{Intent, Terms},
+    },
     crate::util::PeerId,
     bytes::Bytes,
+    core::sync::atomic::AtomicBool,
     mosaik_protocol::consensus::Keeping,
     parking_lot::Mutex,
-    std::{collections::HashMap, sync::Arc},
+    std::{
+        collections::{BTreeMap, HashMap},
+        io,
+        sync::{Arc, OnceLock},
+    },
     tokio::{sync::Notify, time::Instant},
 };
 
@@ -27,8 +35,18 @@ pub(crate) enum Custody {
 /// A node's role, as far as its groups need to know it.
 pub(super) struct NodeRole {
     pub(super) is_client: bool,
-    pub(super) proposed: Arc<Notify>,
+    pub(super) signals: Arc<Signals>,
 }
+
+/// Wakes the tasks that play the role.
+#[derive(Default)]
+pub(crate) struct Signals {
+    pub(crate) proposed: Notify,
+    pub(crate) requested: Notify,
+}
+
+/// The most peers whose requests wait in one group. Others repeat theirs.
+const MAX_REQUESTS: usize = 64;
 
 /// The state of a group under keepers.
 pub(crate) struct Kept {
@@ -41,7 +59,18 @@ pub(crate) struct Kept {
     pub(crate) ask_at: Mutex<Instant>,
     /// Since when each kind of problem has lasted, so that passing ones are not reported.
     pub(crate) troubled: Mutex<HashMap<&'static str, Instant>>,
-    proposed: Arc<Notify>,
+    /// `None` until the role's task has seen the group, which bonds with no peer meanwhile.
+    pub(crate) terms: Mutex<Option<Terms>>,
+    /// What peers want beyond the terms.
+    pub(crate) requests: Mutex<BTreeMap<PeerId, Intent>>,
+    pub(crate) is_dropped: AtomicBool,
+    /// On a client, whether the keepers have had the group while this member was running.
+    pub(crate) was_listed: AtomicBool,
+    /// Ends the writes to files that the group has beside the store. May block.
+    pub(crate) close_files: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// Removes those of the files that the state no longer lists. May block.
+    pub(crate) sweep_files: OnceLock<Box<dyn Fn() -> io::Result<()> + Send + Sync>>,
+    signals: Arc<Signals>,
 }
 
 impl Kept {
@@ -59,13 +88,28 @@ impl Kept {
             genesis: Mutex::default(),
             ask_at: Mutex::new(Instant::now()),
             troubled: Mutex::default(),
-            proposed: Arc::clone(&role.proposed),
+            terms: Mutex::default(),
+            requests: Mutex::default(),
+            is_dropped: false.into(),
+            was_listed: false.into(),
+            close_files: OnceLock::new(),
+            sweep_files: OnceLock::new(),
+            signals: Arc::clone(&role.signals),
         })
     }
 
     pub(super) fn propose(&self, genesis: Bytes) {
         *self.genesis.lock() = Some(genesis);
-        self.proposed.notify_one();
+        self.signals.proposed.notify_one();
+    }
+
+    pub(super) fn request(&self, peer: PeerId, intent: Intent) {
+        let mut requests = self.requests.lock();
+        if requests.len() < MAX_REQUESTS {
+            let known = requests.entry(peer).or_insert(intent);
+            *known = intent.max(*known);
+        }
+        self.signals.requested.notify_one();
     }
 
     pub(super) fn lists(&self, peer: &PeerId) -> bool {
@@ -74,6 +118,16 @@ impl Kept {
 }
 
 impl Shared {
+    pub(crate) fn terms(&self) -> Option<Terms> {
+        *self.kept.as_ref()?.terms.lock()
+    }
+
+    pub(crate) fn is_dropped(&self) -> bool {
+        self.kept
+            .as_ref()
+            .is_some_and(|kept| kept.is_dropped.load(core::sync::atomic::Ordering::Acquire))
+    }
+
     /// Returns whether this node keeps the group in the role of a keeper.
     pub(crate) fn is_keeper(&self) -> bool {
         self.kept.as_ref().is_some_and(|kept| !kept.is_client)

@@ -44,6 +44,7 @@ mod stall;
 mod status;
 mod store;
 mod sync;
+pub(crate) mod terms;
 mod watcher;
 mod when;
 

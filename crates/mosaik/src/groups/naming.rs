@@ -11,8 +11,14 @@ pub(crate) const SCAN: &str = "mosaik.clients.scan";
 pub(crate) const TOPICS: &str = "mosaik.clients.topics";
 /// The function through which servers ask each other about their disks and files.
 pub(crate) const DISKS: &str = "mosaik.servers.disks";
-/// Precedes a topic's name among the registry's descriptions of collections.
-pub(crate) const TOPIC_PREFIX: &[u8] = b"mosaik topic\0";
+/// The function through which servers ask each other about their clusters.
+pub(crate) const CLUSTER: &str = "mosaik.servers.cluster";
+/// The functions through which objects are listed, dropped, imported and exported.
+pub(crate) const ADMIN: &str = "mosaik.servers.admin";
+pub(crate) const EXPORT: &str = "mosaik.servers.export";
+/// The file in a data directory that says which generation of each group the store has.
+pub(crate) const GENERATIONS_FILE: &str = "generations";
+pub(crate) use mosaik_state::cluster::registry::TOPIC_PREFIX;
 
 #[derive(Clone, Default)]
 pub(crate) struct Naming {

@@ -1,5 +1,6 @@
 //! [`Groups`]: the groups of one node.
 
+mod kept;
 mod managed;
 
 use {
@@ -17,7 +18,7 @@ use {
         },
         error::Halted,
         handle::{Group, Inner as GroupInner},
-        keeping::{Kept, NodeRole},
+        keeping::{Kept, NodeRole, Signals},
         key::GroupKey,
         log_store::Storage,
         machine::{LeadershipPreference, StateMachine},
@@ -46,13 +47,14 @@ use {
     parking_lot::Mutex,
     std::{
         collections::HashMap,
+        io,
         sync::{
             Arc, OnceLock, Weak,
             atomic::{AtomicU32, Ordering},
         },
     },
     tokio::{
-        sync::{Notify, oneshot, watch},
+        sync::{oneshot, watch},
         time::Instant,
     },
 };
@@ -197,22 +199,6 @@ impl Overview {
         spare.min(confirmed.unwrap_or(0))
     }
 
-    /// Tells the core of a group under keepers what the registry says, if that has changed.
-    pub(crate) fn keep(&self, keepers: &[Digest], founding: consensus::Founding) {
-        let Some(kept) = &self.shared.kept else {
-            return;
-        };
-        let keepers: Vec<_> = keepers.iter().map(|id| PeerKey(*id.as_bytes())).collect();
-        let mut known = kept.keeping.lock();
-        if (&known.keepers, &known.founding) != (&keepers, &founding) {
-            (known.keepers, known.founding) = (keepers, founding);
-            self.inbox.notify(Command::Action {
-                slot: self.slot,
-                action: Action::Keep,
-            });
-        }
-    }
-
     /// Asks `leader` to hand over to this node.
     pub(crate) fn ask_to_lead(&self, leader: PeerId) {
         self.inbox.notify(Command::Action {
@@ -229,18 +215,19 @@ impl Overview {
                 .lineage
                 .zip((status.role == super::Role::Leader).then_some(status.term))
         };
-        let (before, (confirm, confirmed)) = (leading()?, oneshot::channel::<()>());
-        self.inbox
-            .ask(
-                Command::Read {
-                    slot: self.slot,
-                    question: Box::new(confirm),
-                },
-                0,
-            )
-            .ok()?;
-        confirmed.await.ok()?;
+        let before = leading()?;
+        self.catch_up().await.then_some(())?;
         leading().filter(|now| *now == before)
+    }
+
+    /// Waits until this member has every acknowledged command. Returns `false` if there is no majority.
+    pub(crate) async fn catch_up(&self) -> bool {
+        let (confirm, confirmed) = oneshot::channel::<()>();
+        let read = Command::Read {
+            slot: self.slot,
+            question: Box::new(confirm),
+        };
+        self.inbox.ask(read, 0).is_ok() && confirmed.await.is_ok()
     }
 
     /// See [`Group::recover`].
@@ -349,34 +336,26 @@ impl Groups {
         existing.collect()
     }
 
-    /// Puts all groups under keepers. The result is notified when a group proposes its genesis.
-    pub(crate) fn take_role(&self, is_client: bool) -> Arc<Notify> {
-        let proposed = Arc::default();
+    /// Puts all groups under keepers.
+    pub(crate) fn take_role(&self, is_client: bool) -> Arc<Signals> {
         Arc::clone(
             &self
                 .0
                 .role
                 .get_or_init(|| NodeRole {
                     is_client,
-                    proposed,
+                    signals: Arc::default(),
                 })
-                .proposed,
+                .signals,
         )
     }
 
     /// Returns whether the node has a readable history of `group` on disk.
     pub(crate) async fn has_stored(&self, group: GroupId) -> bool {
-        let Some(mut store) = self.0.disk.upgrade().and_then(|disk| (*disk).clone()) else {
-            return false;
-        };
-        let (done, found) = oneshot::channel();
-        let read = crate::util::spawn_blocking(move || super::has_history(&mut store, group));
-        self.0
-            .links
-            .tasks()
-            .spawn_to_end(async move { drop(done.send(read.await)) });
+        let found = self
+            .with_store(move |store| super::has_history(store, group).map_err(io::Error::other));
         // Opening the group reports any damage.
-        matches!(found.await, Ok(Ok(Ok(true))))
+        matches!(found.await, Ok(true))
     }
 
     /// Records which collections `group` has replaced, so that their data does not count as stranded.

@@ -125,6 +125,10 @@ pub struct GroupStatus {
     /// The last log entries that are committed, and that this member has stored.
     pub(crate) commit_index: u64,
     pub(crate) durable_index: u64,
+    /// The last log entry that has been compacted away.
+    pub(crate) base_index: u64,
+    /// The first of the lineages that `lineage` continues.
+    pub(crate) root: Digest,
     /// Voters that have rejoined as new members after losing their data.
     pub(crate) lost_voters: Vec<PeerId>,
     /// Members that run a mosaik version too old to apply the log. The leader sends them no

@@ -135,6 +135,7 @@ impl NetworkBuilder {
     /// | `MOSAIK_DATA_DIR` | the [data directory](Self::with_data_dir) |
     /// | `MOSAIK_LOCATION` | the [location](Self::with_location) |
     /// | `MOSAIK_ROLE` | the [role](Self::with_role) |
+    /// | `MOSAIK_CLUSTER` | the [cluster](Self::with_cluster) |
     /// | `MOSAIK_IDENTITY`, `MOSAIK_IDENTITY_FILE` | a secret as `mosaik id --create` writes it, unless the data directory has one |
     /// | `MOSAIK_TICKET_FILE` | files with a JWT each, separated as in `PATH`, which are reloaded when they change |
     ///
@@ -154,6 +155,7 @@ impl NetworkBuilder {
             ..Self::default()
         };
         builder.keepers.role = environment::role()?;
+        builder.keepers.cluster = environment::cluster()?;
         Ok(builder.with_network_id(network_id))
     }
 
@@ -262,6 +264,15 @@ impl NetworkBuilder {
     /// do not inherit it. Default: none, so that every writer votes.
     pub const fn with_role(mut self, role: keepers::Role) -> Self {
         self.keepers.role = Some(role);
+        self
+    }
+
+    /// Uses only the servers of this cluster. A blank server joins the cluster or waits, and never founds one.
+    ///
+    /// Default: the first cluster that answers, until the node closes. This guards against accidents. Only a
+    /// [rule for keepers](Self::require_keeper_ticket) guards against a node that lies.
+    pub const fn with_cluster(mut self, cluster: keepers::ClusterId) -> Self {
+        self.keepers.cluster = Some(cluster);
         self
     }
 

@@ -28,6 +28,7 @@ pub const EXTERNAL_ADDRESS: &str = "MOSAIK_EXTERNAL_ADDRESS";
 pub const DATA_DIR: &str = "MOSAIK_DATA_DIR";
 pub const LOCATION: &str = "MOSAIK_LOCATION";
 pub const ROLE: &str = "MOSAIK_ROLE";
+pub const CLUSTER: &str = "MOSAIK_CLUSTER";
 pub const IDENTITY: &str = "MOSAIK_IDENTITY";
 pub const IDENTITY_FILE: &str = "MOSAIK_IDENTITY_FILE";
 pub const TICKET_FILE: &str = "MOSAIK_TICKET_FILE";
@@ -84,6 +85,10 @@ pub fn location() -> Result<Option<Location>, Error> {
 
 pub fn role() -> Result<Option<Role>, Error> {
     parse(ROLE, str::parse)
+}
+
+pub fn cluster() -> Result<Option<super::keepers::ClusterId>, Error> {
+    parse(CLUSTER, str::parse)
 }
 
 pub fn port() -> Result<Option<u16>, Error> {

@@ -80,6 +80,7 @@ pub struct Network {
     /// What the collections share. Its type belongs to their layer.
     pub(crate) collections: OnceLock<Arc<dyn Any + Send + Sync>>,
     pub(crate) keepers: Option<Arc<keepers::Client>>,
+    pub(crate) locator: Arc<keepers::Locator>,
     set_aside: Option<PathBuf>,
     inherited: Box<Inherited>,
     /// The running subsystems, or `None` once `close` or `drop` has begun to shut them down.
@@ -139,7 +140,7 @@ impl Network {
             }
             None => None,
         };
-        let stored = keepers::stored_groups(&config.keepers, opened.as_ref()).await?;
+        let stored = keepers::Copies::load(&config.keepers, opened.as_ref()).await?;
         let (preset, resumes) = (config.preset, opened.is_some());
         let (mode, others) = (relay::mode(&config), Others::default());
         let outbound = Outbound::new(preset, &config.relay_roots).for_relays(&mode);
@@ -234,7 +235,8 @@ impl Network {
             groups: groups.clone(),
         });
         tasks.spawn(inspect::gauges::export(Arc::clone(&inspector)));
-        let (keeper, client) = keepers::start(&config.keepers, &inspector, stored);
+        let locator = Arc::new(keepers::Locator::new(&config.keepers, &inspector));
+        let (keeper, client) = keepers::start(&config.keepers, &inspector, &locator, stored);
         super::control::start(&links, &inspector, opened, keeper.clone());
         unowned.disarm();
         let running = Running {
@@ -262,6 +264,7 @@ impl Network {
             data_dir: config.data_dir.clone().filter(|_| config.guard.is_none()),
             collections: OnceLock::new(),
             keepers: client,
+            locator,
             set_aside,
             inherited: Box::new(Inherited::of(&config)),
             running: Some(Arc::new(running)),

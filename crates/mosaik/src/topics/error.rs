@@ -69,7 +69,10 @@ pub enum Error {
         reason: String,
     },
     /// Items were removed before this reader or consumer group got them. The next call continues after them.
-    #[error("{missed} items before offset {first} have been removed")]
+    ///
+    /// If `missed` is 0, the topic was recovered, restored, or dropped and created again. Items that the reader has
+    /// returned may be gone, and offsets from `first` on may be used again.
+    #[error("{}", gap(*missed, *first))]
     #[non_exhaustive]
     Gap {
         /// The number of those items.
@@ -129,7 +132,7 @@ impl Error {
         }
     }
 
-    pub(super) fn invalid(why: impl core::fmt::Display) -> Self {
+    pub(crate) fn invalid(why: impl core::fmt::Display) -> Self {
         Self::Invalid(why.to_string())
     }
 }
@@ -156,5 +159,14 @@ impl From<Refusal> for Error {
             Refusal::Stale => Self::Stale,
             Refusal::Damaged { first, next } => Self::Damaged { first, next },
         }
+    }
+}
+
+fn gap(missed: u64, first: u64) -> String {
+    match missed {
+        0 => format!(
+            "the topic has been restored or replaced, so items may be gone; it continues at offset {first}"
+        ),
+        _ => format!("{missed} items before offset {first} have been removed"),
     }
 }

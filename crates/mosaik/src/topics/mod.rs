@@ -27,10 +27,10 @@ mod config;
 mod error;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
-pub(crate) mod keeper;
-mod wire;
 
-use mosaik_state::topics as state;
+pub(crate) mod wire;
+
+pub(crate) use mosaik_state::topics as state;
 pub use {
     client::{
         Topic,

@@ -17,16 +17,17 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_state::cluster::Stamp,
     serde::{Deserialize, Serialize},
     std::time::SystemTime,
 };
 
 /// How long a keeper waits for items before it answers that there are none.
-pub(super) const POLL: Duration = Duration::from_secs(2);
+pub(crate) const POLL: Duration = Duration::from_secs(2);
 
-pub(super) type Calls = Caller<Call, Reply, Fault>;
+pub(crate) type Calls = Caller<Call, Reply, Fault>;
 
-pub(super) fn caller(functions: &Functions) -> Calls {
+pub(crate) fn caller(functions: &Functions) -> Calls {
     let caller = functions
         .caller()
         .with_function_id(TOPICS)
@@ -38,15 +39,18 @@ pub(super) fn caller(functions: &Functions) -> Calls {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Call {
-    pub(super) topic: String,
+pub(crate) struct Call {
+    pub(crate) topic: String,
     /// The version of the topic's types that the caller has.
-    pub(super) types: u64,
-    pub(super) request: Request,
+    pub(crate) types: u64,
+    pub(crate) request: Request,
+    /// The data that the caller expects.
+    #[serde(default)]
+    pub(crate) history: Option<Stamp>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Request {
+pub(crate) enum Request {
     /// Checks that the keeper is current, and that the topic has the declared access rules.
     Hello {
         declared: Settings,
@@ -67,14 +71,14 @@ pub(super) enum Request {
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) enum Seek {
+pub(crate) enum Seek {
     First,
     Offset(u64),
     Time(u64),
     Now,
 }
 
-pub(super) fn unix_ms(time: SystemTime) -> u64 {
+pub(crate) fn unix_ms(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, millis)
 }
@@ -91,18 +95,20 @@ impl From<Start> for Seek {
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Reply {
+pub(crate) struct Reply {
     /// Whether the keeper leads the topic and can store items.
-    pub(super) is_preferred: bool,
+    pub(crate) is_preferred: bool,
     /// The number of commands that the keeper has applied.
-    pub(super) version: u64,
+    pub(crate) version: u64,
     /// The topic's types with their version, unless the caller has them.
-    pub(super) types: Option<(u64, Vec<Type>)>,
-    pub(super) answer: Answer,
+    pub(crate) types: Option<(u64, Vec<Type>)>,
+    pub(crate) answer: Answer,
+    #[serde(default)]
+    pub(crate) history: Option<Stamp>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     /// A poll has found no items, or the topic does not exist.
     #[default]
     Nothing,
@@ -124,7 +130,7 @@ pub(super) enum Answer {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// The request had no effect, and repeating it would not help.
     Refused(Error),
     /// The request had no effect, but may succeed later or at another keeper.
@@ -156,7 +162,7 @@ impl From<Fault> for Error {
 }
 
 /// Checks the current tickets of a client or keeper.
-pub(super) async fn admit(
+pub(crate) async fn admit(
     discovery: &Discovery,
     policy: &Policy,
     peer: &PeerId,
@@ -189,7 +195,7 @@ pub(super) async fn admit(
 }
 
 /// The error of a node that would trust any node with a protected topic's items.
-pub(super) fn unguarded(who: &str) -> Error {
+pub(crate) fn unguarded(who: &str) -> Error {
     Error::NotAllowed(format!(
         "the topic requires tickets, but {who} would accept any node as a keeper. Give clients and servers a role, and \
          --require-keeper-ticket or --keeper-id (`require_keeper_ticket`, `with_keeper_ids`)"

@@ -13,6 +13,7 @@ mod meter;
 pub(crate) mod pinned;
 mod quota;
 mod short;
+pub(crate) mod slots;
 mod threads;
 mod timeouts;
 

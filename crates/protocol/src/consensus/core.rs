@@ -290,6 +290,7 @@ impl Core {
             Input::Horizon(horizon) => self.lineages.set_horizon(horizon),
             Input::Keeping(keeping) => self.on_keeping(keeping),
             Input::Recover => self.recover(out),
+            Input::Forget => self.forget(out),
             Input::Permitted(token) => self.on_permitted(token),
             Input::Remove(member) => self.on_leave_request(member, member, out),
             Input::Refused(refused) => self.on_refused(refused),

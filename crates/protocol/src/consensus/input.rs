@@ -137,6 +137,8 @@ pub enum Input {
     /// Puts the group under keepers, or updates what this member knows about them. On a node with a
     /// role, this must be the first input. `min_voters` and `max_voters` then have no effect.
     Keeping(super::Keeping),
+    /// Discards the log and the state, because the keepers have dropped the group. The member becomes a newcomer.
+    Forget,
 }
 
 /// Where undiscovered members could be, which decides how long a new member looks for them.

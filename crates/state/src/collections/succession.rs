@@ -125,7 +125,39 @@ impl<O> Transition<'_, O> {
     }
 }
 
+impl Seal {
+    /// Returns a seal that closes an empty collection whose name goes to another. It has no successor.
+    pub const fn of_handover(id: Digest) -> Self {
+        Self {
+            id,
+            successor: Digest::zero(),
+            phase: Phase::Pending,
+        }
+    }
+}
+
+/// Stands among the ancestors after a migration that has changed the meaning of the values.
+pub const NEW_MEANING: GroupId = Digest::from_bytes([0xff; 32]);
+
 impl Succession {
+    pub fn handover(&self) -> Option<Seal> {
+        self.seal.filter(|seal| seal.successor == Digest::zero())
+    }
+
+    /// Returns the seal of a migration out of this collection.
+    pub fn migration(&self) -> Option<Seal> {
+        self.seal.filter(|seal| seal.successor != Digest::zero())
+    }
+
+    /// Returns whether a migration has closed the collection.
+    pub fn is_migrating(&self) -> bool {
+        self.migration().is_some() || self.is_arriving()
+    }
+
+    pub fn has_new_meaning(&self) -> bool {
+        self.ancestors().contains(&NEW_MEANING)
+    }
+
     pub fn ancestors(&self) -> &[GroupId] {
         self.arrival
             .as_ref()

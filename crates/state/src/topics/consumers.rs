@@ -101,6 +101,34 @@ impl Consumers {
         }
     }
 
+    /// Checks a group from an export, of a topic that ends at `end`, and hands its leased items back.
+    pub(super) fn imported(mut self, end: u64) -> Option<Self> {
+        let fits = |(offset, it): (&u64, &Pending)| {
+            *offset < self.next.offset
+                && it.size <= 2 * MAX_CLAIMED_BYTES
+                && !matches!(&it.phase, Phase::Dead(why) if why.len() > MAX_REASON_BYTES)
+        };
+        if self.next.offset > end
+            || self.window.len() > MAX_WINDOW
+            || !self.window.iter().all(fits)
+            || self.dead_letters.max(self.missed).max(self.unreported) > end
+        {
+            return None;
+        }
+        for pending in self.window.values_mut() {
+            if matches!(pending.phase, Phase::Leased { .. }) {
+                (pending.phase, pending.deliveries) =
+                    (Phase::Waiting, pending.deliveries.saturating_sub(1));
+            }
+        }
+        self.reindex();
+        Some(self)
+    }
+
+    pub fn window_len(&self) -> usize {
+        self.window.len()
+    }
+
     /// Returns the oldest offset that the group still needs.
     pub fn floor(&self) -> u64 {
         self.window

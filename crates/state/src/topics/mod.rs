@@ -5,6 +5,7 @@
 
 mod command;
 mod consumers;
+mod import;
 mod losses;
 mod names;
 mod refusal;
@@ -19,6 +20,7 @@ pub use {
         Operation, Outcome, Place, Settlement, Turn, Type, Verdict, hash,
     },
     consumers::{Consumers, MAX_CLAIMED},
+    import::{Entry, Import},
     names::{DEAD, check_name, root},
     refusal::Refusal,
     settings::{Rules, Settings, WhenFull},
@@ -116,6 +118,17 @@ impl State {
         self.end.position - self.first().position
     }
 
+    /// Estimates the memory that the state takes.
+    pub fn memory_bytes(&self) -> u64 {
+        let windows: usize = self.groups.values().map(Consumers::window_len).sum();
+        let types: usize = self.types.iter().map(|it| it.shape.len()).sum();
+        (192 * windows
+            + 80 * self.ids.latest.len()
+            + size_of::<Segment>() * self.segments.len()
+            + types) as u64
+            + 6 * self.sessions.weight
+    }
+
     /// Returns the segment that has `offset`, or `None` for the topic's end.
     pub fn locate(&self, offset: u64) -> Result<Option<Segment>, Refusal> {
         let segment = self
@@ -185,6 +198,9 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         let (version, now) = (self.version, self.now);
         match operation {
+            Operation::Create { .. } if self.is_importing() => {
+                return Err(Refusal::Unavailable("the topic is being imported. If that was interrupted, drop the topic and import it again".to_owned()));
+            }
             Operation::Create { checked, .. } if checked != self.settings.rules => {}
             Operation::Create { declared, .. } => {
                 declared.validate()?;
@@ -387,6 +403,7 @@ impl State {
             self.bytes() + room > self.settings.max_bytes()
                 || now.saturating_sub(oldest.last_time) > self.settings.max_age_ms()
         }) && self.spared_for().is_none()
+            && self.exists
     }
 
     fn trim(&mut self, room: u64) {

@@ -16,7 +16,7 @@ pub struct Sessions {
     /// The number and outcome of a request, and its session, by the version that executed it.
     requests: BTreeMap<u64, (u64, Outcome, u128)>,
     versions: BTreeMap<u128, u64>,
-    weight: u64,
+    pub(super) weight: u64,
     /// The latest version whose request has been evicted.
     forgotten: u64,
 }
@@ -32,6 +32,10 @@ fn weight(outcome: &Outcome) -> u64 {
 }
 
 impl Sessions {
+    pub fn contains(&self, session: u128) -> bool {
+        self.versions.contains_key(&session)
+    }
+
     /// Returns the outcome of a request that must not be executed, because it may have been already.
     pub fn recall(&self, turn: &Turn) -> Option<Outcome> {
         match self
@@ -67,7 +71,7 @@ impl Sessions {
 /// The offsets of the latest items that had an id.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ids {
-    latest: VecDeque<(u128, u64)>,
+    pub(super) latest: VecDeque<(u128, u64)>,
     #[serde(skip)]
     index: BTreeMap<u128, u64>,
 }

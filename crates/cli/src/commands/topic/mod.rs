@@ -26,7 +26,7 @@ use {
 pub(crate) const HELP: &str = "\
 Topics need servers. One is enough to try them, and three survive a failure:
 
-  mosaik server -n shop --role keeper:1 --data-dir data &
+  mosaik server -n shop --data-dir data &
   seq 1000 | mosaik topic pub -n shop numbers
   mosaik topic sub -n shop numbers --from first --until-end
   mosaik topic work -n shop numbers --group printers --until-empty -- cat

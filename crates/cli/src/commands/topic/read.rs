@@ -136,7 +136,8 @@ impl ReadArgs {
                 Ok(None) => break Ok(()),
                 Err(error) => {
                     let count = match error {
-                        Error::Gap { missed, .. } => missed,
+                        // After a restore, the number is unknown.
+                        Error::Gap { missed, .. } => missed.max(1),
                         Error::Unreadable { .. } => 1,
                         _ => break Err(error.into()),
                     };

@@ -18,6 +18,7 @@ use {
     bytes::Bytes,
     core::{future::Future, time::Duration},
     futures::future::Either,
+    mosaik_state::cluster::Stamp,
     tokio::time::Instant,
 };
 pub(super) use {
@@ -55,7 +56,8 @@ struct Grant<P: OrderedKey> {
 #[derive(Clone)]
 enum Source<P: OrderedKey> {
     Replica(Replicated<Queue<P>>),
-    Remote(Remote),
+    /// With the data in which the claim was granted.
+    Remote(Remote, Option<Stamp>),
 }
 
 impl<P: OrderedKey> Grant<P> {
@@ -81,7 +83,7 @@ impl<P: OrderedKey> Grant<P> {
     const fn replica(&self) -> Option<&Replicated<Queue<P>>> {
         match &self.queue {
             Source::Replica(shared) => Some(shared),
-            Source::Remote(_) => None,
+            Source::Remote(..) => None,
         }
     }
 
@@ -115,10 +117,10 @@ impl<P: OrderedKey> Grant<P> {
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
         match &self.queue {
             Source::Replica(shared) => Either::Left(shared.submit((), Ok(operation))),
-            Source::Remote(remote) => {
+            Source::Remote(remote, history) => {
                 let sent = remote.send(
                     postcard::to_stdvec(&operation),
-                    Some((self.command, self.key.clone())),
+                    Some((self.command, self.key.clone(), *history)),
                     false,
                 );
                 Either::Right(async move { Ok(sent.await?.version()) })
@@ -156,7 +158,7 @@ impl<P: OrderedKey> Grant<P> {
         let grant = self.clone();
         let tasks = match &self.queue {
             Source::Replica(shared) => &shared.tasks,
-            Source::Remote(remote) => remote.tasks(),
+            Source::Remote(remote, _) => remote.tasks(),
         };
         release_in_background(tasks, move || grant.end(ending));
     }

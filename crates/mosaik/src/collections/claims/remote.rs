@@ -70,7 +70,7 @@ impl Remote {
                 return Ok(None);
             };
             let grant = Grant {
-                queue: Source::Remote(self.clone()),
+                queue: Source::Remote(self.clone(), self.history()),
                 command: answer.version,
                 key: Bytes::copy_from_slice(item.key()),
                 token,

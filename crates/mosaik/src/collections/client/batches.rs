@@ -8,6 +8,7 @@ use {
         Error,
         service::wire::{Answer, BATCH_BYTES, Fault, MAX_BATCH, Read, Request, Write},
     },
+    core::time::Duration,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::{collections::VecDeque, sync::Arc},
@@ -15,6 +16,8 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
+/// Keeps deadlines from overflowing.
+const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 const MAX_YIELDS: usize = 8;
 const MAX_WAITING: usize = 65_536;
 const MAX_WAITING_BYTES: usize = 64 << 20;
@@ -25,7 +28,9 @@ pub(super) struct Session {
     pub(super) skipped: Mutex<Vec<Digest>>,
     reads: Mutex<Lane<Read>>,
     writes: Mutex<Lane<Write>>,
-    _finding: AbortOnDropHandle<()>,
+    finding: Arc<AbortOnDropHandle<()>>,
+    /// The timeout that the program has set.
+    pub(super) timeout: Option<Duration>,
 }
 
 struct Waiting<T> {
@@ -108,14 +113,27 @@ impl<T: Operation> Lane<T> {
 }
 
 impl Session {
-    pub(super) fn new(connection: Arc<Connection>, finding: AbortOnDropHandle<()>) -> Self {
+    pub(super) fn new(connection: Arc<Connection>, finding: Arc<AbortOnDropHandle<()>>) -> Self {
         Self {
             connection,
             skipped: Mutex::default(),
             reads: Mutex::default(),
             writes: Mutex::default(),
-            _finding: finding,
+            finding,
+            timeout: None,
         }
+    }
+
+    /// The result has batches of its own, so that no operation waits behind one with a longer timeout.
+    pub(super) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout: Some(timeout.min(MAX_TIMEOUT)),
+            ..Self::new(Arc::clone(&self.connection), Arc::clone(&self.finding))
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        Instant::now() + self.timeout.unwrap_or(TIMEOUT)
     }
 
     /// Sends `operation`, even if the future is never polled.
@@ -130,7 +148,7 @@ impl Session {
             lane.bytes += operation.bytes();
             lane.waiting.push_back(Waiting {
                 operation,
-                deadline: Instant::now() + TIMEOUT,
+                deadline: self.deadline(),
                 answer,
             });
         }
@@ -196,7 +214,7 @@ impl<T: Operation> Sender<T> {
                 let answers = self
                     .session
                     .connection
-                    .exchange(&request, last.deadline)
+                    .exchange(&request, last.deadline, self.session.timeout.is_some())
                     .await;
                 let mut answers = answers.unwrap_or_else(|fault| vec![Err(fault); batch.len()]);
                 if request.is_write() || answers.len() > batch.len() {

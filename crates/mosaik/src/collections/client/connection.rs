@@ -20,9 +20,14 @@ use {
         tickets::Policy,
         util::{GroupId, PeerId},
     },
-    core::{pin::pin, time::Duration},
+    core::{
+        pin::pin,
+        sync::atomic::{AtomicBool, Ordering},
+        time::Duration,
+    },
     futures::{StreamExt, TryStreamExt},
     mosaik_primitives::Datum,
+    mosaik_state::cluster::{History, Stamp},
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::{
@@ -84,6 +89,9 @@ pub(super) struct Connection {
     /// The kind of the problem that was logged last.
     pub(super) logged: Mutex<Option<&'static str>>,
     pub(super) successor: Mutex<Option<GroupId>>,
+    pub(super) history: Mutex<History>,
+    pub(super) is_without_keepers: bool,
+    pub(super) has_new_meaning: AtomicBool,
 }
 
 fn fault(error: CallError<Fault>) -> Fault {
@@ -122,10 +130,51 @@ impl Connection {
         });
     }
 
+    fn expectation(&self, is_greeting: bool) -> Result<Option<Stamp>, Fault> {
+        self.site
+            .locator
+            .expectation(&self.history.lock(), is_greeting)
+            .map_err(|_| Fault::Offline)
+    }
+
+    fn as_client(&self, history: Option<Stamp>) -> service::Client {
+        service::Client {
+            peer: self.site.discovery.my_info(),
+            history,
+        }
+    }
+
+    /// Checks that a reply is from this node's cluster, and about this handle's data.
+    fn accept(&self, server: PeerId, stamp: Option<Stamp>, is_greeting: bool) -> Result<(), Fault> {
+        let (locator, mut history) = (&self.site.locator, self.history.lock());
+        let needs_server = !self.is_without_keepers
+            && server != self.local()
+            && (self.site.keepers.is_some() || history.stamp.is_some() || locator.is_pinned());
+        if stamp.is_some() || needs_server {
+            locator.accept(stamp).map_err(|why| {
+                if is_greeting {
+                    Fault::Invalid(why.to_string())
+                } else {
+                    Fault::Unknown
+                }
+            })?;
+        } else if server == self.local() {
+            // This node's replica follows the cluster by itself.
+            history.stamp = None;
+        }
+        if is_greeting && history.greeted(stamp) {
+            self.access
+                .store
+                .edit(|content| content.schemas = Schemas::default());
+        }
+        history.answered(stamp).then_some(()).ok_or(Fault::Unknown)
+    }
+
     async fn call<T>(
         &self,
         server: &PeerId,
         stamp: Option<u64>,
+        history: Option<Stamp>,
         body: T,
     ) -> Result<Call<T>, Fault> {
         if self.servers.needs_tickets() {
@@ -139,23 +188,27 @@ impl Connection {
             proof: wire::proof(&self.config, &self.local(), server),
             stamp,
             body,
+            history,
         })
     }
 
     /// Sends a request once.
     #[mosaik_macros::precompiled]
     pub(super) async fn ask(&self, server: PeerId, request: Request) -> Result<Reply, Fault> {
-        let stamp =
-            (!matches!(request, Request::Hello)).then(|| self.access.store.read().schemas.stamp());
+        let is_greeting = matches!(request, Request::Hello);
+        let history = self.expectation(is_greeting)?;
+        let stamp = (!is_greeting).then(|| self.access.store.read().schemas.stamp());
         let mut reply = if server == self.local() {
             let service = self
                 .site
                 .services
                 .get(self.config.group_id())
                 .ok_or(Fault::Offline)?;
-            service.reply(stamp, request).await?
+            service
+                .reply(&self.site, &self.as_client(history), stamp, request)
+                .await?
         } else {
-            let call = self.call(&server, stamp, request).await?;
+            let call = self.call(&server, stamp, history, request).await?;
             let reply = Box::pin(self.calls.requests.call_peer(&server, call))
                 .await
                 .map_err(fault)?;
@@ -167,6 +220,9 @@ impl Connection {
             }
             reply
         };
+        self.accept(server, reply.history, is_greeting)?;
+        self.has_new_meaning
+            .store(reply.has_new_meaning, Ordering::Relaxed);
         self.learn(reply.types.take());
         *self.successor.lock() = reply.successor;
         if reply.answers.is_empty() {
@@ -200,11 +256,13 @@ impl Connection {
     }
 
     /// Returns at least one answer. A write is sent again only if it certainly did not run.
+    /// If the deadline `is_strict`, it also ends a call that a server is working on.
     #[mosaik_macros::precompiled]
     pub(super) async fn exchange(
         &self,
         request: &Request,
         deadline: Instant,
+        is_strict: bool,
     ) -> Result<Vec<Result<Answer, Fault>>, Fault> {
         loop {
             let server = self.chosen(deadline).await?;
@@ -222,6 +280,10 @@ impl Connection {
                 biased;
                 outcome = self.ask(server, request.clone()) => outcome,
                 () = abandoned => Err(Fault::Unknown),
+                () = tokio::time::sleep_until(deadline), if is_strict => {
+                    self.doubt.notify_one();
+                    return Err(if request.is_write() { Fault::Unknown } else { Fault::Offline });
+                }
             };
             match outcome {
                 Ok(reply) => return Ok(reply.answers),
@@ -250,15 +312,16 @@ impl Connection {
 
     #[mosaik_macros::precompiled]
     pub(super) async fn scan(&self, server: PeerId, scan: Scan) -> Result<Pages, Fault> {
+        let history = self.expectation(false)?;
         if server == self.local() {
             let service = self
                 .site
                 .services
                 .get(self.config.group_id())
                 .ok_or(Fault::Offline)?;
-            return Ok(service.scan(Arc::clone(&self.site), scan, None));
+            return Ok(service.scan(Arc::clone(&self.site), scan, self.as_client(history)));
         }
-        let call = self.call(&server, None, scan).await?;
+        let call = self.call(&server, None, history, scan).await?;
         let pages = Box::pin(self.calls.scans.stream_peer(&server, call))
             .await
             .map_err(fault)?;

@@ -5,12 +5,14 @@ use {
     crate::{
         collections::service::wire::{Fault, Reply, Request},
         groups::keeping::Custody,
+        network::keepers::Located,
         util::{PeerId, inspection::node},
     },
     core::time::Duration,
-    futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered},
+    futures::future::BoxFuture,
     mosaik_primitives::{Digest, backoff::Backoff},
-    std::{collections::BTreeMap, sync::Arc},
+    mosaik_state::cluster::{Rank, Timing},
+    std::{collections::BTreeSet, sync::Arc},
     tokio::time::{Instant, sleep, timeout},
 };
 
@@ -20,9 +22,10 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_
 /// How long the current server, or the leader, has to answer before others are used.
 const HEAD_START: Duration = Duration::from_millis(500);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
-/// The delay before the next node is asked too, because the catalog may list dead ones.
-const STAGGER: Duration = Duration::from_millis(100);
-const MAX_ASKED: u32 = 16;
+const TIMING: Timing = Timing {
+    stagger: Duration::from_millis(100),
+    head_start: HEAD_START,
+};
 const MAX_REASON_CHARS: usize = 1_024;
 /// How long there is no server before that is a problem.
 const GRACE: Duration = Duration::from_secs(4);
@@ -61,7 +64,7 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
             }
             Err((fault, why)) => {
                 let has_lasted = since.elapsed() >= GRACE;
-                keepers = keepers.filter(|_| !has_lasted);
+                keepers = keepers.filter(|_| !has_lasted && fault == Fault::Offline);
                 // The servers may not have this node's latest ticket yet.
                 let fault = if fault == Fault::NotAllowed && !has_lasted {
                     Fault::Offline
@@ -129,7 +132,8 @@ impl Connection {
         else {
             return Ok(None);
         };
-        let reply = Box::pin(keepers.request(&self.config, false)).await;
+        let used = self.history.lock().stamp;
+        let reply = Box::pin(keepers.request(&self.config, false, used)).await;
         match reply.obstacle {
             Some(it) if it.is_refusal => Err((Fault::NotKept(it.to_string()), it.to_string())),
             Some(it) if !reply.exists => Err((Fault::Offline, it.to_string())),
@@ -152,67 +156,91 @@ impl Connection {
             return Ok(found);
         }
         // Any other node could be on a fork.
-        if keepers.as_ref().is_none_or(Vec::is_empty) {
+        let is_listed = self
+            .calls
+            .requests
+            .candidates()
+            .borrow()
+            .values()
+            .any(|it| it.entry().groups().contains(group));
+        if keepers.as_ref().is_none_or(Vec::is_empty) || !is_listed {
             *keepers = self.keepers().await?;
         }
         let candidates = Arc::clone(&self.calls.requests.candidates().borrow());
         let entries = candidates
             .values()
             .map(crate::functions::status::CandidateInfo::entry);
-        let members = entries
-            .filter(|it| it.groups().contains(group) && !it.observes(group))
-            .map(|it| *it.id());
-        let mut servers: Vec<_> = members
-            .filter(|it| keepers.as_ref().is_none_or(|all| all.contains(&node(it))))
-            .collect();
+        let members = entries.filter(|it| {
+            !it.observes(group)
+                && keepers.as_ref().map_or(it.groups().contains(group), |all| {
+                    all.contains(&node(it.id()))
+                })
+        });
+        let mut servers: Vec<_> = members.map(|it| *it.id()).chain(own).collect();
         let salt = Digest::random();
-        servers.sort_by_cached_key(|it| (Some(*it) != current, salt.derive(it.as_bytes())));
-        let mut hellos = FuturesUnordered::new();
-        for (server, turn) in own
-            .into_iter()
-            .chain(servers.iter().copied())
-            .zip(0..MAX_ASKED)
-        {
-            hellos.push(async move {
-                if turn > 0 {
-                    sleep(STAGGER * turn).await;
-                }
-                (server, self.greet(server, HELLO_TIMEOUT).await)
-            });
-        }
-        let why = if hellos.is_empty() {
-            "no node serves it"
-        } else {
-            "its nodes do not answer, lack tickets or have no majority"
-        };
-        let mut absence = (Fault::Offline, why.to_owned());
-        let mut accounts = BTreeMap::new();
-        while let Some((server, hello)) = hellos.next().await {
-            match hello {
-                Ok(found) => {
+        servers.sort_by_cached_key(|it| {
+            (
+                Some(*it) != own,
+                Some(*it) != current,
+                salt.derive(it.as_bytes()),
+            )
+        });
+        let located = self.site.locator.find(
+            TIMING,
+            servers,
+            self.is_without_keepers,
+            |server, all| async move {
+                let hello = self.greet(server, HELLO_TIMEOUT).await;
+                let rank = match &hello {
+                    Ok((_, reply)) if refusal(server, reply).is_some() => Rank::Impaired,
                     // The leader saves a hop, but a change would abandon the writes in flight.
-                    let leader = servers.iter().find(|it| Some(node(it)) == found.1.leader);
-                    let stays = current == Some(server) && refusal(server, &found.1).is_none();
-                    return Ok(match leader.filter(|it| **it != server && !stays) {
-                        Some(leader) => self.greet(*leader, HEAD_START).await.unwrap_or(found),
-                        None => found,
-                    });
-                }
-                Err(Fault::NotAllowed) => {
-                    absence = (
-                        Fault::NotAllowed,
-                        "its nodes refuse this node's tickets".to_owned(),
-                    );
-                }
-                Err(Fault::Invalid(why)) => {
-                    accounts.insert(server, account(server, &why));
-                }
-                Err(_) => {}
+                    Ok((_, reply)) => {
+                        match all.iter().position(|it| Some(node(it)) == reply.leader) {
+                            Some(leader) if all[leader] != server && current != Some(server) => {
+                                Rank::Usable(Some(leader))
+                            }
+                            _ => Rank::Preferred,
+                        }
+                    }
+                    Err(Fault::NotAllowed | Fault::Invalid(_)) => Rank::Unavailable,
+                    Err(_) => Rank::Silent,
+                };
+                (rank, hello)
+            },
+        );
+        self.best(located.await)
+    }
+
+    fn best(
+        &self,
+        Located { answers, foreign }: Located<Result<(PeerId, Reply), Fault>>,
+    ) -> Result<(PeerId, Reply), Absence> {
+        let lacks_role = !self.site.groups.has_role()
+            && !self.is_without_keepers
+            && self.site.locator.sees_servers();
+        let silence = match (answers.is_empty(), lacks_role) {
+            (true, true) => {
+                "no node serves it. Servers are running, but create collections only for nodes with the role `client` (MOSAIK_ROLE, --role)"
+            }
+            (true, false) => "no node serves it",
+            (false, _) => "its nodes do not answer, lack tickets or have no majority",
+        };
+        let (mut accounts, mut is_refused) = (BTreeSet::new(), false);
+        for (server, hello) in answers {
+            match hello {
+                Ok(found) => return Ok(found),
+                Err(Fault::Invalid(why)) => drop(accounts.insert(account(server, &why))),
+                Err(fault) => is_refused |= fault == Fault::NotAllowed,
             }
         }
-        if absence.0 == Fault::Offline && !accounts.is_empty() {
-            absence.1 = accounts.into_values().collect::<Vec<_>>().join("; ");
-        }
-        Err(absence)
+        Err(match foreign {
+            Some(obstacle) => (obstacle.clone().into(), obstacle.to_string()),
+            None if is_refused => (
+                Fault::NotAllowed,
+                "its nodes refuse this node's tickets".to_owned(),
+            ),
+            None if accounts.is_empty() => (Fault::Offline, silence.to_owned()),
+            None => (Fault::Offline, Vec::from_iter(accounts).join("; ")),
+        })
     }
 }

@@ -119,9 +119,19 @@ macro_rules! client {
     ([$($generics:tt)*] $client:ty) => {
         impl<$($generics)*> $client {
             /// Waits, without a timeout, until a server answers. Fails if a program or a setting must
-            /// change first, as with [`Error::NotKept`] or [`Error::MigrationFailed`].
+            /// change first, as with [`Error::NotKept`], [`Error::OtherType`] or [`Error::MigrationFailed`].
             pub async fn online(&self) -> Result<(), Error<()>> {
                 self.remote.online().await
+            }
+
+            /// Sets how long an operation may take before it fails with [`Error::Offline`], or with [`Error::Unknown`] if a
+            /// write has been sent. By default, it looks for a server for 10 s. Calls that wait for a lock or a job keep waiting.
+            ///
+            /// Writes keep their order only among the result and its clones.
+            #[must_use]
+            pub fn with_timeout(mut self, timeout: core::time::Duration) -> Self {
+                self.remote = self.remote.with_timeout(timeout);
+                self
             }
 
             /// Returns the id of the group that replicates the collection.

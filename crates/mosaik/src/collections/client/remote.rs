@@ -4,7 +4,7 @@ use {
     super::{
         Excerpt,
         batches::Session,
-        connection::{Calls, Connection, RETRY_DELAY, TIMEOUT},
+        connection::{Calls, Connection, RETRY_DELAY},
         finding::{self, Migrating},
     },
     crate::{
@@ -27,16 +27,14 @@ use {
         util::{GroupId, PeerId},
     },
     bytes::Bytes,
-    core::ops::Deref,
+    core::{ops::Deref, time::Duration},
     mosaik_primitives::Digest,
+    mosaik_state::cluster::Stamp,
     parking_lot::Mutex,
     serde::Serialize,
     std::sync::Arc,
     sync_wrapper::SyncFuture,
-    tokio::{
-        sync::{Notify, watch},
-        time::Instant,
-    },
+    tokio::sync::{Notify, watch},
 };
 
 /// The limit of a group's proposals. Checking it here keeps a batch within a frame.
@@ -112,6 +110,9 @@ impl Remote {
             objection: Mutex::default(),
             logged: Mutex::default(),
             successor: Mutex::default(),
+            history: Mutex::default(),
+            is_without_keepers: opening.config.is_without_keepers,
+            has_new_meaning: false.into(),
         });
         site.discovery.links().probes().add(&connection);
         let migration = opening
@@ -130,7 +131,7 @@ impl Remote {
         });
         Self {
             access,
-            session: Arc::new(Session::new(connection, finding)),
+            session: Arc::new(Session::new(connection, Arc::new(finding))),
         }
     }
 
@@ -146,6 +147,25 @@ impl Remote {
             token: Some(token),
             ..self.access.clone()
         })
+    }
+
+    pub(in crate::collections) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            access: self.access.clone(),
+            session: Arc::new(self.session.with_timeout(timeout)),
+        }
+    }
+
+    pub(in crate::collections) fn history(&self) -> Option<Stamp> {
+        self.session.connection.history.lock().stamp
+    }
+
+    /// Returns whether a migration has changed the meaning of the values, as of the latest reply.
+    pub(in crate::collections) fn has_new_meaning(&self) -> bool {
+        self.session
+            .connection
+            .has_new_meaning
+            .load(core::sync::atomic::Ordering::Relaxed)
     }
 
     pub(in crate::collections) fn id(&self) -> &GroupId {
@@ -177,7 +197,7 @@ impl Remote {
 
     /// Resolves when a server is known, and with it the collection's types.
     pub(in crate::collections) async fn connected(&self) -> Result<(), Error<()>> {
-        self.unless_closed(self.session.connection.chosen(Instant::now() + TIMEOUT))
+        self.unless_closed(self.session.connection.chosen(self.session.deadline()))
             .await
             .map(drop)
     }
@@ -188,11 +208,9 @@ impl Remote {
                 Err(error) if error.is_transient() => tokio::time::sleep(RETRY_DELAY).await,
                 Err(error) => return Err(error),
                 Ok(_) => {
-                    // Handles of Rust types come online in any case, and fail at the first write.
-                    let mismatch = self
+                    return self
                         .lasting_mismatch()
-                        .filter(|_| self.reader.schema.is_dynamic);
-                    return mismatch.map_or(Ok(()), |it| Err(Error::OtherType((), it)));
+                        .map_or(Ok(()), |it| Err(Error::OtherType((), it)));
                 }
             }
         }
@@ -200,10 +218,11 @@ impl Remote {
 
     /// Sends a request that is not batched, because it may take long.
     pub(in crate::collections) async fn call(&self, request: Request) -> Result<Answer, Error<()>> {
-        let answers = self
-            .session
-            .connection
-            .exchange(&request, Instant::now() + TIMEOUT);
+        let answers = self.session.connection.exchange(
+            &request,
+            self.session.deadline(),
+            self.session.timeout.is_some() && !matches!(request, Request::Wait(_)),
+        );
         Ok(SyncFuture::new(Box::pin(self.unless_closed(answers)))
             .await?
             .swap_remove(0)?)
@@ -236,7 +255,7 @@ impl Remote {
     pub(in crate::collections) fn send(
         &self,
         operation: postcard::Result<Vec<u8>>,
-        claim: Option<(u64, Bytes)>,
+        claim: Option<(u64, Bytes, Option<Stamp>)>,
         wants_item: bool,
     ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<> {
         let sent = match operation {
@@ -248,7 +267,8 @@ impl Remote {
             Ok(it) => Ok(self.session.send(Write {
                 author: self.author(),
                 operation: it.into(),
-                claim,
+                claimed_in: claim.as_ref().and_then(|(.., history)| *history),
+                claim: claim.map(|(number, key, _)| (number, key)),
                 wants_item,
             })),
             Err(error) => Err(Error::Encoding((), error)),

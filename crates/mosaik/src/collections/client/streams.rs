@@ -1,10 +1,7 @@
 //! [`Listing`] and [`Watch`]: the content and the changes of a collection, as a server sends them.
 
 use {
-    super::{
-        Remote,
-        connection::{RETRY_DELAY, TIMEOUT},
-    },
+    super::{Remote, connection::RETRY_DELAY},
     crate::{
         collections::{
             Change, Error, Unreadable, Update, Version,
@@ -63,7 +60,7 @@ impl Reading {
     }
 
     async fn page(&mut self) -> Result<Page, Error<()>> {
-        let (remote, deadline) = (self.remote.clone(), Instant::now() + TIMEOUT);
+        let (remote, deadline) = (self.remote.clone(), self.remote.session.deadline());
         let connection = &remote.session.connection;
         let page = async {
             loop {

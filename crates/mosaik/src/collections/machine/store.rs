@@ -309,13 +309,16 @@ impl<S: State> Carrier for Store<S> {
         self.read().revision()
     }
 
-    fn is_portable(&self, command: &[u8], revision: u8) -> bool {
-        let is_transition = matches!(
+    fn is_transition(&self, command: &[u8]) -> bool {
+        matches!(
             postcard::from_bytes(command),
             Ok(Command::<S::Operation<'_>>::Transition(_))
-        );
+        )
+    }
+
+    fn is_portable(&self, command: &[u8], revision: u8) -> bool {
         match revision {
-            _ if is_transition => revision >= SUCCESSION_REVISION,
+            _ if self.is_transition(command) => revision >= SUCCESSION_REVISION,
             0 => merge::is_portable::<S>(command),
             1 => !matches!(postcard::from_bytes(command), Ok(Command::<()>::Salt(_))),
             _ => true,

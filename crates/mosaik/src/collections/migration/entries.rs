@@ -23,12 +23,12 @@ use {
 pub(in crate::collections) struct Moved {
     item: Item,
     priority: Box<[u8]>,
-    ttl: Option<u64>,
-    failures: Option<Failures>,
+    pub(super) ttl: Option<u64>,
+    pub(super) failures: Option<Failures>,
 }
 
 impl Moved {
-    fn new(priority: &[u8], key: &[u8], value: &[u8]) -> Self {
+    pub(super) fn new(priority: &[u8], key: &[u8], value: &[u8]) -> Self {
         Self {
             item: Item::new(0, key, value),
             priority: priority.into(),

@@ -4,6 +4,7 @@
 //! and `entries` converts each kind's content.
 
 mod entries;
+pub(super) mod export;
 mod migrator;
 mod plan;
 #[cfg(test)]

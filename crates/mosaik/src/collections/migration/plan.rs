@@ -34,6 +34,9 @@ pub(super) fn begin(new: &Succession, is_empty: bool, old: &GroupId) -> Option<S
         Some(it) if it.source.is_some() => {
             Some(Step::Wait("a migration from another collection has begun"))
         }
+        _ if new.handover().is_some() => {
+            Some(Step::Wait("the servers are reopening the new collection"))
+        }
         _ if new.seal.is_some() => Some(Step::Fail(
             "the new collection has itself been migrated; use a higher `with_version`",
         )),
@@ -75,6 +78,7 @@ pub(super) fn next(new: &Succession, id: &GroupId, old: &Succession) -> Step {
         _ if old.is_arriving() => {
             Step::Wait("the old collection is itself waiting for a migration")
         }
+        _ if old.handover().is_some() => Step::Wait("the servers are reopening the old collection"),
         (Some(seal), _) if seal.successor != *id => {
             Step::Fail("the old collection has another successor; migrate from that one")
         }

@@ -58,8 +58,8 @@ impl Reader {
 
 /// A handle's access to the content, which needs no group. A client's store has only the types.
 #[derive(Clone)]
-pub(super) struct Access<S> {
-    pub(super) store: Arc<Store<S>>,
+pub(crate) struct Access<S> {
+    pub(crate) store: Arc<Store<S>>,
     pub(super) reader: Arc<Reader>,
     /// The fencing token attached to this handle's writes.
     pub(super) token: Option<Token>,

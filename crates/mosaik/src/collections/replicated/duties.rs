@@ -30,16 +30,16 @@ const GRACE: Duration = Duration::from_secs(15);
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A problem's kind, detail and remedy.
-pub(in crate::collections) type Finding = (&'static str, String, &'static str);
+pub(crate) type Finding = (&'static str, String, &'static str);
 
-pub(super) struct Duties {
+pub(crate) struct Duties {
     _steward: AbortOnDropHandle<()>,
     _migration: Option<AbortOnDropHandle<()>>,
     _service: Option<Registration>,
 }
 
 impl Duties {
-    pub(super) fn start<S: Served>(
+    pub(crate) fn start<S: Served>(
         site: &Arc<Site>,
         replica: &Replicated<S>,
         role: Role,
@@ -80,7 +80,7 @@ impl Duties {
     }
 }
 
-pub(in crate::collections) fn error(subject: &Subject, (kind, detail, remedy): Finding) -> Problem {
+pub(crate) fn error(subject: &Subject, (kind, detail, remedy): Finding) -> Problem {
     Problem {
         is_error: true,
         kind: kind.to_owned(),
@@ -91,7 +91,7 @@ pub(in crate::collections) fn error(subject: &Subject, (kind, detail, remedy): F
     }
 }
 
-pub(in crate::collections) fn migrated(to: &GroupId) -> Finding {
+pub(crate) fn migrated(to: &GroupId) -> Finding {
     (
         problem_kind::MIGRATED_COLLECTION,
         format!(
@@ -103,7 +103,7 @@ pub(in crate::collections) fn migrated(to: &GroupId) -> Finding {
 }
 
 /// The reason is left out, because it quotes the program's data.
-pub(in crate::collections) fn failed_migration() -> Finding {
+pub(crate) fn failed_migration() -> Finding {
     (
         problem_kind::FAILED_MIGRATION,
         "the collection has not received its predecessor's content; this node's log has the reason"
@@ -112,7 +112,7 @@ pub(in crate::collections) fn failed_migration() -> Finding {
     )
 }
 
-pub(in crate::collections) fn other_type(mismatch: &impl ToString) -> Finding {
+pub(crate) fn other_type(mismatch: &impl ToString) -> Finding {
     (
         problem_kind::INCOMPATIBLE_VALUES,
         mismatch.to_string(),
@@ -145,6 +145,15 @@ impl<S: Served> Steward<S> {
                     .groups
                     .set_predecessors(&self.group, succession.ancestors());
             }
+            // The keepers know who has the name now.
+            if let Some(kept) = self
+                .group
+                .kept
+                .as_ref()
+                .filter(|_| succession.handover().is_some())
+            {
+                *kept.ask_at.lock() = Instant::now();
+            }
             let is_superseded = self.access.store.is_superseded.load(Ordering::Relaxed);
             self.show(
                 self.finding(since.elapsed()),
@@ -166,7 +175,7 @@ impl<S: Served> Steward<S> {
     fn finding(&self, unchanged: Duration) -> Option<Finding> {
         let store = &self.access.store;
         let succession = store.read().succession.clone();
-        if let Some(seal) = succession.seal {
+        if let Some(seal) = succession.migration() {
             let successor = seal.successor.short();
             return match seal.phase {
                 Phase::Stray if store.read().state.len() > 0 => Some((
@@ -174,7 +183,7 @@ impl<S: Served> Steward<S> {
                     format!(
                         "group {successor} was migrated from another state of this collection, and may lack its writes"
                     ),
-                    "Compare the two, copy what is missing, and `delete` the old collection.",
+                    "Compare the two, copy what is missing, and `delete` the old collection, or use `mosaik drop NAME --id ID`.",
                 )),
                 _ if !self.is_internal => Some(migrated(&seal.successor)),
                 Phase::Pending if unchanged >= GRACE => Some((

@@ -22,25 +22,27 @@ use {
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-pub(in crate::collections) struct Gate<S: State> {
-    pub(super) store: Arc<Store<S>>,
-    pub(super) group: Group<Machine>,
+pub(crate) struct Gate<S: State> {
+    pub(crate) store: Arc<Store<S>>,
+    pub(crate) group: Group<Machine>,
     /// Whether the handle has a migration, and so must not use the collection before that has begun.
-    pub(super) expects_migration: bool,
+    pub(crate) expects_migration: bool,
     /// On a client, whether it has verified a keeper. A replica joins any node that has the group's key.
-    pub(super) keepers: Option<watch::Receiver<bool>>,
+    pub(crate) keepers: Option<watch::Receiver<bool>>,
 }
 
 /// Returns the result of the operation at `index`.
-pub(super) fn outcome<S: State>(content: &Content<S>, index: Index) -> Result<Version, Error<()>> {
+pub(crate) fn outcome<S: State>(content: &Content<S>, index: Index) -> Result<Version, Error<()>> {
     let succession = &content.succession;
     match content.had_effect(index.as_u64()) {
         // This includes earlier operations that merely had no effect, which are just as safe to repeat.
-        Some(false) if index.as_u64() <= succession.last_blocked => Err(match succession.seal {
-            Some(seal) => Error::Migrated((), seal.successor),
-            None if succession.is_full => Error::Full(()),
-            None => Error::Offline(()),
-        }),
+        Some(false) if index.as_u64() <= succession.last_blocked => {
+            Err(match succession.migration() {
+                Some(seal) => Error::Migrated((), seal.successor),
+                None if succession.is_full && succession.seal.is_none() => Error::Full(()),
+                None => Error::Offline(()),
+            })
+        }
         Some(applied) => Ok(Version::new(index, applied)),
         None => Err(Error::Unknown(())),
     }
@@ -53,7 +55,7 @@ impl<S: State> Store<S> {
     }
 
     /// Resolves when `condition` holds, which may depend on whatever `standing` announces.
-    pub(in crate::collections) async fn until(&self, condition: impl Fn() -> bool) {
+    pub(crate) async fn until(&self, condition: impl Fn() -> bool) {
         let mut standing = self.standing.subscribe();
         while !condition() {
             // `self` keeps the channel open.
@@ -63,7 +65,7 @@ impl<S: State> Store<S> {
 
     /// Returns why waiting does not make the collection usable.
     fn objection(&self, expects_migration: bool) -> Option<Error<()>> {
-        let seal = self.read().succession.seal;
+        let seal = self.read().succession.migration();
         seal.map(|seal| Error::Migrated((), seal.successor))
             .or_else(|| {
                 let failure = self
@@ -85,7 +87,7 @@ impl<S: State> Store<S> {
 }
 
 impl<S: State> Gate<S> {
-    pub(in crate::collections) fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.store.is_waiting(self.expects_migration) || self.unverified().is_some()
     }
 
@@ -107,17 +109,17 @@ impl<S: State> Gate<S> {
         }
     }
 
-    pub(in crate::collections) fn objection(&self) -> Option<Error<()>> {
+    pub(crate) fn objection(&self) -> Option<Error<()>> {
         self.store.objection(self.expects_migration)
     }
 
-    pub(super) async fn arrived(&self) -> Result<(), Error<()>> {
+    pub(crate) async fn arrived(&self) -> Result<(), Error<()>> {
         self.verified().await?;
         self.store.arrived(self.expects_migration).await
     }
 
     /// Returns a function that replaces `Offline` with the keepers' refusal, if there is one by then.
-    pub(super) fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
+    pub(crate) fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
         let blocked = self.group.blocked_under_keepers();
         move |error| match (error, blocked.and_then(|it| it.borrow().not_kept.clone())) {
             (Error::Offline(item), Some(why)) => Error::NotKept(item, why),
@@ -126,7 +128,7 @@ impl<S: State> Gate<S> {
     }
 
     /// Resolves when the replica has every command committed before the call, even if it is sealed.
-    pub(in crate::collections) fn barrier(
+    pub(crate) fn barrier(
         &self,
     ) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
         let (answer, explain) = (self.group.query((), Consistency::Strong), self.explainer());
@@ -140,7 +142,7 @@ impl<S: State> Gate<S> {
         }
     }
 
-    pub(super) fn refreshed(
+    pub(crate) fn refreshed(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + use<S> {
         let (barrier, store, expects_migration) = (

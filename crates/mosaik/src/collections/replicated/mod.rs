@@ -1,6 +1,6 @@
 //! [`Replicated`]: the group and local replica behind every collection handle.
 
-pub(super) mod duties;
+pub(crate) mod duties;
 mod gate;
 mod opening;
 mod permit;
@@ -35,17 +35,17 @@ use {
     ticking::Ticker,
 };
 
-pub(super) use opening::{Blueprint, Opening, Role, Typed};
+pub(crate) use opening::{Blueprint, Opening, Role, Typed};
 
 /// Interval between log messages while a call waits on a stalled collection.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
-pub(super) struct Replicated<S: State> {
+pub(crate) struct Replicated<S: State> {
     pub(super) access: Access<S>,
     pub(super) when: When,
-    pub(super) group: Group<Machine>,
-    pub(super) gate: Arc<Gate<S>>,
+    pub(crate) group: Group<Machine>,
+    pub(crate) gate: Arc<Gate<S>>,
     /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
     _ticker: Option<Arc<Ticker>>,
@@ -107,7 +107,7 @@ impl<S: State> Replicated<S> {
         })
     }
 
-    pub(super) fn id(&self) -> &UniqueId {
+    pub(crate) fn id(&self) -> &UniqueId {
         self.group.id()
     }
 
@@ -148,7 +148,7 @@ impl<S: State> Replicated<S> {
         Version::new(Index::from(self.store.read().version), true)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.store.read().state.len()
     }
 

@@ -6,10 +6,10 @@ use {
         collections::{
             CollectionConfig, StoreId, When,
             config::VERSION,
+            description::Order,
             dynamic::CollectionType,
             machine::{Machine, Store},
             reading::{Access, Reader},
-            server::Order,
             service::Served,
             site::Site,
             state::{Schema, State},
@@ -25,7 +25,7 @@ use {
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::collections) enum Role {
+pub(crate) enum Role {
     /// Keeps a read-only replica, and does not vote in the collection's consensus group.
     Reader,
     /// May write, and votes in the collection's consensus group unless configured not to.
@@ -33,21 +33,21 @@ pub(in crate::collections) enum Role {
 }
 
 #[derive(Clone)]
-pub(in crate::collections) struct Opening {
-    pub(in crate::collections) config: CollectionConfig,
-    pub(in crate::collections) secret: Digest,
-    pub(in crate::collections) store: StoreId,
-    pub(in crate::collections) name: Option<Arc<str>>,
-    pub(in crate::collections) types: [String; 2],
-    pub(in crate::collections) has_uuid_keys: bool,
+pub(crate) struct Opening {
+    pub(crate) config: CollectionConfig,
+    pub(crate) secret: Digest,
+    pub(crate) store: StoreId,
+    pub(crate) name: Option<Arc<str>>,
+    pub(crate) types: [String; 2],
+    pub(crate) has_uuid_keys: bool,
     /// The order of a queue's priorities, if a server can reproduce it.
-    pub(in crate::collections) order: Option<Order>,
+    pub(crate) order: Option<Order>,
     /// Whether a server or a migration opens the collection, as opposed to a program that uses it.
-    pub(in crate::collections) is_internal: bool,
+    pub(crate) is_internal: bool,
 }
 
 impl Opening {
-    pub(in crate::collections) fn new(store: StoreId, config: CollectionConfig) -> Self {
+    pub(crate) fn new(store: StoreId, config: CollectionConfig) -> Self {
         // Mix the ticket requirements into the group's secret, so that nodes with different
         // requirements cannot join the same group.
         let tickets = config.tickets.iter().chain(&config.writer_tickets);
@@ -66,18 +66,14 @@ impl Opening {
     }
 
     /// Lets reports show the key and value types, so that tools can write the first entry.
-    pub(in crate::collections) fn reporting(
-        mut self,
-        key: Option<&Shape>,
-        value: Option<&Shape>,
-    ) -> Self {
+    pub(crate) fn reporting(mut self, key: Option<&Shape>, value: Option<&Shape>) -> Self {
         self.types = [key, value].map(|shape| shape.and_then(type_names::full).unwrap_or_default());
         self.has_uuid_keys = key.is_some_and(Shape::has_uuids);
         self
     }
 
     /// Returns the collections that this one is to migrate from, directly or not.
-    pub(in crate::collections) fn predecessors(&self) -> Vec<GroupId> {
+    pub(crate) fn predecessors(&self) -> Vec<GroupId> {
         self.config
             .migration
             .as_ref()
@@ -85,24 +81,24 @@ impl Opening {
     }
 
     /// Like [`Opening::reporting`], for Rust types.
-    pub(in crate::collections) fn reporting_types<K: Datum, V: Datum>(self) -> Self {
+    pub(crate) fn reporting_types<K: Datum, V: Datum>(self) -> Self {
         self.reporting(Shape::of::<K>().as_deref(), Shape::of::<V>().as_deref())
     }
 }
 
 /// A handle's type, from which its collection follows.
-pub(in crate::collections) trait Typed: 'static {
+pub(crate) trait Typed: 'static {
     type State: Served;
 
     fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Self::State>;
 }
 
 #[derive(Clone)]
-pub(in crate::collections) struct Blueprint<S> {
-    pub(in crate::collections) opening: Opening,
-    pub(in crate::collections) description: String,
-    pub(in crate::collections) schema: Schema,
-    empty: S,
+pub(crate) struct Blueprint<S> {
+    pub(crate) opening: Opening,
+    pub(crate) description: String,
+    pub(crate) schema: Schema,
+    pub(crate) empty: S,
 }
 
 /// Returns what a collection may have been described as before its types or version changed.
@@ -126,11 +122,7 @@ fn earlier_descriptions(description: &str) -> Vec<String> {
 
 impl<S: State> Blueprint<S> {
     /// `of` describes the types, and `empty` is the initial state.
-    pub(in crate::collections) fn new(
-        opening: Opening,
-        (of, mut schema): (String, Schema),
-        empty: S,
-    ) -> Self {
+    pub(crate) fn new(opening: Opening, (of, mut schema): (String, Schema), empty: S) -> Self {
         if opening.has_uuid_keys {
             schema.mark_uuid_keys();
         }
@@ -147,20 +139,20 @@ impl<S: State> Blueprint<S> {
         }
     }
 
-    pub(in crate::collections) fn group_config(&self) -> GroupConfig {
+    pub(crate) fn group_config(&self) -> GroupConfig {
         CollectionType::from_description(&self.description)
             .group_config(self.opening.store, &self.opening.config)
     }
 }
 
 impl<S: Served> Blueprint<S> {
-    pub(in crate::collections) fn open(self, network: &Network, role: Role) -> Replicated<S> {
+    pub(crate) fn open(self, network: &Network, role: Role) -> Replicated<S> {
         self.open_at(&Site::of(network), role)
     }
 
     // Programs reuse the library's instances of a function that is never inlined (ADR 48).
     #[inline(never)]
-    pub(in crate::collections) fn open_at(self, site: &Arc<Site>, role: Role) -> Replicated<S> {
+    pub(crate) fn open_at(self, site: &Arc<Site>, role: Role) -> Replicated<S> {
         let Self {
             opening,
             description,
@@ -172,7 +164,7 @@ impl<S: Served> Blueprint<S> {
             .keepers
             .as_ref()
             .filter(|_| !opening.config.is_without_keepers)
-            .map(|client| client.is_verified.subscribe());
+            .map(|_| site.locator.is_verified.subscribe());
         let naming = Naming {
             // Servers compare their collections by content, and a lock has none to leave behind.
             name: (!opening.is_internal && !S::IS_LOCK).then(|| opening.store.derive(S::KIND)),

@@ -31,10 +31,7 @@ impl<S: State> Replicated<S> {
     /// A member that stays away is assumed to be up to date, so that a dead one does not hold the
     /// collection back. If that is wrong, it receives no writes until it is upgraded.
     #[mosaik_macros::precompiled]
-    pub(in crate::collections) async fn check_revision(
-        &self,
-        revision: u8,
-    ) -> Result<(), Error<()>> {
+    pub(crate) async fn check_revision(&self, revision: u8) -> Result<(), Error<()>> {
         let is_upgraded = || self.store.read().revision() >= revision;
         if is_upgraded() {
             return Ok(());
@@ -87,7 +84,7 @@ impl<S: State> Replicated<S> {
 
     /// Returns whether [`Replicated::salt_tokens`] must precede a command that issues a token.
     #[inline(never)]
-    pub(super) fn needs_salt(&self) -> bool {
+    pub(crate) fn needs_salt(&self) -> bool {
         let salt = self.store.read().salt();
         match salt {
             Some(_) => salt != self.own_salt(),
@@ -96,7 +93,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Makes this side's tokens differ from those of any other, unless a member is too old for that.
-    pub(super) async fn salt_tokens(&self) -> Result<(), Error<()>> {
+    pub(crate) async fn salt_tokens(&self) -> Result<(), Error<()>> {
         // This starts the clock of a new collection, and brings the replica up to date.
         self.commit(encode::<()>(&Command::Tick)).await?;
         if !self.needs_salt() {
@@ -115,7 +112,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Commits a transition. The content then shows whether it had an effect.
-    pub(in crate::collections) fn transition(
+    pub(crate) fn transition(
         &self,
         transition: Transition<'_, S::Operation<'_>>,
     ) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {

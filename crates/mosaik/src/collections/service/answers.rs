@@ -46,6 +46,14 @@ impl<S: Served> Backend for Replicated<S> {
         *self.group.shared().ended.borrow()
     }
 
+    fn is_kept(&self) -> bool {
+        self.group.is_keeper()
+    }
+
+    fn is_handed_over(&self) -> bool {
+        self.store.read().succession.handover().is_some()
+    }
+
     fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Fault>> {
         Box::pin(async move {
             let answers = match request {
@@ -70,11 +78,13 @@ impl<S: Served> Backend for Replicated<S> {
                 return Err(Fault::Offline);
             }
             let (leader, content) = (self.group.leader().as_ref().map(node), self.store.read());
-            let successor = content.succession.seal.map(|seal| seal.successor);
+            let successor = content.succession.migration().map(|seal| seal.successor);
             Ok(Reply {
                 proof: Digest::zero(),
                 leader,
                 successor,
+                history: None,
+                has_new_meaning: content.succession.has_new_meaning(),
                 types: Types::unless(stamp.filter(|_| !planted("repeats-types")), &content),
                 answers,
             })

@@ -4,16 +4,18 @@ use {
     super::wire::Take,
     crate::{
         collections::{
-            OrderedKey, Token,
+            self, Cell, Lock, Locks, Map, Once, OrderedKey, Set, Token, UnboundedPriorityQueue,
             locks::turns::View,
+            migration::export::{self, Sink},
             state::{
                 CellKind, Item, Keyed, Lease, Leases, List, MapKind, OnceKind, Queue,
-                QueueOperation, Raw, SetKind, Single, State, snapshot::Content,
+                QueueOperation, Queued, Raw, SetKind, Single, State, snapshot::Content,
             },
         },
         util::GroupId,
     },
     mosaik_primitives::Digest,
+    std::io,
 };
 
 type Items<'a> = Box<dyn Iterator<Item = &'a Item> + Send + 'a>;
@@ -21,6 +23,9 @@ type Items<'a> = Box<dyn Iterator<Item = &'a Item> + Send + 'a>;
 /// The defaults are for the kinds to which a method does not apply.
 pub(crate) trait Served: State {
     const IS_LOCK: bool = false;
+
+    /// Returns the commands that recreate the content. Blocks.
+    fn export(content: &Content<Self>, id: GroupId, sink: Sink<'_>) -> io::Result<()>;
 
     fn get(&self, _key: &[u8]) -> Option<&Item> {
         None
@@ -62,19 +67,39 @@ pub(crate) trait Served: State {
     }
 }
 
-impl Served for List {}
+/// Implements `export` through a handle of the same kind, whose types do not matter.
+macro_rules! export {
+    ($handle:ty) => {
+        export!($handle, |item| Some((&[], item.value())));
+    };
+    ($handle:ty, $split:expr) => {
+        fn export(content: &Content<Self>, id: GroupId, sink: Sink<'_>) -> io::Result<()> {
+            export::run::<$handle>(content, id, $split, sink)
+        }
+    };
+}
 
-impl Served for Single<OnceKind> {}
+impl Served for List {
+    export!(collections::Vec<u8>);
+}
+
+impl Served for Single<OnceKind> {
+    export!(Once<u8>);
+}
 
 impl Served for Single<CellKind> {
+    export!(Cell<u8>);
+
     fn get(&self, _: &[u8]) -> Option<&Item> {
         self.item.as_ref()
     }
 }
 
 macro_rules! keyed {
-    ($($kind:ty),*) => {$(
+    ($($kind:ty => $handle:ty),*) => {$(
         impl Served for Keyed<$kind> {
+            export!($handle);
+
             fn get(&self, key: &[u8]) -> Option<&Item> {
                 self.table.get(key)
             }
@@ -86,9 +111,11 @@ macro_rules! keyed {
     )*};
 }
 
-keyed!(MapKind, SetKind);
+keyed!(MapKind => Map<u8, u8>, SetKind => Set<u8>);
 
 impl<P: OrderedKey> Served for Queue<P> {
+    export!(UnboundedPriorityQueue<P, u8, u8>, |item| Queued::of(item).map(|it| (it.priority, it.value)));
+
     fn get(&self, key: &[u8]) -> Option<&Item> {
         self.table.get(key)
     }
@@ -123,6 +150,8 @@ impl<P: OrderedKey> Served for Queue<P> {
 }
 
 impl Served for Lease {
+    export!(Lock);
+
     const IS_LOCK: bool = true;
 
     fn get(&self, _: &[u8]) -> Option<&Item> {
@@ -149,6 +178,8 @@ impl Served for Lease {
 }
 
 impl Served for Leases {
+    export!(Locks);
+
     const IS_LOCK: bool = true;
 
     fn sight(

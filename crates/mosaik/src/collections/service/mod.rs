@@ -3,13 +3,14 @@
 //! Two functions serve all collections of a node: one `answers` requests, and one `scans`.
 
 mod answers;
+mod kept;
 mod kinds;
 mod scans;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
 mod tests;
-pub(super) mod wire;
+pub(crate) mod wire;
 
 use {
     super::{replicated::Replicated, site::Site},
@@ -21,7 +22,7 @@ use {
         },
         peer::PeerInfo,
         tickets::{Denial, Policy},
-        util::GroupId,
+        util::{GroupId, slots::Slots},
     },
     core::time::Duration,
     futures::{
@@ -34,15 +35,18 @@ use {
         collections::HashMap,
         sync::{Arc, OnceLock},
     },
-    tokio::sync::{Semaphore, mpsc},
+    tokio::sync::mpsc,
     tokio_util::sync::CancellationToken,
     wire::{Call, Fault, Page, Reply, Request, Scan},
 };
 
-pub(super) use kinds::Served;
+pub(super) use kept::Client;
+pub(crate) use {super::migration::export::Sink, kinds::Served};
 
-/// The most snapshots that a node sends at once. Each keeps replaced entries in memory.
+/// The most snapshots that a node sends one client at once. Each keeps replaced entries in memory.
 const MAX_SNAPSHOTS: usize = 64;
+/// How many a client gets while others have taken those.
+const OWN_SNAPSHOTS: usize = 4;
 const MAX_CALLS: usize = 65_536;
 /// How long a client may leave a page unread.
 const PAGE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -58,6 +62,11 @@ trait Backend: Send + Sync {
     fn config(&self) -> &GroupConfig;
 
     fn has_ended(&self) -> bool;
+
+    /// Returns whether this node holds the replica as a keeper.
+    fn is_kept(&self) -> bool;
+
+    fn is_handed_over(&self) -> bool;
 
     fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Fault>>;
 
@@ -76,7 +85,7 @@ pub(super) struct Services {
     /// One for each writer's handle.
     by_group: Mutex<HashMap<GroupId, Vec<Arc<Service>>>>,
     handlers: OnceLock<Handlers>,
-    snapshots: Semaphore,
+    snapshots: Slots,
 }
 
 impl Default for Services {
@@ -84,7 +93,7 @@ impl Default for Services {
         Self {
             by_group: Mutex::default(),
             handlers: OnceLock::new(),
-            snapshots: Semaphore::new(MAX_SNAPSHOTS),
+            snapshots: Slots::new(MAX_SNAPSHOTS, OWN_SNAPSHOTS),
         }
     }
 }
@@ -154,9 +163,13 @@ fn serve(site: &Arc<Site>) -> Handlers {
         async move {
             let (site, is_write) = (site.ok_or(Fault::Offline)?, call.body.is_write());
             let service = admit(&site, &call, &context, is_write).await?;
+            let client = Client {
+                peer: context.caller_info().clone(),
+                history: call.history,
+            };
             let reply = tokio::select! {
                 biased;
-                reply = service.reply(call.stamp, call.body) => reply?,
+                reply = service.reply(&site, &client, call.stamp, call.body) => reply?,
                 () = site.functions.closing(), if !is_write => return Err(Fault::Offline),
             };
             let local = site.discovery.links().local_id();
@@ -176,7 +189,14 @@ fn serve(site: &Arc<Site>) -> Handlers {
         futures::TryFutureExt::try_flatten_stream(async move {
             let site = site.ok_or(Fault::Offline)?;
             let service = admit(&site, &call, &context, false).await?;
-            Ok(service.scan(site, call.body, Some(context.caller_info().clone())))
+            Ok(service.scan(
+                site,
+                call.body,
+                Client {
+                    peer: context.caller_info().clone(),
+                    history: call.history,
+                },
+            ))
         })
     });
     calls
@@ -233,14 +253,16 @@ pub(super) async fn check(site: &Site, policy: &Policy, peer: &PeerInfo) -> Resu
 struct Outlet<'a> {
     site: &'a Site,
     pages: &'a mpsc::Sender<Result<Page, Fault>>,
-    client: Option<(&'a Policy, PeerInfo)>,
+    service: &'a Service,
+    client: Client,
 }
 
 impl Outlet<'_> {
     async fn send(&self, page: Page) -> Result<(), Fault> {
-        if let Some((policy, client)) = &self.client {
-            check(self.site, policy, client).await?;
+        if *self.client.peer.id() != self.site.discovery.links().local_id() {
+            check(self.site, &self.service.readers, &self.client.peer).await?;
         }
+        self.service.check_page(self.site, &self.client).await?;
         self.pages
             .send_timeout(Ok(page), PAGE_TIMEOUT)
             .await
@@ -249,23 +271,15 @@ impl Outlet<'_> {
 }
 
 impl Service {
-    pub(super) async fn reply(&self, stamp: Option<u64>, request: Request) -> Result<Reply, Fault> {
-        self.replica.reply(stamp, request).await
-    }
-
     /// Scans in a task of its own, which can time out while nobody polls the stream.
-    pub(super) fn scan(
-        self: Arc<Self>,
-        site: Arc<Site>,
-        scan: Scan,
-        client: Option<PeerInfo>,
-    ) -> Pages {
+    pub(super) fn scan(self: Arc<Self>, site: Arc<Site>, scan: Scan, client: Client) -> Pages {
         let (pages, mut received) = mpsc::channel(1);
         site.discovery.tasks().clone().spawn(async move {
             let out = Outlet {
                 site: &site,
                 pages: &pages,
-                client: client.map(|client| (&self.readers, client)),
+                service: &self,
+                client,
             };
             let outcome = tokio::select! {
                 outcome = self.replica.scan(scan, &out) => outcome,

@@ -119,7 +119,13 @@ impl<S: Served> Scanner<'_, S> {
 
     /// Sends a snapshot, and returns its version and the history's epoch.
     async fn content(&mut self) -> Result<(u64, u64), Fault> {
-        let mut turn = pin!(self.out.site.services.snapshots.acquire());
+        let mut turn = pin!(
+            self.out
+                .site
+                .services
+                .snapshots
+                .acquire(*self.out.client.peer.id())
+        );
         let _turn = loop {
             match timeout(HEARTBEAT, &mut turn).await {
                 Ok(turn) => break turn,

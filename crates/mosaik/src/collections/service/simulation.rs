@@ -12,6 +12,7 @@ use {
     },
     bytes::Bytes,
     mosaik_primitives::prng::Prng,
+    std::sync::Arc,
 };
 
 const KEYS: usize = 200;
@@ -61,6 +62,7 @@ impl Subject {
         let (reads, asked): (Vec<_>, Vec<_>) = (0..1 << (seed % 8)).map(read).unzip();
         let stamp = self.map.shared.store.read().schemas.stamp();
         let reply = service
+            .replica
             .reply(Some(stamp), Request::Read(reads))
             .await
             .unwrap();
@@ -78,7 +80,17 @@ impl Subject {
             selection: Selection::Prefix(prefix),
             is_watch: false,
         };
-        let (mut pages, mut received) = (service.scan(Arc::clone(&self.site), scan, None), 0);
+        let (mut pages, mut received) = (
+            service.scan(
+                Arc::clone(&self.site),
+                scan,
+                super::Client {
+                    peer: self.site.discovery.my_info(),
+                    history: None,
+                },
+            ),
+            0,
+        );
         while let Some(page) = pages.next().await {
             if let Part::Content { items, .. } = page.unwrap().part {
                 check(&items, items.len(), asked)?;

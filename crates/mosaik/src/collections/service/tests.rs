@@ -10,6 +10,8 @@ use {
         collections::{Map, machine::tests::nodes},
         functions::CallError,
     },
+    parking_lot::Mutex,
+    std::sync::Arc,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -39,6 +41,7 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
         let (proof, stamp) = (wire::proof(config, &from, &to), None);
         let read = calls
             .call(Call {
+                history: None,
                 group,
                 proof,
                 stamp,
@@ -47,6 +50,7 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
             .await;
         let mut pages = scans
             .call_stream(Call {
+                history: None,
                 group,
                 proof,
                 stamp,
@@ -91,6 +95,8 @@ async fn a_write_reaches_only_a_proven_server_and_is_not_repeated_after_a_lost_r
             async move {
                 assert!(!call.body.is_write(), "the reply is lost");
                 Ok::<_, Fault>(Reply {
+                    history: None,
+                    has_new_meaning: false,
                     proof,
                     leader: None,
                     successor: None,

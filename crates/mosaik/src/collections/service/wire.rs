@@ -11,11 +11,13 @@ use {
             },
         },
         groups::GroupConfig,
+        network::keepers::Obstacle,
         util::{GroupId, PeerId, inspection::node},
     },
     bytes::Bytes,
     core::{fmt, time::Duration},
     mosaik_primitives::Digest,
+    mosaik_state::cluster::Stamp,
     serde::{Deserialize, Deserializer, Serialize, de},
     std::sync::Arc,
 };
@@ -31,7 +33,7 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_secs(4);
 
 /// Decodes a list of up to `MAX` elements. Messages are decoded before their proof is checked, and an element
 /// takes far more memory than bytes.
-fn at_most<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize<'de>>(
+pub(crate) fn at_most<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize<'de>>(
     from: D,
 ) -> Result<Vec<T>, D::Error> {
     struct Bounded<T>(Vec<T>, usize);
@@ -82,6 +84,9 @@ pub(crate) struct Call<T> {
     /// The stamp of the types that the client knows.
     pub(crate) stamp: Option<u64>,
     pub(crate) body: T,
+    /// The data that the client expects, if it uses a cluster.
+    #[serde(default)]
+    pub(crate) history: Option<Stamp>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -133,6 +138,9 @@ pub(crate) struct Write {
     pub(crate) claim: Option<(u64, Bytes)>,
     /// Whether the answer is to have the item that was written.
     pub(crate) wants_item: bool,
+    /// The data in which the claim was granted.
+    #[serde(default)]
+    pub(crate) claimed_in: Option<Stamp>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -155,6 +163,12 @@ pub(crate) struct Reply {
     /// One for each read or write. The client repeats the reads that did not fit.
     #[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")]
     pub(crate) answers: Vec<Result<Answer, Fault>>,
+    /// Set by keepers.
+    #[serde(default)]
+    pub(crate) history: Option<Stamp>,
+    /// Whether a migration has changed the meaning of the values.
+    #[serde(default)]
+    pub(crate) has_new_meaning: bool,
 }
 
 /// The fields that do not apply to a request have their defaults.
@@ -362,6 +376,29 @@ impl From<Fault> for Error<()> {
             Fault::Invalid(why) => Self::Invalid((), why),
         }
     }
+}
+
+impl From<Obstacle> for Fault {
+    fn from(obstacle: Obstacle) -> Self {
+        if obstacle.is_refusal {
+            Self::NotKept(obstacle.to_string())
+        } else {
+            Self::Offline
+        }
+    }
+}
+
+#[cfg(fuzzing)]
+pub(crate) fn fuzz(bytes: &[u8]) -> bool {
+    use mosaik_primitives::Datum;
+    [
+        Call::<Request>::decode(bytes).is_ok(),
+        Call::<Scan>::decode(bytes).is_ok(),
+        Reply::decode(bytes).is_ok(),
+        Page::decode(bytes).is_ok(),
+        unpack(bytes).is_ok(),
+    ]
+    .contains(&true)
 }
 
 crate::util::pinned::shapes!("calls of clients": Call<Request>, Reply, Call<Scan>, Page);

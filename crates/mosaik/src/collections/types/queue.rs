@@ -16,10 +16,10 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
+            description::Order,
             handle::handle,
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            server::Order,
             state::{KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
             type_names,
             value::Encoded,

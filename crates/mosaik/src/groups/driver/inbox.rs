@@ -117,6 +117,13 @@ pub(crate) enum Action {
     Vote(LeadershipPreference),
     /// Pass the latest knowledge of the keepers to the core.
     Keep,
+    /// The group's `Terms` have changed.
+    ReviewTerms,
+    Allow(PeerId, crate::groups::terms::Intent),
+    Forget,
+    Erase,
+    /// Compacts the whole log, unless it starts after this index.
+    Compact(u64),
     CloseBond {
         peer: PeerId,
         code: u32,

@@ -81,6 +81,11 @@ impl Member {
         }
     }
 
+    pub(super) fn erase(&mut self) {
+        self.leaving.get_or_insert_default().keeps_membership = false;
+        self.over = Some(EndReason::Left);
+    }
+
     pub(super) fn on_leave_timer(&mut self) {
         if let Some(leaving) = &mut self.leaving {
             leaving.timer = None;

@@ -165,6 +165,11 @@ impl Member {
                     self.handle(Input::Keeping(keeping), io);
                 }
             }
+            Action::ReviewTerms => self.review_terms(io),
+            Action::Allow(peer, intent) => self.take_held(peer_key(&peer), intent, io),
+            Action::Forget => self.handle(Input::Forget, io),
+            Action::Erase => self.erase(),
+            Action::Compact(upto) => self.compact_whole(consensus::LogIndex(upto)),
             Action::Vote(_) if self.core.must_observe() => {}
             Action::Vote(preference) => {
                 self.handle(Input::Vote(preference.into()), io);

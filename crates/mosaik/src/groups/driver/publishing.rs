@@ -155,6 +155,8 @@ impl Member {
             is_membership_committed: status.membership_index <= status.commit,
             commit_index: status.commit.0,
             durable_index: status.durable.0,
+            base_index: status.base.0,
+            root: Digest::from_bytes(self.core.origin().0),
             refused_by: shown.refused_by,
             problems: std::mem::take(&mut shown.problems),
             lost_voters: self

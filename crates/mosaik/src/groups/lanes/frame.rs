@@ -3,7 +3,7 @@
 //! ```text
 //! frame    length u32 BE │ kind u8 │ body          the length counts what follows it
 //! core     kind 0 │ slot u32 BE │ a message of the consensus core
-//! hello    kind 1 │ group 32 │ slot u32 BE │ nonce u64 BE │ heard u64 BE │ proof 32
+//! hello    kind 1 │ group 32 │ slot u32 BE │ nonce u64 BE │ heard u64 BE │ proof 32 │ side, if any, in postcard
 //! refused  kind 2 │ group 32 │ nonce u64 BE │ code u32 BE
 //! bye      kind 3 │ slot u32 BE │ code u32 BE
 //! sync     kind 4 │ slot u32 BE │ a message between state synchronisations
@@ -16,6 +16,7 @@
 //! ones.
 
 use {
+    crate::groups::terms::Side,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     mosaik_primitives::Digest,
 };
@@ -27,6 +28,8 @@ const BYE: u8 = 3;
 const SYNC: u8 = 4;
 const PROBE: u8 = 5;
 const LEAD: u8 = 6;
+
+const HELLO_BYTES: usize = 32 + 4 + 8 + 8 + 32;
 
 /// Size of a frame's length and kind fields.
 pub(super) const PREFIX: usize = 5;
@@ -50,6 +53,8 @@ pub(crate) struct Hello {
     pub(crate) heard: u64,
     /// Proof that the sender holds the group key, bound to the lane's connection.
     pub(crate) proof: Digest,
+    /// Sent by nodes with a role, to peers of revision 4 or later.
+    pub(crate) side: Option<Side>,
 }
 
 /// Digests of the settings that members must agree on, apart from the key.
@@ -126,7 +131,7 @@ impl Frame {
         let fixed = match kind {
             CORE | SYNC if body.len() >= 4 => body.len(),
             CORE | SYNC => return Err(FrameError::Length(len)),
-            HELLO => 32 + 4 + 8 + 8 + 32,
+            HELLO => body.len().max(HELLO_BYTES),
             REFUSED => 32 + 8 + 4,
             LEAD => 4,
             BYE => 4 + 4,
@@ -151,6 +156,11 @@ impl Frame {
                 nonce: body.get_u64(),
                 heard: body.get_u64(),
                 proof: digest(&mut body),
+                side: match postcard::from_bytes(&body) {
+                    _ if body.is_empty() => None,
+                    Ok(side) if encode_side(side) == body => Some(side),
+                    _ => return Err(FrameError::Length(len)),
+                },
             }),
             REFUSED => Self::Refused {
                 group: digest(&mut body),
@@ -190,12 +200,14 @@ impl Frame {
                 Some(message)
             }
             Self::Hello(hello) => {
-                put_prefix(&mut bytes, HELLO, 32 + 4 + 8 + 8 + 32);
+                let side = hello.side.map(encode_side).unwrap_or_default();
+                put_prefix(&mut bytes, HELLO, HELLO_BYTES + side.len());
                 bytes.put_slice(hello.group.as_bytes());
                 bytes.put_u32(hello.slot);
                 bytes.put_u64(hello.nonce);
                 bytes.put_u64(hello.heard);
                 bytes.put_slice(hello.proof.as_bytes());
+                bytes.put_slice(&side);
                 None
             }
             Self::Refused { group, nonce, code } => {
@@ -252,6 +264,10 @@ fn put_slotted(bytes: &mut BytesMut, kind: u8, slot: u32, len: usize) {
     bytes.put_u32(slot);
 }
 
+fn encode_side(side: Side) -> Vec<u8> {
+    postcard::to_allocvec(&side).expect("numbers can be encoded")
+}
+
 fn digest(body: &mut Bytes) -> Digest {
     let mut bytes = [0; Digest::LEN];
     body.copy_to_slice(&mut bytes);
@@ -278,6 +294,7 @@ mod tests {
             },
             Frame::Sync { slot: 8, message },
             Frame::Hello(Hello {
+                side: None,
                 group,
                 slot: 9,
                 nonce: 10,

@@ -42,6 +42,9 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// so that fork's pending proposals must then fail.
     fn has_leases(&self) -> bool;
 
+    /// Returns whether `command` is a step of a migration.
+    fn is_transition(&self, command: &[u8]) -> bool;
+
     /// Returns whether the state is a free lock or an empty queue, whose loss needs no warning.
     fn is_idle(&self) -> bool;
 

@@ -13,6 +13,7 @@ use {
     },
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{Config, Core, EntryBody, GroupKeyId, Outputs},
+    mosaik_state::collections::Cx,
     mosaik_storage::{DiskStore, LogStore, StoreError},
     std::io::{self, Read},
 };
@@ -71,8 +72,8 @@ pub(crate) fn has_history(store: &mut DiskStore, group: GroupId) -> Result<bool,
 /// Everything from which a member would rebuild its state.
 pub(crate) struct Replay<C> {
     pub(crate) snapshot: Option<Vec<u8>>,
-    /// The later commands with their times. A restored group commits all of them.
-    pub(crate) commands: Vec<(C, u64)>,
+    /// The later commands with their positions and times. A restored group commits all of them.
+    pub(crate) commands: Vec<(C, Cx)>,
 }
 
 /// Reads a group's snapshot and log. Both are empty if the store lacks the group. May block.
@@ -111,7 +112,15 @@ pub(crate) fn replay<M: StateMachine>(
             if index > saved {
                 let command =
                     M::decode_command(&bytes).map_err(|why| io::Error::other(why.to_string()))?;
-                replay.commands.push((command, all.time.0));
+                replay.commands.push((
+                    command,
+                    Cx {
+                        index,
+                        term: entry.term.0,
+                        at: all.time.0,
+                        ..Cx::default()
+                    },
+                ));
             }
         }
     }

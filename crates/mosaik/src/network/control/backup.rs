@@ -12,7 +12,11 @@ use {
 };
 
 /// The files that are copied with the store.
-const BESIDE: [&str; 2] = [crate::util::IDENTITY_FILE, super::names::FILE];
+const BESIDE: [&str; 3] = [
+    crate::util::IDENTITY_FILE,
+    super::names::FILE,
+    crate::groups::naming::GENERATIONS_FILE,
+];
 
 /// A summary of the data that a backup or restore copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -74,6 +74,11 @@ impl Target {
         self.change(asked).await
     }
 
+    /// Has a keeper serve again although a later epoch has superseded its own.
+    pub async fn resume(&self) -> Result<super::KeepersOverview, Refused> {
+        self.change(request(message::RESUME, None, None)).await
+    }
+
     async fn change<D: Datum>(&self, asked: Request) -> Result<D, Refused> {
         let done = ask(self, asked, RESPONSE_TIMEOUT, &|| true).await?;
         done.ok_or_else(|| match self {

@@ -38,6 +38,7 @@ pub(super) const INSPECT: &str = "inspect";
 pub(super) const BACK_UP: &str = "backup";
 pub(super) const RECOVER: &str = "recover";
 pub(super) const KEEPERS: &str = "keepers";
+pub(super) const RESUME: &str = "resume";
 pub(super) const REMOVE_MEMBER: &str = "remove-member";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

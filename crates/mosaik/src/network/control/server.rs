@@ -159,7 +159,7 @@ impl Control {
             message::INSPECT => reply(&mut stream, async { Ok(self.inspector.report()) }).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
             message::REMOVE_MEMBER => reply(&mut stream, self.remove_member(&request)).await,
-            message::KEEPERS => reply(&mut stream, self.keepers(&request)).await,
+            message::KEEPERS | message::RESUME => reply(&mut stream, self.keepers(&request)).await,
             message::BACK_UP => reply(&mut stream, self.back_up(&request.path, tasks)).await,
             other => {
                 let version = env!("CARGO_PKG_VERSION");
@@ -284,6 +284,9 @@ impl Control {
                 .await
                 .map_err(Refused)?;
         }
+        if request.ask == message::RESUME {
+            keeper.resume().await.map_err(Refused::new)?;
+        }
         Ok(keeper.overview())
     }
 
@@ -312,6 +315,11 @@ impl Control {
             return Err(Refused::new("the node has no data directory"));
         };
         let (mut store, from, target) = (disk.store.clone(), disk.directory.clone(), to.clone());
+        if let Some(keeper) = &self.keeper
+            && let Err(why) = keeper.shed().await
+        {
+            tracing::warn!("the backup may contain values that were deleted: {why}");
+        }
         let _files = match &self.keeper {
             Some(keeper) => Some(keeper.item_files.write().await),
             None => None,

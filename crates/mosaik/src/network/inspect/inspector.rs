@@ -76,6 +76,9 @@ impl Inspector {
             naming::SCAN.into(),
             naming::TOPICS.into(),
             naming::DISKS.into(),
+            naming::CLUSTER.into(),
+            naming::ADMIN.into(),
+            naming::EXPORT.into(),
         ];
         report
             .handlers

@@ -2,95 +2,115 @@
 
 use {
     super::{
-        INTERVAL, Obstacle, kept,
+        ClusterId, Copies, INTERVAL, Locator, Obstacle, kept,
         problems::show,
         role::MAX_KEEPERS,
-        wire::{MAX_BATCH, Reply, Request, function},
+        wire::{MAX_BATCH, Reply, Request},
     },
     crate::{
-        discovery::Discovery,
-        functions::Caller,
-        groups::{GroupConfig, Groups, Overview, keeping::Custody},
+        groups::{
+            GroupConfig, Groups, Overview, Role,
+            keeping::{Custody, Kept},
+            terms::{Side, Terms},
+        },
         network::inspect::Inspector,
-        tickets::{Policy, TicketValidator},
-        util::{GroupId, PeerId, impl_debug, inspection::problem_kind},
+        util::{GroupId, impl_debug, inspection::problem_kind},
     },
-    core::time::Duration,
-    futures::{
-        StreamExt,
-        future::join_all,
-        stream::{self, FuturesUnordered},
-    },
+    core::{sync::atomic::Ordering, time::Duration},
+    futures::{StreamExt, stream},
     mosaik_protocol::consensus::Founding,
-    std::sync::Arc,
-    tokio::{
-        sync::watch,
-        time::{Instant, sleep},
-    },
+    mosaik_state::cluster::Stamp,
+    std::{io, sync::Arc},
+    tokio::time::{Instant, sleep},
 };
 
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// The delay before the next keeper is asked too, because the catalog may list dead ones.
-const STAGGER: Duration = Duration::from_millis(150);
 /// How often the keepers are asked about a group that works.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const CONCURRENT: usize = 32;
 
 pub(crate) struct Client {
-    discovery: Discovery,
-    caller: Caller<Request, Reply, ()>,
-    /// The groups that were in the node's data directory at its start.
-    stored: Vec<GroupId>,
-    pub(crate) keepers: Policy,
-    /// Whether a node that meets the rule for keepers has answered, or there is no rule.
-    pub(crate) is_verified: watch::Sender<bool>,
+    locator: Arc<Locator>,
+    groups: Groups,
+    copies: Copies,
 }
 
 impl_debug! { Client { .. } }
 
-pub(super) fn start(
-    node: &Inspector,
-    rules: &[Arc<dyn TicketValidator>],
-    stored: Vec<GroupId>,
-) -> Arc<Client> {
+pub(super) fn start(node: &Inspector, locator: &Arc<Locator>, copies: Copies) -> Arc<Client> {
     node.groups.take_role(true);
-    let caller = node
-        .functions
-        .caller()
-        .with_function_id(function())
-        .with_call_timeout(TIMEOUT);
     let client = Arc::new(Client {
-        discovery: node.discovery.clone(),
-        caller: caller.online_when(|when| when.minimum_of(0)).build(),
-        stored,
-        // With `require_handler_ticket`, the function's id would depend on the rules.
-        keepers: Policy::new(&node.network.id, "the rule for keepers", |_| true, rules),
-        is_verified: watch::Sender::new(rules.is_empty()),
+        locator: Arc::clone(locator),
+        groups: node.groups.clone(),
+        copies,
     });
-    node.discovery
-        .tasks()
-        .spawn(Arc::clone(&client).run(node.groups.clone()));
+    let this = Arc::clone(&client);
+    node.discovery.tasks().spawn(async move {
+        tokio::join!(this.greet_groups(), this.run());
+    });
     client
 }
 
 impl Client {
-    async fn run(self: Arc<Self>, groups: Groups) {
-        let mut stored = self.stored.clone();
-        let (mut joins, mut candidates) = (groups.joins(), self.caller.candidates());
+    fn terms(&self, group: &GroupId) -> Terms {
+        let stamp = self.copies.note(group).map(|(cluster, generation)| {
+            let epoch = self
+                .locator
+                .greeting(None)
+                .map(|it| it.epoch)
+                .unwrap_or_default();
+            Stamp {
+                cluster,
+                epoch,
+                generation: Some(generation),
+            }
+        });
+        Terms::of(Side {
+            is_keeper: false,
+            stamp,
+        })
+    }
+
+    /// Lets new members bond without waiting for a keeper, since other nodes may still keep their groups.
+    async fn greet_groups(&self) {
+        let mut joins = self.groups.joins();
         loop {
-            if !stored.is_empty() {
-                let rest = stored.len().saturating_sub(MAX_BATCH);
+            for group in kept(&self.groups)
+                .iter()
+                .filter(|it| it.shared.terms().is_none())
+            {
+                group.set_terms(self.terms(group.config.group_id()));
+            }
+            if joins.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn run(&self) {
+        let mut unknown: Vec<_> = self
+            .copies
+            .stored
+            .lock()
+            .iter()
+            .copied()
+            .filter(|id| self.copies.note(id).is_none())
+            .collect();
+        let (mut joins, mut candidates) = (self.groups.joins(), self.locator.caller().candidates());
+        loop {
+            if !unknown.is_empty() {
+                let rest = unknown.len().saturating_sub(MAX_BATCH);
                 let request = Request {
-                    existing: stored[rest..].to_vec(),
-                    group: None,
-                    description: Vec::new(),
+                    existing: unknown[rest..].to_vec(),
+                    stamp: self.locator.greeting(None),
+                    ..Request::default()
                 };
-                if self.ask(&request).await.obstacle.is_none() {
-                    stored.truncate(rest);
+                if self.locator.ask(&request).await.obstacle.is_none() {
+                    unknown.truncate(rest);
                 }
             }
-            stream::iter(kept(&groups))
-                .for_each_concurrent(CONCURRENT, |group| self.review(group, &stored))
+            self.copies.forget_closed(&self.groups);
+            stream::iter(kept(&self.groups))
+                .for_each_concurrent(CONCURRENT, |group| self.review(group))
                 .await;
             tokio::select! {
                 Ok(()) = joins.changed() => {}
@@ -100,25 +120,109 @@ impl Client {
         }
     }
 
-    /// `stored` are the groups on disk that are not registered yet.
-    async fn review(&self, group: Overview, stored: &[GroupId]) {
+    /// Empties a replica of a dropped generation, and notes the generation that it is to have.
+    async fn follow(&self, group: &Overview, kept: &Kept, reply: &Reply) -> io::Result<()> {
         let id = *group.config.group_id();
-        let shared = &group.shared;
+        let listed = reply
+            .stamp
+            .and_then(|it| Some((it.cluster, it.generation?)));
+        if reply.is_dropped {
+            // A running program does not create a dropped collection again, but one that starts later does.
+            if kept.was_listed.load(Ordering::Acquire) && !group.shared.status.lock().last.is_zero()
+            {
+                kept.is_dropped.store(true, Ordering::Release);
+            }
+            group.set_terms(Terms {
+                is_suspended: true,
+                ..self.terms(&id)
+            });
+            while group.shared.status.lock().lineage.is_some() || self.groups.has_stored(id).await {
+                if *group.shared.ended.borrow() {
+                    return Ok(());
+                }
+                group.forget();
+                sleep(INTERVAL / 10).await;
+            }
+            self.copies.stored.lock().remove(&id);
+        }
+        if listed.is_some() {
+            kept.was_listed.store(true, Ordering::Release);
+            kept.is_dropped.store(false, Ordering::Release);
+        }
+        self.copies
+            .edit(&self.groups, |notes| match listed {
+                Some(note) => drop(notes.groups.insert(id, note)),
+                None if reply.is_dropped && !group.shared.is_dropped() => {
+                    notes.groups.remove(&id);
+                }
+                None => {}
+            })
+            .await
+    }
+
+    async fn ask_about(&self, group: &Overview, kept: &Kept, exists: bool) -> Reply {
+        let id = group.config.group_id();
+        let stamp = self.terms(id).side.stamp;
+        if let Some((own, seen)) = stamp
+            .zip(self.locator.greeting(None))
+            .filter(|(own, seen)| own.cluster != seen.cluster)
+        {
+            let detail = format!(
+                "wrong cluster: this node's copy is from cluster {}, but the node uses cluster {}",
+                ClusterId(own.cluster),
+                ClusterId(seen.cluster)
+            );
+            return Reply {
+                obstacle: Some(Obstacle::exclusion(
+                    detail,
+                    "Give the node another data directory, or correct --cluster (MOSAIK_CLUSTER).",
+                )),
+                ..Reply::default()
+            };
+        }
+        let mut reply = self.request(&group.config, exists, stamp).await;
+        if let Err(error) = self.follow(group, kept, &reply).await {
+            reply.obstacle = Some(Obstacle::waiting(
+                format!("the data directory cannot be written: {error}"),
+                "Check its disk.",
+            ));
+        } else if reply.is_dropped && self.copies.note(id).is_none() {
+            reply.obstacle = Some(Obstacle::passing("the collection is being created again"));
+        }
+        reply
+    }
+
+    async fn review(&self, group: Overview) {
+        let (id, shared) = (*group.config.group_id(), &group.shared);
+        let is_led = || {
+            shared.leadership.borrow().leader.is_some_and(|leader| {
+                shared.bonds.silence(&leader).is_none() || shared.status.lock().role == Role::Leader
+            })
+        };
         let Some(kept) = shared
             .kept
             .as_ref()
-            .filter(|kept| *kept.ask_at.lock() <= Instant::now())
+            .filter(|kept| !is_led() || *kept.ask_at.lock() <= Instant::now())
         else {
             return;
         };
-        let exists = || shared.has_history() || stored.contains(&id);
-        let reply = self.request(&group.config, exists()).await;
+        let exists = || shared.has_history() || self.copies.stored.lock().contains(&id);
+        let reply = self.ask_about(&group, kept, exists()).await;
         if (1..=MAX_KEEPERS as usize).contains(&reply.keepers.len()) {
             group.keep(&reply.keepers, Founding::Forbidden);
         }
         let has_leader = shared.leadership.borrow().leader.is_some();
+        let is_excluded = reply.obstacle.as_ref().is_some_and(|it| it.is_exclusion);
+        let is_answered = is_excluded || !reply.keepers.is_empty();
         let (refusal, wait) = match reply.obstacle {
             Some(obstacle) if obstacle.is_refusal => (Some(obstacle), None),
+            None if !has_leader && reply.has_tombstone && exists() => (
+                None,
+                Some(Obstacle::waiting(
+                    "the keepers have not admitted this node, whose copy may be from before the collection was dropped",
+                    "If this lasts, restart the node with an empty data directory.",
+                )),
+            ),
             None if !has_leader => (
                 None,
                 Some(Obstacle::passing(
@@ -126,29 +230,56 @@ impl Client {
                 )),
             ),
             None => {
-                *kept.ask_at.lock() = Instant::now() + REFRESH_INTERVAL;
+                *kept.ask_at.lock() = Instant::now()
+                    + if reply.lacks_name {
+                        2 * INTERVAL
+                    } else {
+                        REFRESH_INTERVAL
+                    };
                 (None, None)
             }
             wait => (None, wait),
         };
-        // A group that exists may well work, so its writes are not refused.
+        // An exclusion lasts until a keeper lifts it.
+        if !is_answered && shared.terms().is_some_and(|it| it.is_suspended) {
+            return;
+        }
+        // Otherwise, a group that exists may well work, so its writes are not refused.
         let not_kept = refusal
             .as_ref()
-            .filter(|_| !reply.exists && !exists())
+            .filter(|_| is_excluded || !reply.exists && !exists() || !is_answered && !has_leader)
             .map(ToString::to_string);
         show(&group, problem_kind::NOT_KEPT, true, refusal);
-        let is_error = !has_leader || !*self.is_verified.borrow();
-        show(&group, problem_kind::WAITING_FOR_KEEPERS, is_error, wait);
+        show(
+            &group,
+            problem_kind::WAITING_FOR_KEEPERS,
+            !has_leader || !*self.locator.is_verified.borrow(),
+            wait,
+        );
         shared.blocked.send_if_modified(|blocked| {
             core::mem::replace(&mut blocked.not_kept, not_kept) != blocked.not_kept
         });
+        if is_answered {
+            group.set_terms(Terms {
+                is_suspended: is_excluded,
+                admits_any: !reply.has_tombstone,
+                ..self.terms(&id)
+            });
+        }
     }
 
-    /// Asks the keepers to keep a group, which this node knows to have a history if `exists`.
+    /// Asks the keepers to keep a group, which this node knows to have a history if `exists`, and has `used` under a stamp.
     #[mosaik_macros::precompiled]
-    pub(crate) async fn request(&self, config: &GroupConfig, exists: bool) -> Reply {
+    pub(crate) async fn request(
+        &self,
+        config: &GroupConfig,
+        exists: bool,
+        used: Option<Stamp>,
+    ) -> Reply {
         let (description, is_withheld) = match &config.custody {
-            Custody::Described(_) if config.is_protected() && !self.keepers.needs_tickets() => {
+            Custody::Described(_)
+                if config.is_protected() && !self.locator.rule.needs_tickets() =>
+            {
                 (Vec::new(), true)
             }
             Custody::Described(description) => (description.to_vec(), false),
@@ -156,79 +287,27 @@ impl Client {
         };
         let id = *config.group_id();
         // A handle without a replica can ask before `run` has registered the stored groups.
-        let exists = exists || self.stored.contains(&id);
+        let exists =
+            exists || self.copies.stored.lock().contains(&id) && self.copies.note(&id).is_none();
+        let stamp = self
+            .locator
+            .greeting(used.and_then(|it| it.generation))
+            .or(used);
         let request = Request {
             existing: Vec::from_iter(exists.then_some(id)),
             group: Some(id),
             description,
+            stamp,
+            lookup: None,
         };
-        let mut reply = self.ask(&request).await;
+        let mut reply = self.locator.ask(&request).await;
         if let Some(refusal) = reply
             .obstacle
             .as_mut()
-            .filter(|it| it.is_refusal && is_withheld)
+            .filter(|it| it.is_refusal && is_withheld && !reply.keepers.is_empty())
         {
             *refusal = Obstacle::unguarded("this client");
         }
         reply
     }
-
-    /// Returns the first success, or else the most telling reply, of the nodes that may be keepers.
-    async fn ask(&self, request: &Request) -> Reply {
-        let peers: Vec<_> = self.caller.candidates().borrow().keys().copied().collect();
-        let verdicts = join_all(peers.iter().map(|peer| self.check(*peer))).await;
-        let mut calls = FuturesUnordered::new();
-        for (peer, turn) in verdicts.iter().flatten().zip(0..MAX_KEEPERS) {
-            calls.push(async move {
-                sleep(STAGGER * turn).await;
-                self.caller.call_peer(peer, request.clone()).await
-            });
-        }
-        let distrust = verdicts
-            .iter()
-            .find_map(|it| it.clone().err())
-            .filter(|_| calls.is_empty());
-        let mut best = Reply {
-            exists: false,
-            keepers: Vec::new(),
-            obstacle: Some(distrust.unwrap_or_else(unanswered)),
-        };
-        while let Some(reply) = calls.next().await {
-            if reply.is_ok() {
-                self.is_verified.send_replace(true);
-            }
-            match reply {
-                Ok(reply) if reply.obstacle.is_none() => return reply,
-                Ok(reply) if weight(&reply) >= weight(&best) => best = reply,
-                Ok(_) => {}
-                Err(error) => tracing::debug!(%error, "a keeper did not answer"),
-            }
-        }
-        best
-    }
-
-    async fn check(&self, peer: PeerId) -> Result<PeerId, Obstacle> {
-        let info = self.discovery.entry(&peer).ok_or_else(unanswered)?;
-        self.keepers.admit(&info).await.map(|_| peer).map_err(|why| {
-            Obstacle::waiting(
-                format!("node {} claims to be a keeper, but does not meet this node's rule for keepers ({why})", peer.fmt_short()),
-                "Start the real keepers, or check their tickets and ids against the rule.",
-            )
-        })
-    }
-}
-
-/// A refusal says more than a wait, and a node that knows the keepers more than one that does not.
-fn weight(reply: &Reply) -> (bool, bool) {
-    (
-        !reply.keepers.is_empty(),
-        reply.obstacle.as_ref().is_some_and(|it| it.is_refusal),
-    )
-}
-
-fn unanswered() -> Obstacle {
-    Obstacle::waiting(
-        "this node is a client, and no keeper answers",
-        "Start the keepers with `mosaik server`, or check the connection with `mosaik doctor`.",
-    )
 }

@@ -2,24 +2,33 @@
 
 use {
     super::{
-        Host, INTERVAL, Obstacle, Role, kept,
+        ClusterId, Copies, Host, INTERVAL, Locator, Obstacle, Role, Settings, kept,
+        objects::wall_clock,
         registry::{Command, Registry, State},
+        rivals::Rivals,
         wire::MAX_BATCH,
     },
     crate::{
-        groups::{Consistency, Group, keeping::Custody},
+        groups::{
+            Consistency, Group, Overview,
+            keeping::{Custody, Signals},
+        },
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
         util::{GroupId, impl_debug, inspection::node},
     },
-    core::sync::atomic::{AtomicBool, Ordering},
+    core::sync::atomic::{AtomicBool, AtomicU64, Ordering},
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Founding,
+    mosaik_state::cluster::{Fate, Generation},
     parking_lot::Mutex,
-    std::sync::{Arc, Weak},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::{Arc, Weak},
+    },
     tokio::{
-        sync::{Notify, RwLock, watch},
-        time::sleep,
+        sync::{RwLock, watch},
+        time::{sleep, timeout},
     },
 };
 
@@ -41,6 +50,19 @@ pub(crate) struct Keeper {
     pub(crate) host: Mutex<Option<Weak<dyn Host>>>,
     /// Whether this process has written to the registry. Until then, `state` may be arbitrarily old.
     is_current: AtomicBool,
+    /// The id of the epoch in which `state` has caught up.
+    pub(super) confirmed: AtomicU64,
+    pub(super) pinned: Option<ClusterId>,
+    pub(super) locator: Arc<Locator>,
+    pub(super) rivals: Mutex<Rivals>,
+    pub(super) copies: Copies,
+    /// Held while objects are opened or erased.
+    pub(crate) custody: tokio::sync::Mutex<()>,
+    /// Announces changes to `confirmed`, `rivals` and `copies`.
+    pub(crate) changed: watch::Sender<()>,
+    pub(crate) signals: Arc<Signals>,
+    pub(super) touched: Mutex<BTreeSet<GroupId>>,
+    pub(super) started_at: u64,
 }
 
 impl_debug! { Keeper { role, .. } }
@@ -49,11 +71,13 @@ impl Keeper {
     pub(super) fn start(
         local: &Arc<Inspector>,
         role: Role,
-        rules: &[Arc<dyn TicketValidator>],
-        stored: Vec<GroupId>,
+        settings: &Settings,
+        locator: &Arc<Locator>,
+        copies: Copies,
     ) -> Arc<Self> {
+        let rules = &settings.rules();
         let of = role.keepers().expect("the role is a keeper's");
-        let proposed = local.groups.take_role(false);
+        let signals = local.groups.take_role(false);
         let (sender, state) = watch::channel(State::default());
         let registry = local
             .groups
@@ -68,18 +92,34 @@ impl Keeper {
             id: node(&registry.local_id()),
             role,
             is_gated: !rules.is_empty(),
-            rule: Policy::new(&local.network.id, "the rule for keepers", |_| true, rules),
+            rule: locator.rule.clone(),
             registry,
             state,
             host: Mutex::default(),
-            rules: rules.to_vec(),
+            rules: rules.clone(),
             item_files: Arc::default(),
             is_current: AtomicBool::new(false),
+            confirmed: AtomicU64::new(0),
+            pinned: settings.cluster,
+            locator: Arc::clone(locator),
+            rivals: Mutex::default(),
+            copies,
+            custody: tokio::sync::Mutex::default(),
+            changed: watch::Sender::new(()),
+            signals,
+            touched: Mutex::default(),
+            started_at: wall_clock(),
         });
         let (this, handler) = (Arc::clone(&keeper), keeper.serve());
         local.discovery.tasks().spawn(async move {
             let _handler = handler;
-            tokio::join!(this.steer(), this.write(of, &stored, &proposed));
+            tokio::join!(
+                this.steer(),
+                this.write(of),
+                this.watch_rivals(),
+                this.follow_objects(),
+                this.follow_erasures()
+            );
         });
         keeper
     }
@@ -100,7 +140,11 @@ impl Keeper {
 
     /// Resolves with the cause when the registry has stopped on this node, which only a restart repairs.
     pub(crate) async fn stopped(&self) -> String {
-        self.registry.ended().await;
+        while timeout(INTERVAL, self.registry.ended()).await.is_err() {
+            if let Err(why) = self.check_pin() {
+                return why;
+            }
+        }
         let why = self.registry.status().halted.map(|why| why.to_string());
         let why = why.as_deref().unwrap_or("see the log");
         format!("the keepers' registry has stopped on this node: {why}")
@@ -109,12 +153,16 @@ impl Keeper {
     /// Waits until `state` has every acknowledged command.
     pub(crate) async fn refresh(&self) -> Result<(), Obstacle> {
         self.check_registry()?;
+        self.barrier().await
+    }
+
+    pub(super) async fn barrier(&self) -> Result<(), Obstacle> {
         let read = self.registry.query((), Consistency::Strong).await;
         read.map(drop)
             .map_err(|_| Obstacle::passing("the keepers' registry has no majority"))
     }
 
-    pub(super) async fn execute(&self, command: Command) -> Result<(), Obstacle> {
+    pub(crate) async fn execute(&self, command: Command) -> Result<(), Obstacle> {
         let done = self.registry.execute(command).await;
         done.map(drop).map_err(|error| {
             Obstacle::passing(format!("a write to the keepers' registry failed: {error}"))
@@ -122,8 +170,12 @@ impl Keeper {
     }
 
     /// Records that `groups` exist.
-    pub(super) async fn adopt(&self, groups: &[GroupId]) -> Result<(), Obstacle> {
-        let is_new = |id: &GroupId| id != self.registry.id() && !self.exists(id);
+    pub(crate) async fn adopt(&self, groups: &[GroupId]) -> Result<(), Obstacle> {
+        let is_new = |id: &GroupId| {
+            id != self.registry.id()
+                && !self.exists(id)
+                && !self.state.borrow().directory.tombstones.contains(id)
+        };
         let new: Vec<_> = groups.iter().copied().filter(is_new).collect();
         for batch in new.chunks(MAX_BATCH) {
             self.check_room()?;
@@ -135,16 +187,19 @@ impl Keeper {
     /// Passes the registry's state to the groups, and reports their problems.
     async fn steer(&self) {
         let (mut state, mut joins) = (self.state.clone(), self.node.groups.joins());
+        let mut changed = self.changed.subscribe();
         loop {
+            self.advertise();
             let (groups, keepers) = (kept(&self.node.groups), self.keepers());
             for group in &groups {
+                group.set_terms(self.terms(group.config.group_id()));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
             }
             self.report(&groups, &keepers);
             drop(groups);
             tokio::select! {
                 Ok(()) = state.changed() => {}
-                Ok(()) = joins.changed() => {}
+                Ok(()) = joins.changed() => {} Ok(()) = changed.changed() => {}
                 () = sleep(if keepers.is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
             }
         }
@@ -159,7 +214,7 @@ impl Keeper {
             }
         };
         if group == self.registry.id() {
-            return open_if(self.miscount().is_none());
+            return open_if(self.pinned.is_none() && self.miscount().is_none());
         }
         match self.state.borrow().origins.get(group) {
             _ if keepers.is_empty() => Founding::Forbidden,
@@ -170,34 +225,69 @@ impl Keeper {
     }
 
     /// Writes what this node knows to the registry. Failures show as problems of the groups that wait.
-    async fn write(&self, of: u32, stored: &[GroupId], proposed: &Notify) {
+    async fn write(&self, of: u32) {
         loop {
             self.registry.when().online().await;
-            if let Err(obstacle) = self.write_once(of, stored).await {
+            if let Err(obstacle) = self.write_once(of).await {
                 tracing::debug!("{}", obstacle.detail);
             }
             tokio::select! {
-                () = proposed.notified() => {}
-                () = sleep(INTERVAL) => {}
+                () = self.signals.proposed.notified() => {} () = sleep(if self.keepers().is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
             }
         }
     }
 
-    async fn write_once(&self, of: u32, stored: &[GroupId]) -> Result<(), Obstacle> {
-        let (mut existing, mut geneses) = (stored.to_vec(), Vec::new());
-        for group in kept(&self.node.groups) {
-            let id = *group.config.group_id();
-            existing.extend(group.shared.has_history().then_some(id));
-            let genesis = group
-                .shared
-                .kept
-                .as_ref()
-                .and_then(|it| it.genesis.lock().take());
-            geneses.extend(genesis.map(|it| self.execute(Command::Found(id, it.into()))));
+    /// Returns the groups to adopt, and the other commands that record how this node's groups began.
+    async fn unrecorded(&self) -> (Vec<GroupId>, Vec<Command>) {
+        let _custody = self.custody.lock().await;
+        let mut origins: BTreeMap<_, _> = self
+            .copies
+            .stored
+            .lock()
+            .iter()
+            .map(|id| (*id, None))
+            .collect();
+        for Overview { config, shared, .. } in kept(&self.node.groups) {
+            let genesis = shared.kept.as_ref().and_then(|it| it.genesis.lock().take());
+            if shared.has_history() || genesis.is_some() {
+                origins
+                    .entry(*config.group_id())
+                    .or_insert(genesis.filter(|_| !shared.has_history()).map(Vec::from));
+            }
         }
+        let (state, mut existing, mut commands) = (self.state.borrow(), Vec::new(), Vec::new());
+        origins.retain(|id, _| !state.origins.contains_key(id));
+        for (group, genesis) in origins {
+            let generation = self.copies.generation(&group);
+            match genesis {
+                _ if state.is_upgraded() && generation != Generation::ADOPTED => {
+                    if state.fate(&group, generation) != Fate::Dropped {
+                        commands.push(Command::Record {
+                            group,
+                            generation,
+                            genesis,
+                        });
+                    }
+                }
+                Some(genesis) => commands.push(Command::Found(group, genesis)),
+                None => existing.push(group),
+            }
+        }
+        (existing, commands)
+    }
+
+    async fn write_once(&self, of: u32) -> Result<(), Obstacle> {
+        self.confirm().await?;
+        if let Some(time) = self
+            .superseded_by()
+            .filter(|time| *time > self.state.borrow().directory.superseded_by)
+        {
+            self.execute(Command::Superseded(time)).await?;
+        }
+        let (existing, commands) = self.unrecorded().await;
         if self.check_room().is_ok() {
             self.adopt(&existing).await?;
-            futures::future::try_join_all(geneses).await?;
+            futures::future::try_join_all(commands.into_iter().map(|it| self.execute(it))).await?;
         }
         if !self.is_current.load(Ordering::Acquire) || !self.state.borrow().is_enrolled(&self.id) {
             let name = self.node.name.chars().take(MAX_NAME_CHARS).collect();
@@ -209,6 +299,6 @@ impl Keeper {
             .await?;
             self.is_current.store(true, Ordering::Release);
         }
-        Ok(())
+        self.record_use().await
     }
 }

@@ -1,78 +1,69 @@
 //! Plays a node's [`Role`] in all of its groups (ADR 32).
 //!
 //! The keepers replicate the `registry`, and each `keeper` steers its groups by that state. A `client`
-//! is no member of the registry, and reaches it through one function (`wire`, `requests`).
+//! is no member of the registry, and reaches it through one function (`wire`, `requests`). Every node finds servers through its `locator`.
+//! The servers themselves are in the top-level folder `keepers`, because they build on collections and topics.
 
 mod client;
+mod cluster;
+mod copies;
+mod erasing;
 mod keeper;
+mod locator;
+mod objects;
 mod operator;
 mod problems;
 mod readiness;
 mod registry;
 mod requests;
+mod rivals;
 mod role;
 mod wire;
 
 use {
-    super::{Error, inspect::Inspector, store::Opened},
-    crate::{
-        groups::{Groups, Overview, has_history},
-        util::GroupId,
-    },
+    super::inspect::Inspector,
+    crate::groups::{Groups, Overview},
     core::time::Duration,
-    mosaik_storage::{LogStore, StoreError},
-    std::{io, sync::Arc},
+    std::sync::Arc,
 };
 
 pub(crate) use {
-    client::Client, keeper::Keeper, registry::stored_registry, requests::Host, wire::Obstacle,
+    client::Client,
+    keeper::Keeper,
+    locator::{Located, Locator},
+    registry::stored_registry,
+    requests::Host,
+    wire::{Named, Obstacle},
 };
 pub use {
+    cluster::ClusterId,
     operator::{KeeperNode, KeepersOverview, KeptGroup},
     role::{Role, RoleError},
 };
-pub(super) use {role::Settings, wire::function};
+pub(super) use {copies::Copies, role::Settings, wire::function};
+
+#[cfg(fuzzing)]
+pub(crate) use wire::fuzz;
 
 /// How often groups are reviewed, and failed requests repeated.
 const INTERVAL: Duration = Duration::from_millis(500);
-
-/// Returns the groups whose history a node with a role has on disk, opened or not. The registry must
-/// know them, or keepers could found them again.
-pub(super) async fn stored_groups(
-    settings: &Settings,
-    disk: Option<&Opened>,
-) -> Result<Vec<GroupId>, Error> {
-    let Some(mut store) = settings.role.and(disk).map(|disk| disk.store.clone()) else {
-        return Ok(Vec::new());
-    };
-    let read = crate::util::spawn_blocking(move || {
-        let mut stored = Vec::new();
-        for group in store.groups()? {
-            if has_history(&mut store, group)? {
-                stored.push(group);
-            }
-        }
-        Ok::<_, StoreError>(stored)
-    });
-    let read = read.await.map_err(|error| Error::DataDir(error.into()))?;
-    read.map_err(|error| Error::DataDir(io::Error::other(error)))
-}
 
 /// Starts the tasks of the node's role, if it has one.
 pub(super) fn start(
     settings: &Settings,
     node: &Arc<Inspector>,
-    stored: Vec<GroupId>,
+    locator: &Arc<Locator>,
+    stored: Copies,
 ) -> (Option<Arc<Keeper>>, Option<Arc<Client>>) {
     let Some(role) = settings.role else {
         return (None, None);
     };
     node.discovery.add_ticket(role.advert());
     if role == Role::Client {
-        return (None, Some(client::start(node, &settings.rules(), stored)));
+        return (None, Some(client::start(node, locator, stored)));
     }
     (
-        Some(Keeper::start(node, role, &settings.rules(), stored)),
+        Some(Keeper::start(node, role, settings, locator, stored)),
         None,
     )
 }

@@ -26,6 +26,15 @@ pub struct KeepersOverview {
     pub problem: Option<String>,
     /// Whether the problem is that running keepers refuse this one, so that a recovery would fork the registry.
     pub is_refused: bool,
+    /// The cluster's id, once the keeper has joined one.
+    #[serde(default)]
+    pub cluster: Option<String>,
+    /// Whether the keeper refuses clients because a later epoch has served.
+    #[serde(default)]
+    pub is_superseded: bool,
+    /// The registry's own group.
+    #[serde(default)]
+    pub registry: Option<Digest>,
 }
 
 /// A node that has the role of a keeper.
@@ -60,6 +69,12 @@ impl Keeper {
     pub(crate) fn overview(&self) -> KeepersOverview {
         let running = self.running();
         let problem = self.check_registry().err();
+        let dispute = self
+            .check_undisputed()
+            .err()
+            .or_else(|| Some(self.rivalry()?.1))
+            .map(|it| it.to_string());
+        let (identity, is_superseded) = (self.identity(), self.superseded_by().is_some());
         let refusal = self.check_admitted().err();
         let mut problems = self.registry.status().problems.into_iter();
         let fork = problems.find(|problem| problem.kind == problem_kind::FORKED_GROUP);
@@ -129,7 +144,13 @@ impl Keeper {
             problem: refusal
                 .or(problem)
                 .map(|obstacle| obstacle.to_string())
-                .or(fork),
+                .or(fork
+                    .into_iter()
+                    .chain(dispute)
+                    .reduce(|fork, dispute| format!("{fork}; {dispute}"))),
+            cluster: identity.map(|it| super::ClusterId(it.cluster).to_string()),
+            is_superseded,
+            registry: Some(*self.registry.id()),
         }
     }
 

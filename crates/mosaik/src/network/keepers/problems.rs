@@ -29,6 +29,7 @@ pub(super) fn show(
         is_refusal,
         detail,
         remedy,
+        ..
     }) = obstacle
     else {
         if troubled.remove(kind).is_some() {
@@ -86,6 +87,20 @@ impl Keeper {
                     self.other_number(keepers),
                 );
                 show(group, problem_kind::NOT_KEPT, true, self.host_failure());
+                let dispute = self
+                    .check_undisputed()
+                    .err()
+                    .or_else(|| Some(self.rivalry()?.1));
+                // A keeper without a majority may be about to follow the others.
+                show(
+                    group,
+                    problem_kind::SECOND_CLUSTER,
+                    true,
+                    dispute.map(|it| Obstacle {
+                        is_refusal: has_leader(group),
+                        ..it
+                    }),
+                );
                 show(
                     group,
                     problem_kind::UNQUALIFIED_KEEPER,
@@ -123,7 +138,7 @@ impl Keeper {
     }
 
     /// Returns this node and the others that it is connected to in the registry.
-    pub(super) fn running(&self) -> Vec<Digest> {
+    pub(crate) fn running(&self) -> Vec<Digest> {
         self.registry
             .bonds()
             .all_peers()
@@ -134,8 +149,7 @@ impl Keeper {
     }
 
     pub(super) fn host_failure(&self) -> Option<Obstacle> {
-        let host = self.host.lock().as_ref()?.upgrade()?;
-        host.failure()
+        self.host()?.failure()
     }
 
     /// Returns why the nodes that are present must not found a registry.
@@ -206,6 +220,12 @@ impl Keeper {
         let status = self.registry.status();
         if status.leader.is_some() && !self.keepers().is_empty() {
             return Ok(());
+        }
+        if let Some(cluster) = self.pinned.filter(|_| status.lineage.is_none()) {
+            return Err(Obstacle::waiting(
+                format!("this server has no data, and waits for cluster {cluster}"),
+                "Check that its data directory is mounted, and start the cluster's other servers. To found a new cluster, leave out --cluster (MOSAIK_CLUSTER).",
+            ));
         }
         let (running, of) = (
             self.running().len(),

@@ -1,19 +1,43 @@
 //! Whether a keeper is ready, and whether it needs a restart.
 
 use {
-    super::Keeper,
-    crate::{groups::Overview, util::inspection::problem_kind},
+    super::{Keeper, objects::wall_clock},
+    crate::{
+        groups::Overview,
+        util::{
+            GroupId,
+            inspection::{node, problem_kind},
+        },
+    },
     core::{convert::Infallible, time::Duration},
     mosaik_primitives::ShortFmtExt,
+    mosaik_state::cluster::{Fate, registry::Standing},
     std::collections::BTreeMap,
 };
 
 /// A cause is logged if two checks in a row find it, which leaves out most elections.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const START_CHECKS: u32 = 10;
+/// How long a running server has to open and found a new object.
+const FOUNDING_MS: u64 = 10_000;
+/// The errors that a client or a stranger can cause on all servers at once, and that no restart changes.
+const NOT_THE_SERVERS: [&str; 12] = [
+    problem_kind::UNFINISHED_MIGRATION,
+    problem_kind::SPLIT_NAME,
+    problem_kind::STRAY_PREDECESSOR,
+    problem_kind::FULL_SERVER,
+    problem_kind::DIFFERENT_SECRET,
+    problem_kind::STRANDED_DATA,
+    problem_kind::INCOMPATIBLE_VALUES,
+    problem_kind::MIGRATED_COLLECTION,
+    problem_kind::FAILED_MIGRATION,
+    problem_kind::FORKED_GROUP,
+    problem_kind::MERGED_FORK,
+    problem_kind::SECOND_CLUSTER,
+];
 
 impl Keeper {
-    /// Succeeds if this node is an up-to-date voter of all its groups, and none of them has an error.
+    /// Succeeds if this node is an up-to-date voter of all its groups, and has no fault of its own.
     pub(crate) fn check_ready(&self) -> Result<(), String> {
         self.causes()
             .next()
@@ -81,6 +105,7 @@ impl Keeper {
         let listed = self
             .check_rule()
             .and_then(|()| self.check_registry())
+            .and_then(|()| self.serving().map(drop))
             .and_then(|()| self.check_listed(&self.keepers()));
         let own = listed.err().into_iter().chain(self.host_failure());
         let groups = self.node.groups.overview().into_iter();
@@ -88,19 +113,45 @@ impl Keeper {
             .chain(groups.flat_map(|group| self.causes_in(&group)))
     }
 
+    /// Returns whether an object has no data yet, or a client has only just created it.
+    pub(crate) fn is_new(&self, state: &super::registry::State, group: &GroupId) -> bool {
+        state.directory.objects.get(group).is_some_and(|it| {
+            it.standing == Standing::Unwritten
+                || it.created_at > self.started_at && wall_clock() < it.created_at + FOUNDING_MS
+        })
+    }
+
+    /// Returns whether a group waits for the client that has brought it.
+    fn waits_for_client(&self, id: &GroupId, status: &crate::groups::GroupStatus) -> bool {
+        let state = self.state.borrow();
+        let is_brought = status.voters().next().is_none() && status.leader.is_none()
+            || status
+                .voters()
+                .any(|it| !state.is_enrolled(&node(&it.peer)));
+        is_brought && state.origins.get(id) == Some(&None) && !self.adopts(id)
+    }
+
     fn causes_in(&self, group: &Overview) -> Vec<(String, String)> {
         let id = group.config.group_id();
         // A client's request for a new collection must not make all servers unready.
-        if !group.shared.is_keeper() || !group.shared.has_history() && !self.exists(id) {
+        if !group.shared.is_keeper()
+            || !group.shared.has_history() && !self.exists(id)
+            || group.shared.is_dropped()
+            || self.state.borrow().fate(id, self.copies.generation(id)) == Fate::Dropped
+        {
             return Vec::new();
         }
         let status = group.shared.status.lock().clone();
+        if self.waits_for_client(id, &status) {
+            return Vec::new();
+        }
+        let is_due = !self.is_new(&self.state.borrow(), id);
         let is_online = group.shared.leadership.borrow().online;
         let topic = group.shared.topic();
-        // Only a client can end a migration, and a dead one must not hold up a restart of the servers.
-        let errors = status.problems.into_iter().filter(|problem| {
-            problem.is_error && problem.kind != problem_kind::UNFINISHED_MIGRATION
-        });
+        let errors = status
+            .problems
+            .into_iter()
+            .filter(|problem| problem.is_error && !NOT_THE_SERVERS.contains(&&*problem.kind));
         let stopped = status
             .halted
             .map(|halted| halted.to_string())
@@ -109,12 +160,15 @@ impl Keeper {
             .into_iter()
             .chain(errors.map(|problem| problem.detail))
             .collect();
-        if !is_online || !group.is_observer && !self.live_voters(group).contains(&self.id) {
+        if is_due
+            && (!is_online || !group.is_observer && !self.live_voters(group).contains(&self.id))
+        {
             causes.push("this node is not an up-to-date voter yet".to_owned());
         }
-        if topic
-            .as_ref()
-            .is_some_and(|topic| topic.incomplete.contains(&self.id))
+        if is_due
+            && topic
+                .as_ref()
+                .is_some_and(|topic| topic.incomplete.contains(&self.id))
         {
             causes.push("this node does not have all items of the topic yet".to_owned());
         }

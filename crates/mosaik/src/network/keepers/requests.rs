@@ -2,16 +2,19 @@
 
 use {
     super::{
-        Keeper, Obstacle, kept,
+        Keeper, Named, Obstacle, kept,
         registry::{Command, MAX_GROUPS},
         wire::{MAX_BATCH, Reply, Request, function},
     },
-    crate::{functions::Handler, peer::PeerInfo, util::GroupId},
+    crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId},
     futures::future::BoxFuture,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::{Fate, Generation},
     std::sync::Arc,
 };
 
-const MAX_CONCURRENT: usize = 64;
+/// Several times the number of calls that one peer may make.
+const MAX_CONCURRENT: usize = 8_192;
 
 /// Opens collections from their descriptions. The server implements this.
 pub(crate) trait Host: Send + Sync {
@@ -21,7 +24,18 @@ pub(crate) trait Host: Send + Sync {
         group: GroupId,
         description: &'a [u8],
         client: &'a PeerInfo,
+        exists: bool,
     ) -> BoxFuture<'a, Result<(), Obstacle>>;
+
+    /// Decides whether `client` may use a collection that is not the only one with its name.
+    fn decide<'a>(
+        &'a self,
+        group: GroupId,
+        client: &'a PeerInfo,
+        intent: Intent,
+    ) -> BoxFuture<'a, Result<(), Obstacle>>;
+
+    fn look_up<'a>(&'a self, store: Digest, client: &'a PeerInfo) -> BoxFuture<'a, Vec<Named>>;
 
     /// Returns why a recorded collection is not open on this node, if there is such a collection.
     fn failure(&self) -> Option<Obstacle>;
@@ -39,16 +53,69 @@ impl Keeper {
                     let keeper = weak.upgrade();
                     async move {
                         let keeper = keeper.ok_or(())?;
-                        let obstacle = keeper.answer(&request, context.caller_info()).await.err();
-                        let exists = request.group.is_some_and(|id| keeper.exists(&id));
-                        Ok(Reply {
-                            exists,
-                            keepers: keeper.keepers(),
-                            obstacle,
-                        })
+                        Ok(keeper
+                            .reply(request, context.caller_info())
+                            .await
+                            .unwrap_or_else(|obstacle| Reply {
+                                obstacle: Some(obstacle),
+                                ..Reply::default()
+                            }))
                     }
                 });
         served.expect("a node that is starting has no other handlers")
+    }
+
+    async fn reply(&self, mut request: Request, client: &PeerInfo) -> Result<Reply, Obstacle> {
+        let mut reply = Reply {
+            stamp: self.stamp(None, request.stamp, true)?,
+            keepers: self.keepers(),
+            ..Reply::default()
+        };
+        if let Some((store, host)) = request.lookup.zip(self.host()) {
+            self.refresh().await?;
+            reply.named = host.look_up(store, client).await;
+        }
+        let Some(id) = request.group else {
+            return Ok(Reply {
+                obstacle: self.answer(&request, client).await.err(),
+                ..reply
+            });
+        };
+        let used = request.stamp.and_then(|it| it.generation);
+        let copy = used.or(request
+            .existing
+            .contains(&id)
+            .then_some(Generation::ADOPTED));
+        let fate = || copy.map(|generation| self.state.borrow().fate(&id, generation));
+        if fate().is_some_and(|fate| fate != Fate::Listed) {
+            self.refresh().await?;
+        }
+        let is_dropped = fate() == Some(Fate::Dropped);
+        // The copy is no reason to adopt a group that is dropped meanwhile.
+        if is_dropped || used.is_some() && fate() == Some(Fate::Listed) {
+            request.existing.clear();
+        }
+        reply.is_dropped = is_dropped && used.is_some();
+        reply.obstacle = if is_dropped && !self.state.borrow().descriptions.contains_key(&id) {
+            Some(dropped(used.is_some()))
+        } else {
+            self.answer(&request, client).await.err()
+        };
+        self.touch(&id, true);
+        let is_open = self.node.groups.has_joined(&id);
+        let state = self.state.borrow();
+        let (directory, object) = (&state.directory, state.directory.objects.get(&id));
+        if let Some(stamp) = &mut reply.stamp {
+            stamp.generation = object
+                .map(|it| it.generation)
+                .or((is_open && !is_dropped).then(|| self.copies.generation(&id)));
+        }
+        Ok(Reply {
+            exists: state.origins.contains_key(&id),
+            has_tombstone: directory.tombstones.contains(&id),
+            lacks_name: object.is_some() && !directory.is_sole_holder(&id),
+            ..reply
+        })
     }
 
     async fn answer(&self, request: &Request, client: &PeerInfo) -> Result<(), Obstacle> {
@@ -59,12 +126,15 @@ impl Keeper {
                 "Upgrade the keepers.",
             ));
         }
-        self.adopt(&request.existing).await?;
         let Some(id) = request.group else {
-            return Ok(());
+            return self.adopt(&request.existing).await;
         };
         let mut groups = kept(&self.node.groups).into_iter();
-        let group = groups.find(|group| *group.config.group_id() == id && !group.is_observer);
+        let group = groups.find(|group| {
+            *group.config.group_id() == id
+                && !group.is_observer
+                && self.state.borrow().fate(&id, self.copies.generation(&id)) != Fate::Dropped
+        });
         let is_described = self.state.borrow().descriptions.contains_key(&id);
         let host = self
             .host
@@ -76,10 +146,20 @@ impl Keeper {
                 let host = host
                     .upgrade()
                     .ok_or_else(|| Obstacle::passing("the server is stopping"))?;
-                host.admit(id, &request.description, client).await?;
+                host.admit(
+                    id,
+                    &request.description,
+                    client,
+                    request.existing.contains(&id),
+                )
+                .await?;
             }
-            None if group.is_none() && !is_described => return Err(not_run(request)),
-            _ => {}
+            host => {
+                self.adopt(&request.existing).await?;
+                if host.is_none() && group.is_none() && !is_described {
+                    return Err(not_run(request));
+                }
+            }
         }
         let group =
             group.ok_or_else(|| Obstacle::passing("the servers are opening the collection"))?;
@@ -93,7 +173,7 @@ impl Keeper {
         description: Vec<u8>,
         limit: u32,
     ) -> Result<(), Obstacle> {
-        if self.state.borrow().descriptions.len() < limit as usize {
+        if self.state.borrow().directory.slots() < limit as usize {
             self.execute(Command::Describe {
                 group,
                 description,
@@ -104,10 +184,7 @@ impl Keeper {
         if self.state.borrow().descriptions.contains_key(&group) {
             return Ok(());
         }
-        Err(Obstacle::refusal(
-            format!("the servers have reached their limit of {limit} collections"),
-            "Raise --max-collections. For many locks, use one `Locks` collection.",
-        ))
+        Err(Obstacle::no_slot(limit))
     }
 
     pub(super) fn check_room(&self) -> Result<(), Obstacle> {
@@ -131,5 +208,16 @@ fn not_run(request: &Request) -> Obstacle {
         detail,
         "Open it with the same types and settings in every keeper's program, or exempt it with \
          `without_keepers`.",
+    )
+}
+
+fn dropped(is_known: bool) -> Obstacle {
+    Obstacle::exclusion(
+        "the collection has been dropped",
+        if is_known {
+            "To create it again, open a new handle, or restart this program."
+        } else {
+            "This node still has a copy from before. Restart it with an empty data directory."
+        },
     )
 }

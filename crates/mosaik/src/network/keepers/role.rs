@@ -11,7 +11,7 @@ use {
     std::{collections::BTreeSet, sync::Arc},
 };
 
-pub(super) const MAX_KEEPERS: u32 = 15;
+pub(super) use mosaik_state::cluster::registry::MAX_KEEPERS;
 
 /// A node's part in all of its groups and collections. Parses from `client`, `keeper:3` and `adopting:3`.
 ///
@@ -108,6 +108,7 @@ impl FromStr for Role {
 pub(crate) struct Settings {
     pub(crate) role: Option<Role>,
     pub(crate) validators: Validators,
+    pub(crate) cluster: Option<super::ClusterId>,
     pub(crate) pinned: Option<BTreeSet<PeerId>>,
 }
 

@@ -3,6 +3,7 @@
 use {
     crate::util::{FunctionId, GroupId},
     mosaik_primitives::Digest,
+    mosaik_state::cluster::{Distrust, Stamp},
     serde::{Deserialize, Serialize},
 };
 
@@ -13,7 +14,7 @@ pub(crate) fn function() -> FunctionId {
     FunctionId::from("mosaik.keepers")
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Request {
     /// Groups that the client knows to have a history, and which must therefore never be founded.
     pub(super) existing: Vec<GroupId>,
@@ -21,15 +22,46 @@ pub(super) struct Request {
     pub(super) group: Option<GroupId>,
     /// How a server opens that group. Empty for a custom state machine, or if the key is withheld.
     pub(super) description: Vec<u8>,
+    /// The client's cluster and epoch, and the generation of the group that it has used.
+    #[serde(default)]
+    pub(super) stamp: Option<Stamp>,
+    /// Asks for the collections that have this name.
+    #[serde(default)]
+    pub(super) lookup: Option<Digest>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Reply {
     /// Empty if the node that replies does not know the keepers.
     pub(crate) keepers: Vec<Digest>,
     /// Whether the group has been founded or adopted.
     pub(crate) exists: bool,
     pub(crate) obstacle: Option<Obstacle>,
+    /// Has a generation if the keepers have the group.
+    #[serde(default)]
+    pub(crate) stamp: Option<Stamp>,
+    /// Whether the generation in the request has been dropped.
+    #[serde(default)]
+    pub(crate) is_dropped: bool,
+    #[serde(default)]
+    pub(crate) has_tombstone: bool,
+    /// Whether another collection has the name, or could take it unnoticed.
+    #[serde(default)]
+    pub(crate) lacks_name: bool,
+    #[serde(default)]
+    pub(crate) named: Vec<Named>,
+}
+
+/// A collection that a lookup has found.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Named {
+    pub(crate) group: GroupId,
+    pub(crate) of: String,
+    /// The shapes of the keys and values, if they are known and the client may read them.
+    pub(crate) types: [String; 2],
+    pub(crate) voters: (u32, u32),
+    pub(crate) is_unwritten: bool,
+    pub(crate) is_closed: bool,
 }
 
 /// Why a group is not kept as it should be.
@@ -40,12 +72,16 @@ pub(crate) struct Obstacle {
     pub(crate) is_refusal: bool,
     pub(crate) detail: String,
     pub(crate) remedy: String,
+    /// Whether the client must not use its own copy either.
+    #[serde(default)]
+    pub(crate) is_exclusion: bool,
 }
 
 impl Obstacle {
     pub(crate) fn waiting(detail: impl Into<String>, remedy: &str) -> Self {
         Self {
             is_refusal: false,
+            is_exclusion: false,
             detail: detail.into(),
             remedy: remedy.to_owned(),
         }
@@ -56,6 +92,20 @@ impl Obstacle {
             is_refusal: true,
             ..Self::waiting(detail, remedy)
         }
+    }
+
+    pub(crate) fn exclusion(detail: impl Into<String>, remedy: &str) -> Self {
+        Self {
+            is_exclusion: true,
+            ..Self::refusal(detail, remedy)
+        }
+    }
+
+    pub(crate) fn no_slot(limit: u32) -> Self {
+        Self::refusal(
+            format!("the servers have reached their limit of {limit} collections"),
+            "Remove unused ones with `mosaik drop`, or raise --max-collections. For many locks, use one `Locks` collection.",
+        )
     }
 
     /// An obstacle that the keepers' own reports explain, should it last.
@@ -76,6 +126,31 @@ impl Obstacle {
              `with_keeper_ids`).",
         )
     }
+}
+
+impl From<Distrust> for Obstacle {
+    fn from(why: Distrust) -> Self {
+        Self::waiting(
+            why.to_string(),
+            "`mosaik keeper list` shows a server's cluster.",
+        )
+    }
+}
+
+#[cfg(fuzzing)]
+pub(crate) fn fuzz(bytes: &[u8]) -> bool {
+    use {super::registry::State, mosaik_primitives::Datum};
+    let (mut state, mut rest) = (State::default(), bytes);
+    while let Ok((command, more)) = postcard::take_from_bytes(rest) {
+        state.apply(command, 1);
+        rest = more;
+    }
+    [
+        Request::decode(bytes).is_ok(),
+        Reply::decode(bytes).is_ok(),
+        State::decode(bytes).is_ok(),
+    ]
+    .contains(&true)
 }
 
 crate::util::pinned::shapes!("requests to keepers": Request, Reply);

@@ -6,8 +6,10 @@ use {
         discovery::Discovery,
         dynamic::Shape,
         functions::CallError,
-        network::Network,
-        tickets::Policy,
+        network::{
+            Network,
+            keepers::{Located, Locator},
+        },
         topics::{
             Error, Start,
             state::{Operation, Outcome, Place, Settings, Turn, check_name, hash},
@@ -25,11 +27,11 @@ use {
         sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
         time::Duration,
     },
-    futures::{StreamExt, stream::FuturesUnordered},
     mosaik_primitives::Digest,
+    mosaik_state::cluster::{History, Rank, Timing},
     parking_lot::Mutex,
     std::sync::Arc,
-    tokio::time::{Instant, sleep, timeout, timeout_at},
+    tokio::time::{Instant, sleep, timeout},
 };
 
 /// How long the first attempt at a request may take. Later ones get longer, for slow links.
@@ -38,8 +40,10 @@ const ATTEMPT_TIMEOUT: Backoff = Backoff::new(
     Duration::from_mins(1),
 );
 const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(400));
-/// How long the leader has to answer once another keeper has.
-const HEAD_START: Duration = Duration::from_millis(200);
+const TIMING: Timing = Timing {
+    stagger: Duration::ZERO,
+    head_start: Duration::from_millis(200),
+};
 /// How long another keeper than the leader is used before the next search.
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long requests fail before that is a problem.
@@ -48,7 +52,7 @@ const PROBLEM_DELAY: Duration = Duration::from_secs(4);
 const REFUSAL_RETRY_PERIOD: Duration = Duration::from_secs(2);
 /// How long a problem is reported after it last occurred. An idle handle cannot tell whether it has ended.
 const PROBLEM_LIFETIME: Duration = Duration::from_secs(75);
-const MAX_ASKED: usize = 64;
+
 const ABSENT: &str =
     "no server was found. Topics need `mosaik server`; if one runs, see `mosaik doctor`";
 const SILENT: &str = "no server answers";
@@ -63,16 +67,11 @@ pub(super) struct Target {
     pub(super) shape: Option<Arc<Shape>>,
     pub(super) discovery: Discovery,
     calls: Calls,
-    keepers: Option<Policy>,
+    locator: Arc<Locator>,
 }
 
 impl Target {
     pub(super) fn new(network: &Network, name: &str, declared: Settings) -> Self {
-        let rule = network
-            .keepers
-            .as_ref()
-            .map(|it| &it.keepers)
-            .or(network.keeper().map(|it| &it.rule));
         Self {
             name: name.to_owned(),
             declared,
@@ -80,7 +79,7 @@ impl Target {
             shape: None,
             discovery: network.discovery().clone(),
             calls: wire::caller(network.functions()),
-            keepers: rule.filter(|it| it.needs_tickets()).cloned(),
+            locator: Arc::clone(&network.locator),
         }
     }
 
@@ -91,6 +90,7 @@ impl Target {
             has_greeted: false.into(),
             server: Mutex::default(),
             version: AtomicU64::new(0),
+            history: Mutex::default(),
             types: Mutex::default(),
             failing: Mutex::default(),
             unreadable: Mutex::default(),
@@ -108,6 +108,7 @@ pub(super) struct Connection {
     /// The keeper in use, and when it was chosen.
     server: Mutex<Option<(PeerId, Instant)>>,
     version: AtomicU64,
+    history: Mutex<History>,
     types: Mutex<Arc<Types>>,
     /// Why the latest request has been failing for a while.
     failing: Mutex<Option<(Instant, String)>>,
@@ -135,26 +136,48 @@ impl Connection {
         Arc::clone(&self.types.lock())
     }
 
-    async fn ask(&self, server: PeerId, request: Request, limit: Duration) -> Result<Reply, Fault> {
+    /// Returns how often the topic has been restored or replaced under this handle.
+    pub(super) fn resets(&self) -> u64 {
+        self.history.lock().resets
+    }
+
+    /// With `resets`, the request fails as `Stale` if it refers to data that has been replaced since.
+    async fn ask(
+        &self,
+        server: PeerId,
+        request: Request,
+        resets: Option<u64>,
+        limit: Duration,
+    ) -> Result<Reply, Fault> {
         let Target {
             name,
-            discovery,
             calls,
-            keepers,
+            locator,
             ..
         } = &self.target;
-        if let Some(rule) = keepers
-            && wire::admit(discovery, rule, &server).await.is_err()
-        {
-            return Err(Fault::Offline(format!(
-                "node {} does not meet this node's rule for keepers",
-                server.fmt_short()
-            )));
+        locator
+            .check(server)
+            .await
+            .map_err(|why| Fault::Offline(format!("{SILENT}: {}", why.detail)))?;
+        let (is_greeting, known) = (
+            matches!(request, Request::Hello { .. } | Request::List),
+            *self.history.lock(),
+        );
+        if resets.is_some_and(|resets| resets != known.resets) {
+            return Err(Error::Stale.into());
         }
         let call = Call {
             topic: name.clone(),
-            types: self.types().version,
+            // Other data may have other types under the same version.
+            types: if is_greeting {
+                u64::MAX
+            } else {
+                self.types().version
+            },
             request,
+            history: locator
+                .expectation(&known, is_greeting)
+                .map_err(|why| Fault::Offline(why.to_string()))?,
         };
         let reply = timeout(limit, Box::pin(calls.call_peer(&server, call)))
             .await
@@ -166,6 +189,17 @@ impl Connection {
             }
             error => Fault::Unknown(format!("{SILENT} ({error})")),
         })?;
+        locator
+            .accept(reply.history)
+            .map_err(|why| Fault::Unknown(why.to_string()))?;
+        let mut history = self.history.lock();
+        if is_greeting {
+            history.greeted(reply.history);
+        } else if !history.answered(reply.history) {
+            return Err(Fault::Unknown(
+                "the topic has been restored or replaced".to_owned(),
+            ));
+        }
         self.version.store(reply.version, Relaxed);
         if let Some((version, types)) = reply.types.take() {
             *self.types.lock() = Arc::new(Types::new(version, &types));
@@ -180,38 +214,38 @@ impl Connection {
         avoided: Option<PeerId>,
         limit: Duration,
     ) -> Result<(PeerId, Reply), Fault> {
-        let servers: Vec<_> = self
+        let servers = self
             .target
             .calls
             .candidates()
             .borrow()
             .keys()
             .copied()
-            .take(MAX_ASKED)
             .collect();
-        let mut replies = FuturesUnordered::new();
-        for server in servers {
-            replies.push(async move { (server, self.ask(server, request.clone(), limit).await) });
+        let located = self
+            .target
+            .locator
+            .find(TIMING, servers, false, |server, _| async move {
+                let reply = self.ask(server, request.clone(), None, limit).await;
+                let rank = match &reply {
+                    Ok(reply) if reply.is_preferred => Rank::Preferred,
+                    Ok(_) if Some(server) == avoided => Rank::Impaired,
+                    Ok(_) => Rank::Usable(None),
+                    Err(Fault::Refused(_)) => Rank::Refused,
+                    Err(Fault::Offline(why) | Fault::Unknown(why)) if why.starts_with(SILENT) => {
+                        Rank::Silent
+                    }
+                    Err(_) => Rank::Unavailable,
+                };
+                (rank, reply)
+            });
+        let Located { answers, foreign } = located.await;
+        match (foreign, answers.into_iter().next()) {
+            (Some(obstacle), _) => Err(Fault::Offline(obstacle.to_string())),
+            (_, None) => Err(Fault::Offline(ABSENT.to_owned())),
+            (_, Some((_, Err(Fault::Unknown(why))))) => Err(Fault::Offline(why)),
+            (_, Some((server, reply))) => Ok((server, reply?)),
         }
-        let mut best = Err(Fault::Offline(ABSENT.to_owned()));
-        let mut deadline = Instant::now() + 2 * limit;
-        while let Ok(Some((server, reply))) = timeout_at(deadline, replies.next()).await {
-            if matches!(reply, Ok(_) | Err(Fault::Refused(_))) {
-                deadline = deadline.min(Instant::now() + HEAD_START);
-            }
-            match (reply, &best) {
-                (Ok(reply), _) if reply.is_preferred => return Ok((server, reply)),
-                (Ok(_), Ok((other, _))) if Some(*other) != avoided => {}
-                (Ok(reply), _) => best = Ok((server, reply)),
-                (Err(_), Ok(_) | Err(Fault::Refused(_))) => {}
-                // A keeper's own account says more than a dead one's silence.
-                (Err(Fault::Unknown(why) | Fault::Offline(why)), Err(Fault::Offline(known)))
-                    if why.starts_with(SILENT) && known != ABSENT => {}
-                (Err(Fault::Unknown(why)), _) => best = Err(Fault::Offline(why)),
-                (Err(fault), _) => best = Err(fault),
-            }
-        }
-        best
     }
 
     async fn server(
@@ -225,12 +259,12 @@ impl Connection {
         let Target {
             name,
             declared,
-            keepers,
+            locator,
             ..
         } = &self.target;
         check_name(name)?;
         declared.validate()?;
-        if declared.is_protected() && keepers.is_none() {
+        if declared.is_protected() && !locator.rule.needs_tickets() {
             return Err(wire::unguarded("this client").into());
         }
         // A running program keeps working when an operator changes the topic's rules.
@@ -267,6 +301,7 @@ impl Connection {
     async fn attempt(
         &self,
         request: &Request,
+        resets: Option<u64>,
         tried: &mut Option<PeerId>,
         limit: Duration,
         is_uncertain: &mut bool,
@@ -277,7 +312,7 @@ impl Connection {
         let (server, since) = self.server(*tried, limit).await?;
         *tried = Some(server);
         let was_uncertain = core::mem::replace(is_uncertain, true);
-        let reply = self.ask(server, request.clone(), limit).await;
+        let reply = self.ask(server, request.clone(), resets, limit).await;
         *is_uncertain = was_uncertain || matches!(reply, Err(Fault::Unknown(_)));
         if !reply
             .as_ref()
@@ -288,8 +323,17 @@ impl Connection {
         Ok(reply?.answer)
     }
 
-    #[mosaik_macros::precompiled]
     pub(super) async fn request(&self, request: Request) -> Result<Answer, Error> {
+        self.request_after(None, request).await
+    }
+
+    /// Sends a request that has offsets or tokens from after this number of [`resets`](Self::resets).
+    #[mosaik_macros::precompiled]
+    pub(super) async fn request_after(
+        &self,
+        resets: Option<u64>,
+        request: Request,
+    ) -> Result<Answer, Error> {
         let started = Instant::now();
         let mut limit = ATTEMPT_TIMEOUT;
         let mut delay = RETRY_DELAY;
@@ -303,6 +347,7 @@ impl Connection {
                 let began = Instant::now();
                 failure = match Box::pin(self.attempt(
                     &request,
+                    resets,
                     &mut tried,
                     limit.delay(),
                     &mut is_uncertain,
@@ -367,6 +412,7 @@ impl Connection {
             connection: Arc::clone(self),
             id: hash(Digest::random().as_bytes()),
             number: 0,
+            resets: None,
         }
     }
 }
@@ -411,6 +457,8 @@ impl Probe for Connection {
 pub(super) struct Session {
     pub(super) connection: Arc<Connection>,
     id: u128,
+    /// See [`Connection::request_after`].
+    pub(super) resets: Option<u64>,
     number: u64,
 }
 
@@ -426,7 +474,11 @@ impl Session {
                 number: self.number,
                 after: self.connection.version.load(Relaxed),
             };
-            match self.connection.request(request(turn)).await? {
+            match self
+                .connection
+                .request_after(self.resets, request(turn))
+                .await?
+            {
                 // The session has been idle for long. The reply has brought the current version.
                 Answer::Done(Outcome::Forgotten, _) => {}
                 answer => return Ok(answer),

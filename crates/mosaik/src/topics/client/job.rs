@@ -17,20 +17,30 @@ use {
     tokio::{sync::mpsc, time::Instant},
 };
 
-/// Without a settlement, a request only waits for the earlier ones.
-pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settlement>, ()>>;
+/// Without a settlement, a request only waits for the earlier ones. The number is that of its lease's `resets`.
+pub(super) type Verdicts = mpsc::Sender<Queued<Option<(u64, Settlement)>, ()>>;
 
 #[mosaik_macros::precompiled]
 pub(super) async fn report(
     mut session: Session,
     group: String,
-    mut queue: mpsc::Receiver<Queued<Option<Settlement>, ()>>,
+    mut queue: mpsc::Receiver<Queued<Option<(u64, Settlement)>, ()>>,
 ) {
     while let Some(batch) = batches::gather(&mut queue, |_| MAX_REASON_BYTES).await {
         let (batch, waits): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.0.is_some());
+        let resets = *session.resets.insert(session.connection.resets());
+        let (batch, lost): (Vec<_>, Vec<_>) = batch
+            .into_iter()
+            .partition(|it| it.0.as_ref().is_some_and(|(then, _)| *then == resets));
+        for request in lost {
+            request.answer(Err(Error::Stale));
+        }
         let settle = Operation::Settle(
             group.clone(),
-            batch.iter().filter_map(|it| it.0.clone()).collect(),
+            batch
+                .iter()
+                .filter_map(|it| Some(it.0.clone()?.1))
+                .collect(),
         );
         let outcome = if batch.is_empty() {
             Ok(Outcome::Settled(Vec::new()))
@@ -54,6 +64,8 @@ pub(super) struct Lease {
     pub(super) verdicts: Verdicts,
     pub(super) offset: u64,
     pub(super) token: u64,
+    /// The lease is lost when the topic is restored or replaced.
+    pub(super) resets: u64,
     pub(super) deliveries: u32,
     pub(super) length: Duration,
     /// When the lease was requested. The servers cannot have started it earlier.
@@ -66,10 +78,15 @@ impl Lease {
     fn send(&self, verdict: Option<Verdict>) -> impl Future<Output = Result<(), Error>> + use<> {
         batches::submit(
             &self.verdicts,
-            Ok(verdict.map(|verdict| Settlement {
-                offset: self.offset,
-                token: self.token,
-                verdict,
+            Ok(verdict.map(|verdict| {
+                (
+                    self.resets,
+                    Settlement {
+                        offset: self.offset,
+                        token: self.token,
+                        verdict,
+                    },
+                )
             })),
         )
     }

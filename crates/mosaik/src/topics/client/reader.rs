@@ -19,13 +19,16 @@ use {
     mosaik_primitives::Datum,
     mosaik_protocol::subscription::{Criteria, Selector},
     mosaik_storage::segments::Record,
-    std::sync::Arc,
+    std::{sync::Arc, time::SystemTime},
     tokio::{sync::mpsc, time::sleep},
     tokio_util::task::AbortOnDropHandle,
 };
 
 /// How often a reader looks for a topic that does not exist yet.
 const ABSENT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Keeps a server's times within what every platform can represent.
+const MAX_TIME_MS: u64 = 1 << 46;
 
 type Page = Result<(Bytes, Arc<Types>), Error>;
 
@@ -163,19 +166,47 @@ impl<T: Datum> Reader<T> {
 }
 
 #[mosaik_macros::precompiled]
-async fn fetch(connection: Arc<Connection>, mut next: Place, end: u64, pages: mpsc::Sender<Page>) {
+async fn fetch(
+    connection: Arc<Connection>,
+    mut next: Place,
+    mut end: u64,
+    pages: mpsc::Sender<Page>,
+) {
+    let (mut resets, mut read_until) = (connection.resets(), SystemTime::now());
     while next.offset < end
         && let Ok(slot) = pages.reserve().await
     {
-        match connection.request(Request::Read(next)).await {
+        match connection
+            .request_after(Some(resets), Request::Read(next))
+            .await
+        {
             Ok(Answer::Records { at, records }) if at.offset == next.offset => {
                 next = Record::all(&records)
                     .take_while(|it| it.offset < end)
+                    .inspect(|record| {
+                        read_until = SystemTime::UNIX_EPOCH
+                            + Duration::from_millis(record.time.min(MAX_TIME_MS) + 1);
+                    })
                     .fold(at, |at, record| at.after(record.size()));
                 slot.send(Ok((
                     records.slice(..(next.position - at.position) as usize),
                     connection.types(),
                 )));
+            }
+            // Items that have taken the offsets of lost ones are later than any that this reader has seen.
+            Err(Error::Stale) => {
+                let now = connection.resets();
+                let found = connection.seek(Start::Time(read_until)).await;
+                slot.send(found.and_then(|(at, last)| {
+                    (resets, next.offset) = (now, next.offset.min(at.offset));
+                    if end < u64::MAX {
+                        end = end.min(last);
+                    }
+                    Err(Error::Gap {
+                        missed: 0,
+                        first: next.offset,
+                    })
+                }));
             }
             Err(gap @ Error::Gap { first, .. }) => {
                 next.offset = first;

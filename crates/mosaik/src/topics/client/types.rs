@@ -102,7 +102,7 @@ impl Decoder {
     }
 
     pub(super) fn update(&mut self, types: Arc<Types>) -> Result<(), Error> {
-        if types.version != self.types.version {
+        if !Arc::ptr_eq(&types, &self.types) {
             types.check_reader(types.schemas.form_of(&self.ours))?;
             (self.types, self.readings) = (types, Vec::new());
         }

@@ -266,6 +266,7 @@ async fn claim<T: Datum>(
         verdicts: verdicts.clone(),
         offset: grant.at.offset,
         token,
+        resets: session.connection.resets(),
         deliveries: grant.deliveries,
         length,
         asked,

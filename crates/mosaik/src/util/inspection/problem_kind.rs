@@ -292,6 +292,18 @@ kinds! {
                 cannot open a recorded collection.",
             remedy: "Follow the message; see [servers and roles](keepers.md).",
         }
+        SECOND_CLUSTER = "second cluster" {
+            severity: "error",
+            meaning: "Servers of another cluster are in the network, and the younger cluster refuses \
+                clients. Or this cluster runs from both before and after a recovery or restore, and \
+                both sides refuse. The earlier side stays superseded.",
+            remedy: "Stop the servers that do not belong; see [one cluster](keepers.md#one-cluster).",
+        }
+        NOT_ERASED = "not erased" {
+            severity: "warning",
+            meaning: "A server cannot rewrite its files after `mosaik drop` or `mosaik purge`.",
+            remedy: "Make room for a copy of its store. The server keeps trying.",
+        }
         UNQUALIFIED_KEEPER = "unqualified keeper" {
             severity: "error",
             meaning: "The server fails its own or the other servers' rule for servers.",
@@ -361,7 +373,7 @@ kinds! {
             severity: "error",
             meaning: "Servers have content under two ids of one name.",
             remedy: "Stop the programs that use one of the two, copy what you need from it, and \
-                empty it.",
+                remove it with `mosaik drop NAME --id ID`.",
         }
         STRAY_PREDECESSOR = "stray predecessor" {
             severity: "error",

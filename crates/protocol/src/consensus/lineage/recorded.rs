@@ -3,16 +3,19 @@
 //! A genesis names incarnations, so a keeper that has lost its disk cannot use the record again.
 //! Every voter takes the genesis from the registry, so the founder may die at any moment.
 
-use crate::consensus::{
-    Founding,
-    core::{Core, Role},
-    entry::EntryBody,
-    ids::{Member, Term},
-    input::{Output, Outputs},
-    lineage::leaderless::Stall,
-    membership::Membership,
-    message::Body,
-    mutants::mutant,
+use {
+    crate::consensus::{
+        Founding,
+        core::{Core, Role},
+        entry::EntryBody,
+        ids::{Member, Term},
+        input::{Event, Output, Outputs},
+        lineage::leaderless::Stall,
+        membership::Membership,
+        message::Body,
+        mutants::mutant,
+    },
+    mosaik_primitives::time::Instant,
 };
 
 impl Core {
@@ -27,6 +30,12 @@ impl Core {
         self.keeping
             .as_ref()
             .is_none_or(|it| it.registry_of.is_some() && it.founding == Founding::Open)
+    }
+
+    pub(crate) fn forget(&mut self, out: &mut Outputs) {
+        self.proposals.expire(Instant::FAR_FUTURE, out);
+        self.forget_lineage(out);
+        out.push(Output::Event(Event::Reset));
     }
 
     /// Proposes a genesis whose voters are the keepers among `able`, which are fresh and connected.

@@ -2,7 +2,8 @@
 
 use {
     super::*,
-    crate::collections::server::namesakes::{Conflict, Summary},
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::namesakes::{Conflict, Summary},
 };
 
 fn clear() -> Vec<u8> {

@@ -84,6 +84,8 @@ pub(crate) struct Compaction {
     /// Set once the state machine turns out not to support `save`.
     cannot_save: bool,
     growth_reported: bool,
+    /// The entries up to here must go, without the usual tail, because they may have deleted values.
+    unwanted: LogIndex,
     offered: Option<Instant>,
     /// The snapshot that the consensus core has asked the driver to fetch from another member.
     wanted: Option<Box<SnapshotMeta>>,
@@ -219,6 +221,17 @@ impl Member {
         }
     }
 
+    pub(crate) fn compact_whole(&mut self, upto: LogIndex) {
+        let compaction = &mut self.log.compaction;
+        if compaction.base < upto
+            && upto <= self.log.applied
+            && matches!(compaction.stage, Stage::Idle)
+        {
+            (compaction.unwanted, compaction.stage) = (upto, Stage::Asked);
+            self.machine.check_compaction(self.log.epoch);
+        }
+    }
+
     /// Handles the state machine's reply that the log may be compacted up to command `safe`.
     pub(crate) fn on_may_compact(&mut self, epoch: u64, safe: Option<Index>) {
         if epoch == self.log.epoch && matches!(self.log.compaction.stage, Stage::Asked) {
@@ -264,6 +277,9 @@ impl Member {
             return;
         };
         let meta = Box::new(meta);
+        if self.log.compaction.base < self.log.compaction.unwanted && self.is_on_disk() {
+            return self.save(Stored::Own { meta, safe }, io);
+        }
         let cut = self
             .log
             .compaction
@@ -430,6 +446,10 @@ impl Member {
     fn note_installed(&mut self, snapshot: Stored, io: &mut Io) {
         match snapshot {
             Stored::Received { meta } => self.resume_from(&meta, io),
+            Stored::Own { meta, .. } if self.log.compaction.base < self.log.compaction.unwanted => {
+                let upto = meta.last.index;
+                self.snapshot_taken(*meta, upto, io);
+            }
             Stored::Own { meta, safe } => {
                 let covered = (meta.last.index, meta.commands);
                 let cut = self

@@ -135,7 +135,13 @@ impl Member {
         io.spawn_blocking(move || {
             let name = format!("{}-{slot}", wall_clock().0);
             let to = store.directory().join("set-aside").join(name);
-            let copied = store.back_up_with(&to, &[crate::util::IDENTITY_FILE]);
+            let copied = store.back_up_with(
+                &to,
+                &[
+                    crate::util::IDENTITY_FILE,
+                    crate::groups::naming::GENERATIONS_FILE,
+                ],
+            );
             // Drop this handle before reporting completion, so that it cannot keep the store open.
             drop(store);
             let result = copied.map(|_| to).map_err(|error| error.to_string());

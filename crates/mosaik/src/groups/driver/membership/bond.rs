@@ -17,6 +17,7 @@ use {
             },
             event::{Event, Side},
             lanes::{Frame, Hello, LaneSender},
+            terms::{SIDE_REVISION, Side as Role, Verdict},
         },
         peer::PeerInfo,
         tickets::Denial,
@@ -42,6 +43,7 @@ pub(crate) struct Up {
     pub(crate) state: Arc<BondState>,
     /// Whether the peer has tried to write without a writer ticket.
     pub(crate) write_attempted: bool,
+    pub(super) screening: super::terms::Screening,
 }
 
 pub(crate) struct Bond {
@@ -55,6 +57,7 @@ pub(crate) struct Bond {
     failures: u32,
     /// The peer's rights at the last ticket check.
     rights: Option<Rights>,
+    pub(super) side: Option<Role>,
     pub(crate) evidence: Evidence,
 }
 
@@ -68,6 +71,7 @@ impl Bond {
             waits: false,
             failures: 0,
             rights: None,
+            side: None,
             evidence: Evidence::default(),
         }
     }
@@ -172,7 +176,10 @@ impl Member {
         let Some((lane, link)) = io.peers.main(&bond.peer) else {
             return;
         };
-        let id = *self.config.group_id();
+        let (id, terms) = (*self.config.group_id(), self.shared.terms());
+        if terms.is_none() && self.shared.kept.is_some() {
+            return;
+        }
         if !bond.handshake.has_sent_hello() {
             bond.evidence.offered = io.discovery.ticket_version();
         }
@@ -182,6 +189,9 @@ impl Member {
             slot: self.slot,
             nonce,
             heard,
+            side: terms
+                .map(|it| it.side)
+                .filter(|_| lane.revision() >= SIDE_REVISION),
             proof: self
                 .config
                 .key()
@@ -242,6 +252,7 @@ impl Member {
         });
         bond.rights = Some(rights);
         bond.evidence.is_proven = true;
+        bond.side = hello.side;
         io.peers.set_proven(&peer);
         let heard = bond.handshake.receive_hello(hello);
         if heard.renewed {
@@ -310,7 +321,11 @@ impl Member {
             }
             // A refusal would make the peer report that it has no ticket.
             Some(Err(why)) if why == Denial::PENDING => HelloDecision::NeedsValidation(info),
-            Some(Ok(rights)) => HelloDecision::Accepted(rights),
+            Some(Ok(rights)) => match self.judge_side(peer, hello.side) {
+                Verdict::Bond => HelloDecision::Accepted(rights),
+                Verdict::Later => HelloDecision::Refused(close::UnknownPeer.into()),
+                Verdict::Never => HelloDecision::Refused(reasons::GroupNotFound.into()),
+            },
             Some(Err(why)) => HelloDecision::Refused(not_allowed(&why)),
         }
     }
@@ -435,6 +450,7 @@ impl Member {
             lane,
             state,
             write_attempted: false,
+            screening: super::terms::Screening::default(),
         });
         bond.failures = 0;
         bond.evidence.refuses_us = None;

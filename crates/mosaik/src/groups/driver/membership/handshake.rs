@@ -98,6 +98,7 @@ mod tests {
         let fresh = sides[from].attempts * 10 + from as u64;
         let (nonce, heard) = sides[from].handshake.next_hello(fresh);
         sides[1 - from].arriving.push_back(Hello {
+            side: None,
             group: Digest::zero(),
             slot: from as u32,
             nonce,

@@ -29,6 +29,9 @@ impl Member {
         let Some(up) = self.membership.up(&message.to.peer) else {
             return;
         };
+        if !self.is_screened(&message.to.peer) {
+            return;
+        }
         let readable = if up.lane.is_legacy() {
             message.for_legacy_peer()
         } else {
@@ -82,7 +85,9 @@ impl Member {
         if !self.may_send(key, peer, &mut message) {
             return Ok(());
         }
-        self.receive_paced(message, bytes, io);
+        if let Some(message) = self.screen(peer, message, bytes, io) {
+            self.receive_paced(message, bytes, io);
+        }
         Ok(())
     }
 

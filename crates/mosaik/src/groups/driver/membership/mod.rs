@@ -10,6 +10,7 @@ mod messages;
 pub(super) mod peers;
 pub(super) mod probe;
 mod refusals;
+mod terms;
 
 use {
     super::{

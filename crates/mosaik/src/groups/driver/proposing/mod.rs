@@ -124,7 +124,7 @@ impl Member {
             propose.reply.send(Outcome::NotDone(NotDone::Stopped));
             return;
         }
-        if self.log.lacks_space() {
+        if self.log.lacks_space() || self.is_suspended() {
             propose.reply.send(Outcome::NotDone(NotDone::Offline));
             return;
         }
@@ -140,6 +140,9 @@ impl Member {
 
     pub(super) fn read(&mut self, question: ErasedQuery, io: &mut Io) {
         let id = self.requests.reads.insert(question);
+        if self.is_suspended() {
+            return self.answer(id as u64, ReadOutcome::Offline);
+        }
         self.handle(Input::Read(id as u64), io);
     }
 

@@ -1,0 +1,361 @@
+//! `mosaik ls`, `drop`, `purge`, `export` and `import`: the objects of the servers.
+
+use {
+    super::group::parse_id,
+    crate::{
+        admission::RoleArgs,
+        args::{NetworkArgs, parse_time},
+        collection::read_secret,
+        failure::Failure,
+        io::{confirm::confirm, units},
+        names,
+        session::{self, meanwhile, say, unless_interrupted},
+        terminal::text::safe,
+    },
+    clap::{Args, ValueHint},
+    core::time::Duration,
+    mosaik::{
+        keepers::{Cluster, Erasure, Error, Object, ObjectState, Selection, export_backup},
+        primitives::ShortFmtExt,
+    },
+    serde_json::json,
+    std::{
+        io::{self, Write},
+        path::PathBuf,
+        time::UNIX_EPOCH,
+    },
+};
+
+pub(crate) const DROP_HELP: &str = "\
+This includes a collection's predecessors and a topic's dead letters. It takes the right to write
+the collection, or to manage the topic. Earlier backups and exports keep the data.";
+
+pub(crate) const EXPORT_HELP: &str = "\
+To bring one object back from a backup:
+  mosaik export -n shop --from-backup backup prices.export prices
+  mosaik drop -n shop prices
+  mosaik import -n shop prices.export
+An export is not encrypted, and contains the collections' secrets.";
+
+#[derive(Debug, Args)]
+struct Client {
+    #[command(flatten)]
+    network: NetworkArgs,
+    /// Give up if no server answers for this long [default: 30s]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    role: RoleArgs,
+    /// A file with the collections' secret [default: `MOSAIK_COLLECTION_SECRET_FILE` if set]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    collection_secret_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+struct Filter {
+    /// Only objects of this kind, such as map, queue, lock or topic.
+    #[arg(long)]
+    kind: Option<String>,
+    /// Only the object whose id starts like this, as `mosaik ls` shows it.
+    #[arg(long, value_parser = parse_id)]
+    id: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// The names to list [default: all]
+    #[arg(value_name = "NAME", value_parser = names::parse)]
+    names: Vec<String>,
+    #[command(flatten)]
+    filter: Filter,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    client: Client,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PurgeArgs {
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    client: Client,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DropArgs {
+    /// The name to drop.
+    #[arg(value_parser = names::parse)]
+    name: String,
+    #[command(flatten)]
+    filter: Filter,
+    #[command(flatten)]
+    common: PurgeArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TransferArgs {
+    /// The export's file.
+    #[arg(value_hint = ValueHint::FilePath)]
+    file: PathBuf,
+    /// The names to take [default: all]
+    #[arg(value_name = "NAME", value_parser = names::parse)]
+    names: Vec<String>,
+    #[command(flatten)]
+    filter: Filter,
+    #[command(flatten)]
+    client: Client,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ExportArgs {
+    /// Read this backup, or this data directory of a stopped server, instead of asking the servers.
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    from_backup: Option<PathBuf>,
+    #[command(flatten)]
+    common: TransferArgs,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let message = safe(&error.to_string()).into_owned();
+        match error {
+            Error::Unavailable(_) => Self::timeout(message),
+            Error::Invalid(_) => Self::usage(message),
+            _ => Self::new(message),
+        }
+    }
+}
+
+impl Client {
+    async fn run(
+        &self,
+        work: impl AsyncFnOnce(Cluster) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let secret = read_secret(self.collection_secret_file.clone())?;
+        let network = session::start(self.role.apply(self.network.builder(Vec::new())?)?).await?;
+        let cluster = self
+            .timeout
+            .into_iter()
+            .fold(Cluster::new(&network), Cluster::with_timeout);
+        let outcome = Box::pin(unless_interrupted(work(
+            secret
+                .as_deref()
+                .into_iter()
+                .fold(cluster, Cluster::with_secret),
+        )))
+        .await;
+        network.close().await;
+        outcome
+    }
+}
+
+impl Filter {
+    fn of(&self, names: &[String]) -> Selection {
+        let selection = if names.is_empty() {
+            Selection::all()
+        } else {
+            Selection::named(names)
+        };
+        let selection = self
+            .kind
+            .as_deref()
+            .into_iter()
+            .fold(selection, Selection::with_kind);
+        self.id
+            .as_deref()
+            .into_iter()
+            .fold(selection, Selection::with_id)
+    }
+}
+
+fn table(objects: &[Object]) -> Vec<String> {
+    let or_dash = |text: Option<String>| {
+        text.filter(|it| !it.is_empty())
+            .map_or("-".to_owned(), |it| safe(&it).into_owned())
+    };
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let mut rows = vec![
+        [
+            "NAME", "KIND", "TYPE", "ENTRIES", "SIZE", "RULES", "LAST USE", "STATE", "ID",
+        ]
+        .map(str::to_owned),
+    ];
+    rows.extend(objects.iter().map(|it| {
+        [
+            Some(it.name.clone()),
+            Some(it.kind.clone()),
+            Some(it.type_name.clone()),
+            it.entries.map(|it| it.to_string()),
+            it.bytes.map(|it| units::bytes(it as f64)),
+            Some(it.rules.join(", ")),
+            it.last_used_ms.map(|at| {
+                format!(
+                    "{} ago",
+                    units::span(now.saturating_sub(Duration::from_millis(at)))
+                )
+            }),
+            Some(it.state.to_string()),
+            Some(it.id.short().to_string()),
+        ]
+        .map(or_dash)
+    }));
+    let widths: Vec<_> = (0..rows[0].len())
+        .map(|at| {
+            rows.iter()
+                .map(|row| row[at].chars().count())
+                .max()
+                .unwrap_or(0)
+                .min(64)
+        })
+        .collect();
+    let line = |row: &[String]| {
+        row.iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:width$}"))
+            .collect::<Vec<_>>()
+            .join("  ")
+    };
+    rows.iter()
+        .map(|row| line(row).trim_end().to_owned())
+        .collect()
+}
+
+pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
+    args.client
+        .run(async |cluster| {
+            let listing = meanwhile(
+                cluster.list(args.filter.of(&args.names)),
+                "waiting for a server",
+            )
+            .await?;
+            let mut out = io::stdout().lock();
+            if args.json {
+                let objects = listing.objects.iter().map(|it| {
+                    json!({
+                        "name": it.name, "kind": it.kind, "id": it.id.to_string(),
+                        "type": it.type_name, "value_type": it.value_type,
+                        "entries": it.entries, "bytes": it.bytes, "rules": it.rules,
+                        "last_used_ms": it.last_used_ms, "state": it.state.to_string(),
+                    })
+                });
+                let (cluster, objects) = (listing.cluster.to_string(), objects.collect::<Vec<_>>());
+                writeln!(
+                    out,
+                    "{}",
+                    json!({ "cluster": cluster, "objects": objects, "hidden": listing.hidden })
+                )?;
+            } else {
+                writeln!(
+                    out,
+                    "cluster {}\n{}",
+                    listing.cluster,
+                    table(&listing.objects).join("\n")
+                )?;
+            }
+            if listing.hidden > 0 {
+                say!(
+                    "warning: this node lacks a ticket for {}",
+                    units::counted(listing.hidden as usize, "more object")
+                );
+            }
+            Ok(())
+        })
+        .await
+}
+
+fn report(erasure: &Erasure) {
+    for server in &erasure.pending {
+        say!(
+            "warning: server {} is down or slow, and will erase its files later",
+            safe(server)
+        );
+    }
+    for copy in &erasure.set_aside {
+        say!(
+            "warning: {} may have the values too; remove it yourself",
+            safe(copy)
+        );
+    }
+}
+
+const ERASING: &str = "waiting for the servers to rewrite their files";
+
+pub(crate) async fn drop(args: DropArgs) -> Result<(), Failure> {
+    args.common
+        .client
+        .run(async |cluster| {
+            let objects = cluster
+                .to_drop(args.filter.of(core::slice::from_ref(&args.name)))
+                .await?;
+            say!("this data will be lost:");
+            for line in table(&objects) {
+                say!("  {line}");
+            }
+            if !args.common.yes {
+                confirm(&format!("drop {:?}", args.name)).await?;
+            }
+            report(&meanwhile(cluster.drop_listed(&objects), ERASING).await?);
+            say!("dropped {:?}", args.name);
+            Ok(())
+        })
+        .await
+}
+
+pub(crate) async fn purge(args: PurgeArgs) -> Result<(), Failure> {
+    args.client.run(async |cluster| {
+        let listing = cluster.list(Selection::all()).await?;
+        say!("the servers of cluster {} will erase the values that were deleted, overwritten or have expired. Current values stay", listing.cluster);
+        if !args.yes { confirm("purge them").await?; }
+        report(&meanwhile(cluster.purge(), ERASING).await?);
+        for old in listing.objects.iter().filter(|it| it.state == ObjectState::Migrated && it.entries != Some(0)) {
+            say!("warning: the {} keeps its entries from before a migration; drop them with --id {}", safe(&old.to_string()), old.id.short());
+        }
+        say!("purged");
+        Ok(())
+    }).await
+}
+
+fn summarize(verb: &str, objects: &[Object]) {
+    for object in objects {
+        say!("{verb} the {}", safe(&object.to_string()));
+    }
+    if objects.is_empty() {
+        say!("warning: no object was {verb}");
+    }
+}
+
+pub(crate) async fn export(
+    ExportArgs {
+        from_backup,
+        common: args,
+    }: ExportArgs,
+) -> Result<(), Failure> {
+    let selection = args.filter.of(&args.names);
+    let done = |objects: Vec<Object>| summarize("exported", &objects);
+    let Some(backup) = from_backup else {
+        return args
+            .client
+            .run(async |cluster| Ok(cluster.export(selection, &args.file).await.map(done)?))
+            .await;
+    };
+    let export =
+        tokio::task::spawn_blocking(move || export_backup(&backup, &selection, &args.file));
+    unless_interrupted(async { Ok(export.await.map_err(io::Error::from)?.map(done)?) }).await
+}
+
+pub(crate) async fn import(args: TransferArgs) -> Result<(), Failure> {
+    args.client
+        .run(async |cluster| {
+            summarize(
+                "imported",
+                &cluster
+                    .import(args.filter.of(&args.names), &args.file)
+                    .await?,
+            );
+            Ok(())
+        })
+        .await
+}

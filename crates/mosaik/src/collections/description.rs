@@ -1,0 +1,266 @@
+//! [`Description`]: everything that a server needs to open a collection without its Rust types.
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, StoreId,
+            dynamic::{CollectionType, Priority, RawKey},
+            replicated::{Blueprint, Opening},
+            service::Served,
+            state::{
+                CellKind, KeyHasher, Keyed, Lease, Leases, List, MapKind, OnceKind, Schema,
+                SetKind, Single,
+            },
+        },
+        groups::{
+            ConsensusConfig, Groups, keeping::Custody, naming::TOPIC_PREFIX, secrets::GroupSecret,
+        },
+        network::keepers::Obstacle,
+        tickets::TicketValidator,
+        util::GroupId,
+    },
+    core::{any::TypeId, cmp::Reverse},
+    mosaik_primitives::{Digest, ShortFmtExt},
+    serde::{Deserialize, Serialize},
+    std::sync::Arc,
+};
+
+/// Leaves room for the longest key and value types that reports show.
+const MAX_BYTES: usize = 20 << 10;
+const EMBED: &str =
+    "Open the collection in every keeper's own program, or exempt it with `without_keepers`.";
+
+/// The order of a queue's integer priorities. Their shape does not show it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Order {
+    Ascending,
+    Descending,
+}
+
+impl Order {
+    /// Returns `None` for other types than integers and their `Reverse`, whose `Ord` could do anything.
+    pub(crate) fn of<P: 'static>() -> Option<Self> {
+        macro_rules! known {
+            ($($integer:ty),*) => {[$(
+                (TypeId::of::<$integer>(), Self::Ascending),
+                (TypeId::of::<Reverse<$integer>>(), Self::Descending),
+            )*]};
+        }
+        let mut known = known!(u8, u16, u32, u64, usize, i8, i16, i32, i64, isize).into_iter();
+        known.find_map(|(id, order)| (id == TypeId::of::<P>()).then_some(order))
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) store: StoreId,
+    pub(crate) name: String,
+    /// The text of the [`CollectionType`].
+    pub(crate) of: String,
+    pub(crate) types: [String; 2],
+    pub(crate) order: Option<Order>,
+    pub(crate) consensus: ConsensusConfig,
+    pub(crate) secret: Option<Digest>,
+    /// The signatures of the validators, which the server must have been given.
+    pub(crate) tickets: Vec<Digest>,
+    pub(crate) writer_tickets: Vec<Digest>,
+    /// The collections that the client migrates from.
+    pub(crate) predecessors: Vec<GroupId>,
+}
+
+/// Works with a described collection, whatever its kind.
+pub(crate) trait Visitor {
+    type Output;
+
+    fn visit<S: Served>(self, blueprint: Blueprint<S>) -> Self::Output;
+}
+
+impl Opening {
+    pub(crate) fn custody(&self, groups: &Groups, of: &str) -> Custody {
+        let config = &self.config;
+        if config.is_without_keepers || !groups.has_role() {
+            return Custody::Exempt;
+        }
+        let signatures =
+            |all: &[Arc<dyn TicketValidator>]| all.iter().map(TicketValidator::signature).collect();
+        let description = Description {
+            store: self.store,
+            name: self.name.as_deref().unwrap_or_default().to_owned(),
+            of: of.to_owned(),
+            types: self.types.clone(),
+            order: self.order,
+            consensus: config.consensus.clone(),
+            secret: match config.secret {
+                GroupSecret::Some(secret) => Some(secret),
+                GroupSecret::None | GroupSecret::Empty => None,
+            },
+            tickets: signatures(&config.tickets),
+            writer_tickets: signatures(&config.writer_tickets),
+            predecessors: self.predecessors(),
+        };
+        let bytes = postcard::to_allocvec(&description).expect("numbers and text can be encoded");
+        Custody::Described(bytes.into())
+    }
+}
+
+fn malformed(why: impl core::fmt::Display) -> Obstacle {
+    Obstacle::refusal(
+        format!("the collection's description is invalid: {why}"),
+        "Check its settings, and upgrade the servers before their clients.",
+    )
+}
+
+/// Returns those of the server's validators that have these signatures.
+pub(crate) fn validators(
+    signatures: &[Digest],
+    known: &[Arc<dyn TicketValidator>],
+) -> Result<Vec<Arc<dyn TicketValidator>>, Obstacle> {
+    let find = |signature: &Digest| {
+        known.iter().find(|it| it.signature() == *signature).cloned().ok_or_else(|| {
+                Obstacle::refusal(
+                    format!("the server lacks the collection's validator {}", signature.short()),
+                    "Give every server that rule with --validator. A custom validator needs `Server::with_validator`.",
+                )
+            })
+    };
+    signatures.iter().map(find).collect()
+}
+
+impl Description {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Obstacle> {
+        if bytes.len() > MAX_BYTES {
+            let detail = format!(
+                "the collection's description has {} bytes, and the limit is {MAX_BYTES}",
+                bytes.len()
+            );
+            return Err(Obstacle::refusal(detail, EMBED));
+        }
+        if bytes.starts_with(TOPIC_PREFIX) {
+            return Err(malformed("its id is reserved for topics"));
+        }
+        postcard::from_bytes(bytes).map_err(malformed)
+    }
+
+    /// Encodes the description with the servers' own values for the settings that are not part of the id.
+    pub(crate) fn with_own_timing(&self) -> Vec<u8> {
+        let own = Self {
+            consensus: self.consensus.shared_part(),
+            ..self.clone()
+        };
+        postcard::to_allocvec(&own).expect("numbers and text can be encoded")
+    }
+
+    /// Returns the signatures of the validators that a writer must satisfy.
+    pub(crate) fn writer_rules(&self) -> Vec<Digest> {
+        [&self.tickets[..], &self.writer_tickets].concat()
+    }
+
+    pub(crate) fn name(&self) -> (StoreId, &str) {
+        (self.store, self.kind())
+    }
+
+    pub(crate) fn kind(&self) -> &str {
+        self.of.split_once(" of ").unwrap_or_default().0
+    }
+
+    pub(crate) fn is_lock(&self) -> bool {
+        matches!(self.kind(), "lock" | "locks")
+    }
+
+    pub(crate) const fn is_protected(&self) -> bool {
+        self.secret.is_some() || !self.tickets.is_empty() || !self.writer_tickets.is_empty()
+    }
+
+    /// Says how this collection differs from `other`, which has the same name.
+    pub(crate) fn difference(&self, other: &Self) -> String {
+        let voters = |it: &Self| (it.consensus.min_voters, it.consensus.max_voters);
+        if self.of != other.of {
+            format!("as a {}, not as a {}", self.of, other.of)
+        } else if voters(self) != voters(other) {
+            let (min, max) = voters(self);
+            format!("with min_voters {min} and max_voters {max}")
+        } else if self.consensus.digest() != other.consensus.digest() {
+            "with other consensus settings".to_owned()
+        } else {
+            "with another secret or other validators".to_owned()
+        }
+    }
+
+    /// Returns the settings, having checked that they lead to `group`.
+    pub(crate) fn config(
+        &self,
+        group: &GroupId,
+        known: &[Arc<dyn TicketValidator>],
+    ) -> Result<CollectionConfig, Obstacle> {
+        self.consensus.validate().map_err(malformed)?;
+
+        let config = CollectionConfig {
+            consensus: self.consensus.clone(),
+            tickets: validators(&self.tickets, known)?,
+            writer_tickets: validators(&self.writer_tickets, known)?,
+            secret: self.secret.map_or(GroupSecret::None, GroupSecret::Some),
+            ..CollectionConfig::default()
+        };
+        if CollectionType::from_description(&self.of).group_id(self.store, &config) != *group {
+            return Err(malformed("it belongs to another group"));
+        }
+        Ok(config)
+    }
+
+    /// Passes the collection to `visitor`, or returns why no server can run it.
+    pub(crate) fn visit<V: Visitor>(
+        &self,
+        config: CollectionConfig,
+        visitor: V,
+    ) -> Result<V::Output, Obstacle> {
+        let mut opening = Opening::new(self.store, config);
+        (opening.name, opening.types) = (Some(self.name.as_str().into()), self.types.clone());
+        opening.is_internal = true;
+        let hasher = KeyHasher::of::<RawKey>(&opening.secret);
+        Ok(match self.kind() {
+            "map" => self.open(visitor, opening, Keyed::<MapKind>::new(hasher.untyped())),
+            "set" => self.open(visitor, opening, Keyed::<SetKind>::new(hasher.untyped())),
+            "vec" => self.open(visitor, opening, List::default()),
+            "cell" => self.open(visitor, opening, Single::<CellKind>::default()),
+            "once" => self.open(visitor, opening, Single::<OnceKind>::default()),
+            "lock" => self.open(visitor, opening, Lease::default()),
+            "locks" => self.open(visitor, opening, Leases::default()),
+            "queue" => {
+                let of = CollectionType::from_description(&self.of);
+                let empty = self.order.and_then(|order| match order {
+                    Order::Ascending => Priority::queue::<1>(&of, hasher),
+                    Order::Descending => Priority::queue::<-1>(&of, hasher),
+                });
+                let detail = "a server can order only priorities that are integers of up to 64 bits, or their `Reverse`";
+                self.open(
+                    visitor,
+                    opening,
+                    empty.ok_or_else(|| Obstacle::refusal(detail, EMBED))?,
+                )
+            }
+            _ => return Err(malformed("its kind is unknown")),
+        })
+    }
+
+    fn open<S: Served, V: Visitor>(&self, visitor: V, opening: Opening, empty: S) -> V::Output {
+        let types = self.of.split_once(" of ").unwrap_or_default().1.to_owned();
+        visitor.visit(Blueprint::new(opening, (types, Schema::none()), empty))
+    }
+}
+
+crate::util::pinned::shapes!("descriptions of collections": Description);
+
+#[test]
+fn malformed_and_oversized_descriptions_are_refused() {
+    for (len, text) in [
+        (0, "is invalid"),
+        (MAX_BYTES, "is invalid"),
+        (MAX_BYTES + 1, "the limit is 20480"),
+    ] {
+        let obstacle = Description::decode(&vec![0xff; len]).err().unwrap();
+        assert!(
+            obstacle.is_refusal && obstacle.detail.contains(text),
+            "{obstacle}"
+        );
+    }
+}

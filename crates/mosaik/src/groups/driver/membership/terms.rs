@@ -1,0 +1,164 @@
+//! Enforces a group's [`Terms`](crate::groups::terms::Terms) on bonds and messages.
+
+use {
+    crate::{
+        groups::{
+            driver::{io::Io, member::Member},
+            keeping::Custody,
+            terms::{Intent, Side, Verdict},
+        },
+        transport::close::groups::GroupNotFound,
+        util::PeerId,
+    },
+    mosaik_protocol::consensus::{Body, Message, PeerKey},
+};
+
+/// The size of the commands beyond which a group holds no further ones back. Their senders repeat them.
+const MAX_HELD_BYTES: usize = 256 << 10;
+
+#[derive(Default)]
+pub(super) struct Screening {
+    /// Whether the peer has shown that it has no log of another founding.
+    has_passed: bool,
+    held: Vec<(Intent, Message, usize)>,
+}
+
+impl Member {
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.shared.terms().is_some_and(|terms| terms.is_suspended)
+    }
+
+    fn verdict(&self, theirs: Option<Side>, exists: bool) -> Verdict {
+        match self.shared.terms() {
+            None if self.shared.kept.is_some() => Verdict::Later,
+            None => Verdict::Bond,
+            Some(terms) if matches!(self.config.custody, Custody::Registry(_)) => {
+                terms.judge_in_registry(theirs)
+            }
+            Some(terms) => terms.judge(theirs, exists),
+        }
+    }
+
+    pub(super) fn judge_side(&self, peer: PeerId, theirs: Option<Side>) -> Verdict {
+        if let Some(kept) = self.shared.kept.as_ref().filter(|_| theirs.is_none()) {
+            kept.request(peer, Intent::Copy);
+        }
+        self.verdict(theirs, false)
+    }
+
+    pub(crate) fn review_terms(&mut self, io: &mut Io) {
+        let bonds: Vec<_> = self
+            .membership
+            .bonds
+            .iter()
+            .map(|(key, bond)| (*key, bond.side, bond.up.is_some()))
+            .collect();
+        let allowed = self
+            .shared
+            .terms()
+            .map_or(Intent::Read, |terms| terms.allowed);
+        for (key, side, is_up) in bonds {
+            if !is_up {
+                self.send_hello(key, io);
+            } else if self.verdict(side, true) == Verdict::Bond {
+                self.take_held(key, allowed, io);
+            } else {
+                self.close_bond(key, GroupNotFound::REASON.code, io);
+            }
+        }
+    }
+
+    /// Returns whether the peer may hear from this member. With a dropped log, it would begin to merge.
+    pub(super) fn is_screened(&self, key: &PeerKey) -> bool {
+        !self.shared.terms().is_some_and(|terms| terms.has_tombstone)
+            || self.membership.bonds.get(key).is_some_and(|bond| {
+                bond.side.is_some_and(|side| side.is_keeper)
+                    || bond.up.as_ref().is_some_and(|up| up.screening.has_passed)
+            })
+    }
+
+    /// Returns the message, unless it is from a dropped generation, or has commands that must wait.
+    pub(super) fn screen(
+        &mut self,
+        peer: PeerId,
+        message: Message,
+        bytes: usize,
+        io: &mut Io,
+    ) -> Option<Message> {
+        let Some(terms) = self
+            .shared
+            .terms()
+            .filter(|it| it.has_tombstone || it.allowed < Intent::Write)
+        else {
+            return Some(message);
+        };
+        let key = message.from.peer;
+        let ups = self
+            .membership
+            .bonds
+            .values()
+            .filter_map(|bond| bond.up.as_ref());
+        let held_bytes: usize = ups
+            .flat_map(|up| &up.screening.held)
+            .map(|(.., bytes)| bytes)
+            .sum();
+        let bond = self.membership.bonds.get_mut(&key)?;
+        if bond.side.is_some_and(|side| side.is_keeper) {
+            return Some(message);
+        }
+        let screening = &mut bond.up.as_mut()?.screening;
+        if terms.has_tombstone
+            && let Body::Hello(hello) = &message.body
+        {
+            let root = hello
+                .profile
+                .as_ref()
+                .map(|it| it.ancestry.root)
+                .filter(|root| !root.is_none())
+                .unwrap_or(message.lineage);
+            screening.has_passed = root.is_none() || root == self.core.origin();
+            if !screening.has_passed {
+                bond.evidence.is_rejected = true;
+                self.close_bond(key, GroupNotFound::REASON.code, io);
+                return None;
+            }
+        }
+        if terms.has_tombstone && !screening.has_passed {
+            return None;
+        }
+        let (Body::Forward(forward), Some(carrier)) = (&message.body, self.machine.carrier())
+        else {
+            return Some(message);
+        };
+        let intent = if forward.commands.iter().all(|it| carrier.is_transition(it)) {
+            Intent::Migrate
+        } else {
+            Intent::Write
+        };
+        if intent <= terms.allowed {
+            return Some(message);
+        }
+        if held_bytes < MAX_HELD_BYTES {
+            screening.held.push((intent, message, bytes));
+        }
+        self.shared.kept.as_ref()?.request(peer, intent);
+        None
+    }
+
+    /// Passes the held commands on that are `allowed`, and discards the others.
+    pub(crate) fn take_held(&mut self, key: PeerKey, allowed: Intent, io: &mut Io) {
+        let up = self
+            .membership
+            .bonds
+            .get_mut(&key)
+            .and_then(|bond| bond.up.as_mut());
+        for (intent, message, bytes) in up
+            .map(|up| core::mem::take(&mut up.screening.held))
+            .unwrap_or_default()
+        {
+            if intent <= allowed {
+                self.receive_paced(message, bytes, io);
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! What the task that plays a node's role does to its groups.
+
+use {
+    super::{Groups, Overview},
+    crate::{
+        groups::{
+            driver::{Action, Command},
+            terms::{Intent, Terms},
+        },
+        util::PeerId,
+    },
+    core::{sync::atomic::Ordering, time::Duration},
+    mosaik_primitives::Digest,
+    mosaik_protocol::consensus::{self, PeerKey},
+    mosaik_storage::DiskStore,
+    std::io,
+    tokio::time::sleep,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl Overview {
+    fn act(&self, action: Action) {
+        self.inbox.notify(Command::Action {
+            slot: self.slot,
+            action,
+        });
+    }
+
+    /// Tells the core of a group under keepers what the registry says, if that has changed.
+    pub(crate) fn keep(&self, keepers: &[Digest], founding: consensus::Founding) {
+        let Some(kept) = &self.shared.kept else {
+            return;
+        };
+        let keepers: Vec<_> = keepers.iter().map(|id| PeerKey(*id.as_bytes())).collect();
+        let mut known = kept.keeping.lock();
+        if (&known.keepers, &known.founding) != (&keepers, &founding) {
+            (known.keepers, known.founding) = (keepers, founding);
+            self.act(Action::Keep);
+        }
+    }
+
+    pub(crate) fn set_terms(&self, terms: Terms) {
+        if self
+            .shared
+            .kept
+            .as_ref()
+            .is_some_and(|kept| kept.terms.lock().replace(terms) != Some(terms))
+        {
+            self.act(Action::ReviewTerms);
+        }
+    }
+
+    /// Takes the commands of `peer` that have waited for the server's decision on `intent`.
+    pub(crate) fn allow(&self, peer: PeerId, intent: Intent) {
+        self.act(Action::Allow(peer, intent));
+    }
+
+    /// Empties this member, which stays open.
+    pub(crate) fn forget(&self) {
+        self.act(Action::Forget);
+    }
+
+    /// Ends this member without a word to the others, which are ending too.
+    pub(crate) async fn erase(&self) {
+        if let Some(kept) = &self.shared.kept {
+            kept.is_dropped.store(true, Ordering::Release);
+        }
+        self.act(Action::Erase);
+        // `self` keeps the channel open.
+        drop(self.shared.ended.subscribe().wait_for(|ended| *ended).await);
+    }
+
+    /// Replaces the commands that are committed now by a snapshot. Does not return if the state cannot be saved.
+    pub(crate) async fn compact(&self) {
+        let upto = self.shared.status.lock().commit_index;
+        while self.shared.status.lock().base_index < upto && !*self.shared.ended.borrow() {
+            self.act(Action::Compact(upto));
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Groups {
+    /// Runs `work` on the store, where it may block. Closing the node waits for that.
+    pub(crate) async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut DiskStore) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let closed = || io::Error::other("the node is closing");
+        let mut store = self
+            .0
+            .disk
+            .upgrade()
+            .and_then(|disk| (*disk).clone())
+            .ok_or_else(closed)?;
+        let (done, result) = tokio::sync::oneshot::channel();
+        let running = crate::util::spawn_blocking(move || work(&mut store));
+        self.0
+            .links
+            .tasks()
+            .spawn_to_end(async move { drop(done.send(running.await)) });
+        result.await.map_err(|_| closed())??
+    }
+}

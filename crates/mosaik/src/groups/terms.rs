@@ -1,0 +1,101 @@
+//! [`Terms`]: with whom a member under keepers bonds, and which of their commands it takes (ADR 49).
+
+use {
+    mosaik_state::cluster::Stamp,
+    serde::{Deserialize, Serialize},
+};
+
+/// The protocol revision of the nodes that know clusters.
+pub(crate) const SIDE_REVISION: u8 = 4;
+
+/// What a node with a role says about itself in a group's handshake.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Side {
+    pub(crate) is_keeper: bool,
+    /// `None` until the node knows its cluster. A client may know that without knowing the epoch.
+    pub(crate) stamp: Option<Stamp>,
+}
+
+/// What a peer wants of a group, in the order of what that takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Intent {
+    Read,
+    /// To hold a copy without knowing its generation.
+    Copy,
+    Migrate,
+    Write,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Terms {
+    pub(crate) side: Side,
+    /// The most that the commands of other nodes than keepers may do without a decision of the server.
+    pub(crate) allowed: Intent,
+    /// Whether peers that state no [`Side`] may bond.
+    pub(crate) admits_any: bool,
+    /// Whether a peer may have the log of a dropped generation without knowing it.
+    pub(crate) has_tombstone: bool,
+    /// Whether this member refuses commands and strong reads.
+    pub(crate) is_suspended: bool,
+    /// For the registry, the only cluster that this keeper joins.
+    pub(crate) pinned: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Bond,
+    Later,
+    Never,
+}
+
+impl Terms {
+    pub(crate) const fn of(side: Side) -> Self {
+        Self {
+            side,
+            allowed: Intent::Write,
+            admits_any: true,
+            has_tombstone: false,
+            is_suspended: false,
+            pinned: None,
+        }
+    }
+
+    /// A blank keeper learns its cluster in the registry, and two registries report each other as a fork.
+    pub(super) fn judge_in_registry(&self, theirs: Option<Side>) -> Verdict {
+        match (self.pinned, theirs.and_then(|side| side.stamp)) {
+            (Some(pinned), Some(theirs)) if theirs.cluster != pinned => Verdict::Never,
+            (Some(_), None) if self.side.stamp.is_none() => Verdict::Later,
+            _ => Verdict::Bond,
+        }
+    }
+
+    /// A bond that `exists` outlasts the moment in which only one side knows the cluster, or its new epoch.
+    pub(super) fn judge(&self, theirs: Option<Side>, exists: bool) -> Verdict {
+        let bond_if = |condition| {
+            if condition {
+                Verdict::Bond
+            } else {
+                Verdict::Later
+            }
+        };
+        let Some(theirs) = theirs else {
+            return bond_if(!self.is_suspended && (self.admits_any || exists));
+        };
+        let are_keepers = self.side.is_keeper && theirs.is_keeper;
+        match (self.side.stamp, theirs.stamp) {
+            (Some(ours), Some(theirs))
+                if (ours.cluster, ours.generation) != (theirs.cluster, theirs.generation) =>
+            {
+                Verdict::Never
+            }
+            _ if self.is_suspended && !are_keepers => Verdict::Later,
+            (Some(ours), Some(theirs)) => {
+                let epochs = [ours.epoch.id, theirs.epoch.id];
+                bond_if(
+                    epochs[0] == epochs[1] || epochs.contains(&0) || exists && self.side.is_keeper,
+                )
+            }
+            (ours, theirs) => bond_if(ours == theirs || exists),
+        }
+    }
+}

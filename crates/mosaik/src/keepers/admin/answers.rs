@@ -1,0 +1,509 @@
+//! A server's answers to [`Cluster`](super::Cluster).
+
+use {
+    super::{
+        Erasure, Error, Object, ObjectState, RETRY_DELAY,
+        wire::{Answer, Call, Head, Piece, Reply, Request, Target, proof},
+    },
+    crate::{
+        collections::{
+            description::Description,
+            service::wire::{MAX_BATCH, is_proof},
+        },
+        groups::naming::{ADMIN, EXPORT},
+        keepers::{collections::Hosting, topics},
+        network::{
+            Network,
+            keepers::{Keeper, Obstacle, RoleError},
+        },
+        peer::PeerInfo,
+        util::{GroupId, slots::Slots},
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    futures::future::join_all,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::{
+        Generation,
+        registry::{Command, Standing, State, name_of},
+    },
+    std::sync::Arc,
+    tokio::{
+        sync::mpsc,
+        time::{Instant, sleep, timeout},
+    },
+};
+
+const MAX_CALLS: usize = 8_192;
+const PAGE: usize = 128;
+const POLL: Duration = Duration::from_secs(2);
+/// How long a client may leave a part of an export unread.
+const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
+/// The time for which a new collection may be opening.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// A writer can raise its own lock's tokens at will, which must not use up those of all later locks.
+const MAX_TOKEN_FLOOR: u64 = 1 << 63;
+
+pub(in crate::keepers) struct Asker {
+    pub(in crate::keepers) peer: PeerInfo,
+    proof: Option<Digest>,
+}
+
+impl Asker {
+    pub(in crate::keepers) fn knows(&self, secret: &Digest) -> bool {
+        self.proof
+            .is_some_and(|shown| is_proof(&shown, &proof(secret, self.peer.id())))
+    }
+}
+
+/// Where the commands of an export go.
+pub(in crate::keepers) struct Outlet(mpsc::Sender<Result<Piece, Error>>);
+
+impl Outlet {
+    async fn send_piece(&self, piece: Piece) -> Result<(), Error> {
+        self.0
+            .send_timeout(Ok(piece), PIECE_TIMEOUT)
+            .await
+            .map_err(|_| Error::Unavailable("the export was read too slowly".to_owned()))
+    }
+
+    pub(in crate::keepers) async fn send(&self, command: Vec<u8>) -> Result<(), Error> {
+        self.send_piece(Piece::Command(command.into())).await
+    }
+}
+
+struct Admin {
+    keeper: Arc<Keeper>,
+    collections: Arc<Hosting>,
+    topics: Arc<topics::Host>,
+    turns: Slots,
+    exports: Slots,
+}
+
+/// Serves the functions until the result is dropped.
+pub(in crate::keepers) fn serve(
+    network: &Network,
+    keeper: &Arc<Keeper>,
+    collections: &Arc<Hosting>,
+    topics: &Arc<topics::Host>,
+) -> Result<impl Send + Sync + use<>, RoleError> {
+    let admin = Arc::new(Admin {
+        keeper: Arc::clone(keeper),
+        collections: Arc::clone(collections),
+        topics: Arc::clone(topics),
+        turns: Slots::new(16, 2),
+        exports: Slots::new(4, 1),
+    });
+    let (weak, other, tasks) = (
+        Arc::downgrade(&admin),
+        Arc::downgrade(&admin),
+        network.discovery().tasks().clone(),
+    );
+    let stopping = || Error::Unavailable("the server is stopping".to_owned());
+    let requests = network
+        .functions()
+        .handler()
+        .with_function_id(ADMIN)
+        .with_max_concurrent(MAX_CALLS)
+        .serve(move |call: Call<Request>, context| {
+            let (admin, asker) = (
+                weak.upgrade(),
+                Asker {
+                    peer: context.caller_info().clone(),
+                    proof: call.proof,
+                },
+            );
+            async move { Box::pin(admin.ok_or_else(stopping)?.reply(call, &asker)).await }
+        });
+    let exports = network
+        .functions()
+        .handler()
+        .with_function_id(EXPORT)
+        .with_max_concurrent(MAX_CALLS)
+        .serve_stream(move |call: Call<Target>, context| {
+            let (admin, asker) = (
+                other.upgrade(),
+                Asker {
+                    peer: context.caller_info().clone(),
+                    proof: call.proof,
+                },
+            );
+            let (sender, mut pieces) = mpsc::channel(1);
+            let task = tasks.spawn_owned(async move {
+                let out = Outlet(sender);
+                let done = async {
+                    admin
+                        .ok_or_else(stopping)?
+                        .export(&call, &asker, &out)
+                        .await
+                }
+                .await;
+                // The client may have gone.
+                let _ = out.0.send(done.map(|()| Piece::End)).await;
+            });
+            futures::stream::poll_fn(move |cx| {
+                let _running = &task;
+                pieces.poll_recv(cx)
+            })
+        });
+    let handlers = requests
+        .ok()
+        .zip(exports.ok())
+        .ok_or_else(|| RoleError("the node already runs a server".into()))?;
+    Ok((handlers, admin))
+}
+
+fn unknown(obstacle: &Obstacle) -> Error {
+    Error::Unknown(format!("{}; the change may still happen", obstacle.detail))
+}
+
+impl Admin {
+    async fn reply(&self, call: Call<Request>, asker: &Asker) -> Result<Reply, Error> {
+        let stamp = self
+            .keeper
+            .stamp(None, call.history, matches!(call.body, Request::Hello))?;
+        self.keeper.refresh().await?;
+        let stamp = stamp.ok_or_else(|| Error::Unavailable("the server is starting".to_owned()))?;
+        if !self.keeper.state.borrow().is_upgraded()
+            && !matches!(call.body, Request::Hello | Request::List(..))
+        {
+            return Err(Error::Invalid(
+                "this needs every server to run mosaik 0.7.0 or later; upgrade or start the others"
+                    .to_owned(),
+            ));
+        }
+        Ok((
+            stamp,
+            match call.body {
+                Request::Hello => Answer::Done,
+                Request::List(name, after) => self.list(name.as_deref(), after, asker).await,
+                Request::Drop(targets) => {
+                    self.drop(&targets, asker).await?;
+                    self.erasing()
+                }
+                Request::Purge => {
+                    self.keeper
+                        .execute(Command::Purge)
+                        .await
+                        .map_err(|it| unknown(&it))?;
+                    self.erasing()
+                }
+                Request::Erased(upto) => self.erased(upto).await,
+                Request::Check(head) => self.check(&head, asker).await.map(|()| Answer::Done)?,
+                Request::Begin(head) => Answer::Begun(self.begin(head, asker).await?),
+                Request::Import(target, commands) => self
+                    .import(target, commands, asker)
+                    .await
+                    .map(|()| Answer::Done)?,
+            },
+        ))
+    }
+
+    fn object(&self, id: GroupId) -> Option<(Object, Option<Description>)> {
+        let state = self.keeper.state.borrow();
+        let ((object, description), listed) = (
+            Object::described(id, state.descriptions.get(&id)?).ok()?,
+            state.directory.objects.get(&id)?,
+        );
+        Some((
+            Object {
+                generation: listed.generation,
+                last_used_ms: Some(listed.used_at).filter(|at| *at > 0),
+                ..object
+            },
+            description,
+        ))
+    }
+
+    fn target(&self, (id, generation): Target) -> Result<(Object, Option<Description>), Error> {
+        self.object(id)
+            .filter(|(it, _)| it.generation == generation)
+            .ok_or_else(|| Error::NotFound("the object has been dropped meanwhile".to_owned()))
+    }
+
+    fn objects(
+        &self,
+        name: Option<&str>,
+        after: Option<GroupId>,
+    ) -> Vec<(Object, Option<Description>)> {
+        let ids: Vec<_> = self
+            .keeper
+            .state
+            .borrow()
+            .descriptions
+            .keys()
+            .copied()
+            .filter(|id| Some(*id) > after)
+            .collect();
+        ids.into_iter()
+            .filter_map(|id| self.object(id))
+            .filter(|(it, _)| name.is_none_or(|name| it.has_name(name)))
+            .take(PAGE)
+            .collect()
+    }
+
+    async fn list(&self, name: Option<&str>, after: Option<GroupId>, asker: &Asker) -> Answer {
+        let _turn = self.turns.acquire(*asker.peer.id()).await;
+        let page = self.objects(name, after);
+        let (count, more_after) = (page.len(), page.get(PAGE - 1).map(|(it, _)| it.id));
+        let described = page
+            .into_iter()
+            .map(|(mut object, description)| async move {
+                let details = match &description {
+                    Some(description) => {
+                        self.collections
+                            .describe(&mut object, description, asker)
+                            .await
+                    }
+                    None => self.topics.describe(&mut object, asker.peer.id()).await,
+                };
+                match details {
+                    Ok(()) => {}
+                    Err(Error::NotAllowed(_))
+                        if name.is_none()
+                            && description.is_none_or(|it| !it.tickets.is_empty()) =>
+                    {
+                        return None;
+                    }
+                    Err(Error::NotAllowed(_)) => {
+                        (object.state, object.last_used_ms) = (ObjectState::Unreadable, None);
+                    }
+                    Err(_) => object.state = ObjectState::Unavailable,
+                }
+                Some(object)
+            });
+        let objects: Vec<_> = join_all(described).await.into_iter().flatten().collect();
+        Answer::Objects {
+            hidden: (count - objects.len()) as u64,
+            objects,
+            more_after,
+        }
+    }
+
+    async fn drop(&self, targets: &[Target], asker: &Asker) -> Result<(), Error> {
+        // A repeated request finds nothing left to do.
+        let mut objects: Vec<_> = targets
+            .iter()
+            .take(MAX_BATCH)
+            .filter_map(|target| self.target(*target).ok())
+            .collect();
+        let Some((first, _)) = objects.first().cloned() else {
+            return Ok(());
+        };
+        if targets.len() > MAX_BATCH
+            || objects
+                .iter()
+                .any(|(it, _)| it.kind != first.kind || !it.has_name(&first.name))
+        {
+            return Err(Error::Invalid(
+                "the objects to drop must have one name and kind".to_owned(),
+            ));
+        }
+        if first.kind == "topic" {
+            // Dead letters that stayed would get the rules of the next topic with this name.
+            objects.extend(
+                self.objects(Some(&first.name), None)
+                    .into_iter()
+                    .filter(|(it, _)| it.kind == first.kind),
+            );
+        }
+        let changed = || Error::Unavailable(format!("{first} is changing"));
+        let revision = {
+            let directory = &self.keeper.state.borrow().directory;
+            let listed = directory
+                .objects
+                .get(&first.id)
+                .filter(|it| it.generation == first.generation);
+            listed
+                .and_then(|it| directory.names.get(&it.name))
+                .ok_or_else(changed)?
+                .revision
+        };
+        let mut token = 0;
+        for (object, description) in &objects {
+            let checked = match description {
+                Some(description) => {
+                    self.collections
+                        .check_drop(&object.id, description, asker)
+                        .await
+                }
+                None => self
+                    .topics
+                    .check_manager(&object.name, asker.peer.id())
+                    .await
+                    .map(|()| 0),
+            };
+            token = checked
+                .map_err(|why| why.about(&format_args!("cannot drop the {object}")))?
+                .clamp(token, MAX_TOKEN_FLOOR);
+        }
+        let groups = objects.iter().map(|(it, _)| it.id).collect();
+        self.keeper
+            .execute(Command::Drop {
+                groups,
+                revision,
+                token,
+            })
+            .await
+            .map_err(|it| unknown(&it))?;
+        if self.target((first.id, first.generation)).is_ok() {
+            return Err(changed());
+        }
+        tracing::info!(peer = %asker.peer.id().fmt_short(), "dropped the {first}");
+        Ok(())
+    }
+
+    fn erasing(&self) -> Answer {
+        Answer::Erasing(self.keeper.state.borrow().directory.erase_upto)
+    }
+
+    async fn erased(&self, upto: u64) -> Answer {
+        let (mut state, running) = (self.keeper.state.clone(), self.keeper.running());
+        let is_done = |state: &State, id: &Digest| {
+            state
+                .directory
+                .erased
+                .get(id)
+                .is_some_and(|it| it.upto >= upto)
+        };
+        let is_final = timeout(
+            POLL,
+            state.wait_for(|state| {
+                running
+                    .iter()
+                    .all(|id| is_done(state, id) || !state.is_enrolled(id))
+            }),
+        )
+        .await
+        .is_ok();
+        let (state, mut erasure) = (state.borrow(), Erasure::default());
+        for (id, name) in state
+            .nodes
+            .iter()
+            .filter(|(id, _)| state.keepers.contains(id) || running.contains(id))
+        {
+            let server = format!("{name} ({})", id.short());
+            let copies = state
+                .directory
+                .erased
+                .get(id)
+                .into_iter()
+                .flat_map(|it| &it.set_aside);
+            erasure
+                .set_aside
+                .extend(copies.map(|copy| format!("{copy}/ on {server}")));
+            erasure
+                .pending
+                .extend((!is_done(&state, id)).then_some(server));
+        }
+        Answer::Erased { erasure, is_final }
+    }
+
+    async fn export(&self, call: &Call<Target>, asker: &Asker, out: &Outlet) -> Result<(), Error> {
+        let _turn = self.exports.acquire(*asker.peer.id()).await;
+        self.keeper.stamp(None, call.history, false)?;
+        let (object, description) = self.target(call.body)?;
+        // A collection's description contains its secret.
+        if let Some(description) = &description {
+            self.collections
+                .check_access(description, &description.tickets, asker)
+                .await?;
+        }
+        let bytes = self
+            .keeper
+            .state
+            .borrow()
+            .descriptions
+            .get(&object.id)
+            .cloned();
+        out.send_piece(Piece::Object(object.id, bytes.unwrap_or_default().into()))
+            .await?;
+        match description {
+            Some(_) => self.collections.export(&object.id, out).await?,
+            None => {
+                self.topics
+                    .export(&object.name, asker.peer.id(), out)
+                    .await?;
+            }
+        }
+        self.keeper.stamp(None, call.history, false)?;
+        self.target(call.body).map(drop)
+    }
+
+    async fn check(&self, head: &Head, asker: &Asker) -> Result<(), Error> {
+        let is_used = self
+            .keeper
+            .state
+            .borrow()
+            .directory
+            .named(&name_of(&head.description))
+            .any(|(_, it)| it.standing > Standing::Unwritten);
+        if is_used {
+            return Err(Error::InUse("the name is in use; remove it with `mosaik drop` first, or import only other names".to_owned()));
+        }
+        match Object::described(head.id, &head.description)? {
+            (_, Some(description)) => {
+                self.collections
+                    .check_import(&head.id, &description, &asker.peer)
+                    .await
+            }
+            (object, None) => {
+                self.topics
+                    .check_import(&object.name, &head.id, &head.first, asker.peer.id())
+                    .await
+            }
+        }
+    }
+
+    async fn begin(&self, head: Head, asker: &Asker) -> Result<Generation, Error> {
+        self.check(&head, asker).await?;
+        let ((object, description), deadline) = (
+            Object::described(head.id, &head.description)?,
+            Instant::now() + BEGIN_TIMEOUT,
+        );
+        loop {
+            let begun = match &description {
+                Some(description) => {
+                    self.collections
+                        .begin_import(head.id, description, &asker.peer)
+                        .await
+                }
+                None => self.topics.begin_import(&object.name).await,
+            };
+            match begun {
+                Err(Error::Unavailable(_)) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
+                begun => break begun?,
+            }
+        }
+        let generation = self
+            .object(head.id)
+            .map(|(it, _)| it.generation)
+            .unwrap_or_default();
+        self.import((head.id, generation), vec![head.first], asker)
+            .await
+            .map(|()| generation)
+    }
+
+    async fn import(
+        &self,
+        target: Target,
+        commands: Vec<Bytes>,
+        asker: &Asker,
+    ) -> Result<(), Error> {
+        match self.target(target)? {
+            (object, Some(description)) => {
+                self.collections
+                    .check_access(&description, &[], asker)
+                    .await?;
+                self.collections
+                    .import(&object.id, &description, commands, &asker.peer)
+                    .await
+            }
+            (object, None) => {
+                self.topics
+                    .import(&object.name, &commands, asker.peer.id())
+                    .await
+            }
+        }
+    }
+}

@@ -1,0 +1,360 @@
+//! [`Cluster`]: lists, drops, exports and imports the servers' objects. `answers` is the servers' side.
+
+mod answers;
+mod file;
+#[cfg(fuzzing)]
+pub(crate) mod fuzzing;
+mod object;
+mod transfer;
+mod wire;
+
+use {
+    crate::{
+        collections::CollectionConfig,
+        discovery::Discovery,
+        functions::{CallError, Caller},
+        groups::{
+            naming::{ADMIN, EXPORT},
+            secrets::GroupSecret,
+        },
+        network::{
+            Network, Secret,
+            keepers::{ClusterId, Located, Locator},
+        },
+        util::{Backoff, PeerId, impl_debug},
+    },
+    core::time::Duration,
+    mosaik_primitives::{Datum, Digest},
+    mosaik_state::cluster::{Rank, Timing, registry::MAX_GROUPS},
+    parking_lot::Mutex,
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
+    tokio::time::{Instant, sleep, timeout},
+    wire::{Answer, Call, Piece, Reply, Request, Target},
+};
+
+pub(super) use {
+    answers::{Asker, Outlet, serve},
+    object::rule_names,
+};
+pub use {
+    object::{Erasure, Error, Listing, Object, ObjectState, Selection},
+    transfer::export_backup,
+};
+
+const TIMING: Timing = Timing {
+    stagger: Duration::from_millis(150),
+    head_start: Duration::ZERO,
+};
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_mins(1);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Administers the objects of the servers that a node uses. The node needs no role.
+///
+/// ```
+#[doc = crate::util::example!(server)]
+/// use mosaik::{keepers::{Cluster, Selection}, topics::Topic};
+///
+/// Topic::<String>::new(network, "orders").publisher().publish("tea".to_owned()).await?;
+/// let cluster = Cluster::new(network);
+/// assert_eq!(cluster.list("orders").await?.objects[0].entries, Some(1));
+/// cluster.drop("orders").await?;
+/// assert!(cluster.list(Selection::all()).await?.objects.is_empty());
+/// # Ok(()) }
+/// ```
+///
+/// # Cancel safety
+///
+/// A cancelled change may still take effect. A cancelled import leaves an [incomplete](ObjectState::Incomplete) object to drop.
+#[derive(Clone)]
+pub struct Cluster {
+    discovery: Discovery,
+    locator: Arc<Locator>,
+    requests: Caller<Call<Request>, Reply, Error>,
+    exports: Caller<Call<Target>, Piece, Error>,
+    server: Arc<Mutex<Option<PeerId>>>,
+    secret: Option<Digest>,
+    timeout: Duration,
+}
+
+impl_debug! { Cluster { timeout, .. } }
+
+fn failed(error: CallError<Error>) -> Error {
+    match error {
+        CallError::Application(error) => error,
+        error if error.has_run() == Some(false) => {
+            Error::Unavailable(format!("no server answers ({error})"))
+        }
+        error => Error::Unknown(format!("the server has not answered ({error})")),
+    }
+}
+
+fn unexpected() -> Error {
+    Error::Unknown("a server has sent a malformed answer".to_owned())
+}
+
+impl Cluster {
+    /// Refers to the cluster that `network` uses.
+    pub fn new(network: &Network) -> Self {
+        fn caller<A: Datum, B: Datum>(network: &Network, function: &str) -> Caller<A, B, Error> {
+            let caller = network
+                .functions()
+                .caller()
+                .with_function_id(function)
+                .include_local(true);
+            caller
+                .with_call_timeout(CALL_TIMEOUT)
+                .online_when(|when| when.minimum_of(0))
+                .build()
+        }
+        Self {
+            discovery: network.discovery().clone(),
+            locator: Arc::clone(&network.locator),
+            requests: caller(network, ADMIN),
+            exports: caller(network, EXPORT),
+            server: Arc::default(),
+            secret: None,
+            timeout: Duration::from_secs(30),
+        }
+    }
+
+    /// Sets how long each request looks for a server, and how long a drop or purge waits for the servers' files. Default: 30 s.
+    #[must_use]
+    pub const fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Gives access to the collections that have this [secret](CollectionConfig::with_secret).
+    #[must_use]
+    pub fn with_secret(mut self, secret: impl Into<Secret>) -> Self {
+        if let GroupSecret::Some(secret) = CollectionConfig::default().with_secret(secret).secret {
+            self.secret = Some(secret);
+        }
+        self
+    }
+
+    fn call<T>(&self, body: T) -> Call<T> {
+        let proof = self
+            .secret
+            .map(|secret| wire::proof(&secret, &self.discovery.links().local_id()));
+        Call {
+            history: self.locator.greeting(None),
+            proof,
+            body,
+        }
+    }
+
+    async fn ask(&self, server: PeerId, request: Request) -> Result<Answer, Error> {
+        self.locator.check(server).await?;
+        let (stamp, answer) = self
+            .requests
+            .call_peer(&server, self.call(request))
+            .await
+            .map_err(failed)?;
+        self.locator
+            .accept(Some(stamp))
+            .map_err(|why| Error::Unknown(why.to_string()))?;
+        Ok(answer)
+    }
+
+    async fn server(&self) -> Result<PeerId, Error> {
+        if let Some(server) = *self.server.lock() {
+            return Ok(server);
+        }
+        let servers = self
+            .requests
+            .candidates()
+            .borrow()
+            .keys()
+            .copied()
+            .collect();
+        let Located { answers, foreign } = self
+            .locator
+            .find(TIMING, servers, false, |server, _| async move {
+                if let Err(why) = self.locator.check(server).await {
+                    return (Rank::Silent, Some(why.to_string()));
+                }
+                match timeout(
+                    HELLO_TIMEOUT,
+                    self.requests.call_peer(&server, self.call(Request::Hello)),
+                )
+                .await
+                {
+                    Ok(Ok((stamp, _))) => self.locator.accept(Some(stamp)).map_or_else(
+                        |why| (Rank::Unavailable, Some(why.to_string())),
+                        |()| (Rank::Preferred, None),
+                    ),
+                    Ok(Err(CallError::Application(why))) => {
+                        (Rank::Unavailable, Some(why.to_string()))
+                    }
+                    _ => (Rank::Silent, Some("no server answers".to_owned())),
+                }
+            })
+            .await;
+        Err(match (foreign, answers.into_iter().next()) {
+            (Some(obstacle), _) if obstacle.is_refusal => Error::NotAllowed(obstacle.to_string()),
+            (Some(obstacle), _) => obstacle.into(),
+            (_, Some((server, None))) => return Ok(*self.server.lock().insert(server)),
+            (_, Some((_, Some(why)))) => Error::Unavailable(why),
+            _ if self.locator.sees_servers() => {
+                Error::Unavailable("the keepers run no server, or one of mosaik 0.6.0".to_owned())
+            }
+            _ => Error::Unavailable(
+                "no server was found; start `mosaik server`, or see `mosaik doctor`".to_owned(),
+            ),
+        })
+    }
+
+    /// Repeats a request until the timeout, unless it is a part of an import.
+    #[mosaik_macros::precompiled]
+    async fn request(&self, request: Request) -> Result<Answer, Error> {
+        let (started, mut is_uncertain) = (Instant::now(), false);
+        let mut delay = Backoff::new(RETRY_DELAY / 10, 10 * RETRY_DELAY);
+        loop {
+            let error = match async { self.ask(self.server().await?, request.clone()).await }.await
+            {
+                Err(error @ (Error::Unavailable(_) | Error::Unknown(_))) => error,
+                outcome => return outcome,
+            };
+            *self.server.lock() = None;
+            is_uncertain |= error.has_run().is_none()
+                && matches!(
+                    request,
+                    Request::Drop(_) | Request::Purge | Request::Begin(_)
+                );
+            if started.elapsed() >= self.timeout
+                || matches!(request, Request::Begin(_) | Request::Import(..))
+                || self.discovery.tasks().is_cancelled()
+            {
+                return Err(if is_uncertain {
+                    Error::Unknown(error.to_string())
+                } else {
+                    Error::Unavailable(error.to_string())
+                });
+            }
+            sleep(delay.next_jittered()).await;
+        }
+    }
+
+    /// Returns the chosen objects.
+    pub async fn list(&self, selection: impl Into<Selection>) -> Result<Listing, Error> {
+        self.listed(&selection.into()).await
+    }
+
+    #[mosaik_macros::precompiled]
+    async fn listed(&self, selection: &Selection) -> Result<Listing, Error> {
+        let (mut all, mut left_out) = (BTreeMap::new(), 0);
+        for name in selection
+            .names
+            .clone()
+            .map_or(vec![None], |names| names.into_iter().map(Some).collect())
+        {
+            let mut after = None;
+            loop {
+                let Answer::Objects {
+                    objects,
+                    hidden,
+                    more_after,
+                } = self.request(Request::List(name.clone(), after)).await?
+                else {
+                    return Err(unexpected());
+                };
+                all.extend(objects.into_iter().map(|it| (it.id, it)));
+                left_out = hidden.saturating_add(left_out);
+                if all.len() > MAX_GROUPS {
+                    return Err(unexpected());
+                }
+                if more_after <= after {
+                    break;
+                }
+                after = more_after;
+            }
+        }
+        let cluster = ClusterId(
+            self.locator
+                .greeting(None)
+                .ok_or_else(|| Error::Invalid("no name was given".to_owned()))?
+                .cluster,
+        );
+        Ok(Listing {
+            cluster,
+            objects: selection.apply(all.into_values().collect(), &format!("cluster {cluster}"))?,
+            hidden: left_out,
+        })
+    }
+
+    /// Returns what [`drop`](Self::drop) would remove. Fails unless the selection has one name, which has one kind.
+    #[mosaik_macros::precompiled]
+    pub async fn to_drop(&self, selection: Selection) -> Result<Vec<Object>, Error> {
+        let Some([name]) = selection.names.as_deref() else {
+            return Err(Error::Invalid(
+                "objects are dropped one name at a time".to_owned(),
+            ));
+        };
+        let objects = self.listed(&selection).await?.objects;
+        match Vec::from_iter(
+            objects
+                .iter()
+                .map(|it| it.kind.as_str())
+                .collect::<BTreeSet<_>>(),
+        ) {
+            kinds if kinds.len() > 1 => Err(Error::Invalid(format!(
+                "{name:?} is a {}; choose its kind (--kind)",
+                kinds.join(" and a ")
+            ))),
+            _ => Ok(objects),
+        }
+    }
+
+    /// Removes a name with its data from every server, including a collection's predecessors and a topic's dead letters.
+    /// **Only an earlier backup or export brings it back.**
+    ///
+    /// This takes the right to write the collection, or to manage the topic. Open handles get errors, until a new
+    /// handle has created the object again.
+    pub async fn drop(&self, selection: impl Into<Selection>) -> Result<Erasure, Error> {
+        self.drop_listed(&self.to_drop(selection.into()).await?)
+            .await
+    }
+
+    /// Drops the result of [`to_drop`](Self::to_drop), but no object that has taken its place since.
+    #[mosaik_macros::precompiled]
+    pub async fn drop_listed(&self, objects: &[Object]) -> Result<Erasure, Error> {
+        self.erase(Request::Drop(
+            objects.iter().map(|it| (it.id, it.generation)).collect(),
+        ))
+        .await
+    }
+
+    /// Removes the values that were deleted, overwritten or have expired from the servers' files.
+    #[mosaik_macros::precompiled]
+    pub async fn purge(&self) -> Result<Erasure, Error> {
+        self.erase(Request::Purge).await
+    }
+
+    async fn erase(&self, request: Request) -> Result<Erasure, Error> {
+        let Answer::Erasing(upto) = self.request(request).await? else {
+            return Err(unexpected());
+        };
+        let started = Instant::now();
+        loop {
+            match self.request(Request::Erased(upto)).await {
+                Ok(Answer::Erased { erasure, is_final })
+                    if is_final || started.elapsed() >= self.timeout =>
+                {
+                    return Ok(erasure);
+                }
+                Ok(Answer::Erased { .. }) => {}
+                other => {
+                    return Err(Error::Unknown(format!(
+                        "the change is recorded, but the servers have not confirmed the erasure: {}",
+                        other.err().unwrap_or_else(unexpected)
+                    )));
+                }
+            }
+        }
+    }
+}

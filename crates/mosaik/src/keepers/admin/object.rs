@@ -1,0 +1,312 @@
+//! What [`Cluster`](super::Cluster) takes and returns.
+
+use {
+    crate::{
+        collections::{StoreId, description::Description},
+        groups::naming::TOPIC_PREFIX,
+        network::keepers::{ClusterId, Obstacle},
+        topics::state::root,
+        util::GroupId,
+    },
+    core::fmt,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::Generation,
+    serde::{Deserialize, Serialize},
+};
+
+/// The kinds of [`Object`].
+const KINDS: [&str; 9] = [
+    "map", "set", "vec", "cell", "once", "queue", "lock", "locks", "topic",
+];
+
+/// A topic or collection on the servers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Object {
+    /// The name, or the store id in hex if its programs use no name.
+    pub name: String,
+    /// One of `map`, `set`, `vec`, `cell`, `once`, `queue`, `lock`, `locks` and `topic`.
+    pub kind: String,
+    /// The id of the object's group.
+    pub id: GroupId,
+    /// The types that are part of a collection's id, as in `text to u64`, or the name of a topic's latest type.
+    pub type_name: String,
+    /// The latest shape of a collection's values, if it is known.
+    pub value_type: Option<String>,
+    /// The number of entries or items, unless the object is unavailable or unreadable.
+    pub entries: Option<u64>,
+    /// The size of those entries or items.
+    pub bytes: Option<u64>,
+    /// The access rules, such as `secret`, or `writer ticket` with the start of the validator's signature.
+    pub rules: Vec<String>,
+    /// When a client last used the object, to about a minute, in Unix milliseconds.
+    pub last_used_ms: Option<u64>,
+    /// Whether the object is in use.
+    pub state: ObjectState,
+    pub(super) generation: Generation,
+}
+
+/// Whether an [`Object`] is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ObjectState {
+    /// The object has its name.
+    InUse,
+    /// The object was never written, is a deleted topic, or was empty when another took its name.
+    Unused,
+    /// The object keeps the content from before a migration.
+    Migrated,
+    /// A migration or an import is filling the object, or was interrupted.
+    Incomplete,
+    /// Another object of this name and kind has content too.
+    Split,
+    /// This node lacks the object's secret or a ticket.
+    Unreadable,
+    /// The object has no majority, or is not open on the server.
+    Unavailable,
+}
+
+impl fmt::Display for ObjectState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::InUse => "in use",
+            Self::Unused => "unused",
+            Self::Migrated => "migrated",
+            Self::Incomplete => "incomplete",
+            Self::Split => "split",
+            Self::Unreadable => "unreadable",
+            Self::Unavailable => "unavailable",
+        })
+    }
+}
+
+impl fmt::Display for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:?}", self.kind, self.name)
+    }
+}
+
+pub(in crate::keepers) fn rule_names<'a>(
+    what: &str,
+    signatures: impl IntoIterator<Item = &'a Digest>,
+) -> Vec<String> {
+    signatures
+        .into_iter()
+        .map(|it| format!("{what} {}", it.short()))
+        .collect()
+}
+
+impl Object {
+    /// Returns what the registry's description says, and the description itself if it is a collection's.
+    pub(super) fn described(
+        id: GroupId,
+        description: &[u8],
+    ) -> Result<(Self, Option<Description>), Error> {
+        let (name, kind, description) = if let Some(name) = description.strip_prefix(TOPIC_PREFIX) {
+            (
+                String::from_utf8_lossy(name).into_owned(),
+                "topic".to_owned(),
+                None,
+            )
+        } else {
+            let it = Description::decode(description)?;
+            // The client has chosen the label, and may have given it another object's name.
+            let name = if StoreId::from(it.name.as_str()) == it.store {
+                it.name.clone()
+            } else {
+                it.store.to_string()
+            };
+            (name, it.kind().to_owned(), Some(it))
+        };
+        let object = Self {
+            name,
+            kind,
+            id,
+            type_name: String::new(),
+            value_type: None,
+            entries: None,
+            bytes: None,
+            rules: Vec::new(),
+            last_used_ms: None,
+            state: ObjectState::InUse,
+            generation: Generation::ADOPTED,
+        };
+        Ok((object, description))
+    }
+
+    /// A topic's name includes its dead letters.
+    pub(super) fn has_name(&self, name: &str) -> bool {
+        if self.kind == "topic" {
+            self.name
+                .strip_prefix(name)
+                .is_some_and(|rest| root(rest).is_empty())
+        } else {
+            self.name == name || StoreId::from(self.name.as_str()) == StoreId::from(name)
+        }
+    }
+}
+
+/// The objects of a cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Listing {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The objects, by name.
+    pub objects: Vec<Object>,
+    /// The number of objects that are left out, because this node lacks a ticket for them and has not named them.
+    pub hidden: u64,
+}
+
+/// Chooses objects. Converts from a name.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Selection {
+    pub(super) names: Option<Vec<String>>,
+    kind: Option<String>,
+    id: String,
+}
+
+impl Selection {
+    /// Chooses all objects.
+    pub const fn all() -> Self {
+        Self {
+            names: None,
+            kind: None,
+            id: String::new(),
+        }
+    }
+
+    /// Chooses the objects with these names, and the dead letters of such topics. Each name must exist.
+    pub fn named(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self {
+            names: Some(names.into_iter().map(Into::into).collect()),
+            ..Self::all()
+        }
+    }
+
+    /// Chooses only the objects of this [kind](Object::kind).
+    pub fn with_kind(mut self, kind: &str) -> Self {
+        self.kind = Some(kind.trim().to_ascii_lowercase());
+        self
+    }
+
+    /// Chooses only the objects whose [id](Object::id) starts with these hex digits.
+    pub fn with_id(mut self, start: &str) -> Self {
+        self.id = start.trim().to_ascii_lowercase();
+        self
+    }
+
+    /// Returns the chosen ones among all objects of `place`, by name.
+    pub(super) fn apply(&self, mut all: Vec<Object>, place: &str) -> Result<Vec<Object>, Error> {
+        let kind = self.kind.as_deref();
+        if let Some(kind) = kind.filter(|kind| !KINDS.contains(kind)) {
+            return Err(Error::Invalid(format!(
+                "{kind:?} is no kind of object; the kinds are {}",
+                KINDS.join(", ")
+            )));
+        }
+        all.retain(|it| {
+            kind.is_none_or(|kind| kind == it.kind)
+                && it.id.to_string().starts_with(&self.id)
+                && self
+                    .names
+                    .as_ref()
+                    .is_none_or(|names| names.iter().any(|name| it.has_name(name)))
+        });
+        all.sort_by(|a, b| (&a.name, &a.kind, a.id).cmp(&(&b.name, &b.kind, b.id)));
+        let Some(missing) = self
+            .names
+            .iter()
+            .flatten()
+            .find(|name| !all.iter().any(|it| it.has_name(name)))
+        else {
+            return Ok(all);
+        };
+        let id = if self.id.is_empty() {
+            String::new()
+        } else {
+            format!(" with the id {:?}", self.id)
+        };
+        Err(Error::NotFound(format!(
+            "{place} has no {} {missing:?}{id}",
+            kind.unwrap_or("object")
+        )))
+    }
+}
+
+impl From<&str> for Selection {
+    fn from(name: &str) -> Self {
+        Self::named([name])
+    }
+}
+
+/// Where values may remain after a drop or a purge.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Erasure {
+    /// The servers that have not rewritten their files yet, because they are down or slow. They do so by themselves.
+    pub pending: Vec<String>,
+    /// The copies of stores that servers have set aside in their data directories, which only an operator removes.
+    pub set_aside: Vec<String>,
+}
+
+/// Why an operation of [`Cluster`](super::Cluster) failed. Each variant has the whole message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No server of the cluster could answer within the timeout.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The operation may have taken effect, wholly or in part.
+    #[error("{0}")]
+    Unknown(String),
+    /// There is no such object.
+    #[error("{0}")]
+    NotFound(String),
+    /// This node lacks a ticket or a secret, or the servers are of another cluster.
+    #[error("{0}")]
+    NotAllowed(String),
+    /// The name to import is in use, or the lock to drop is held.
+    #[error("{0}")]
+    InUse(String),
+    /// An argument or an export is invalid or ambiguous, or the servers refuse it.
+    #[error("{0}")]
+    Invalid(String),
+    /// A file cannot be read or written.
+    #[error("{0}")]
+    File(String),
+}
+
+impl Error {
+    /// Returns whether the servers' data has changed, or `None` if that is unknown. After `Some(false)`, it is safe to try again.
+    pub const fn has_run(&self) -> Option<bool> {
+        if matches!(self, Self::Unknown(_)) {
+            None
+        } else {
+            Some(false)
+        }
+    }
+
+    pub(super) fn about(mut self, subject: &impl fmt::Display) -> Self {
+        let (Self::Unavailable(text)
+        | Self::Unknown(text)
+        | Self::NotFound(text)
+        | Self::NotAllowed(text)
+        | Self::InUse(text)
+        | Self::Invalid(text)
+        | Self::File(text)) = &mut self;
+        *text = format!("{subject}: {text}");
+        self
+    }
+}
+
+impl From<Obstacle> for Error {
+    fn from(obstacle: Obstacle) -> Self {
+        if obstacle.is_refusal {
+            Self::Invalid(obstacle.to_string())
+        } else {
+            Self::Unavailable(obstacle.to_string())
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! Exports objects from the servers or from a backup, and imports them.
+
+use {
+    super::{
+        Cluster, Error, HELLO_TIMEOUT, Object, ObjectState, Selection, failed,
+        file::{Reader, Writer, damaged},
+        unexpected,
+        wire::{Answer, Head, Piece, Request},
+    },
+    crate::{
+        collections::{
+            CollectionConfig,
+            service::wire::{BATCH_BYTES, MAX_BATCH},
+        },
+        functions::CallError,
+        groups::has_history,
+        keepers::{collections::Stored, topics},
+        network::keepers::{Obstacle, stored_registry},
+        topics::state::Import,
+        util::blocking,
+    },
+    bytes::Bytes,
+    futures::StreamExt,
+    mosaik_primitives::ShortFmtExt,
+    mosaik_state::cluster::registry::Standing,
+    mosaik_storage::DiskStore,
+    std::{
+        fs, io,
+        path::{Path, PathBuf},
+    },
+    tokio::time::timeout,
+};
+
+type Source = Reader<io::BufReader<fs::File>>;
+
+/// Reads the next commands of an object, and the piece that follows its last one.
+async fn batch(mut source: Source) -> Result<(Source, Vec<Bytes>, Option<Piece>), Error> {
+    blocking(move || {
+        let (mut commands, mut bytes) = (Vec::new(), 0);
+        while bytes < BATCH_BYTES && commands.len() < MAX_BATCH {
+            match source.next()? {
+                Piece::Command(command) => {
+                    bytes += command.len();
+                    commands.push(command);
+                }
+                other => return Ok((source, commands, Some(other))),
+            }
+        }
+        Ok((source, commands, None))
+    })
+    .await
+}
+
+impl Cluster {
+    /// Writes the chosen objects that are in use to a new file, and returns them. Fails if this node may not read one of them.
+    ///
+    /// Each object is exported as of one moment, with its types, rules, remaining times to live, and a topic's offsets, times,
+    /// keys and consumer groups. The file is not encrypted, and contains the collections' secrets.
+    pub async fn export(
+        &self,
+        selection: impl Into<Selection>,
+        file: impl AsRef<Path>,
+    ) -> Result<Vec<Object>, Error> {
+        self.export_to(selection.into(), file.as_ref().to_owned())
+            .await
+    }
+
+    #[mosaik_macros::precompiled]
+    async fn export_to(&self, selection: Selection, file: PathBuf) -> Result<Vec<Object>, Error> {
+        let mut listing = self.listed(&selection).await?;
+        if listing.hidden > 0 {
+            return Err(Error::NotAllowed(format!(
+                "this node lacks tickets for {} objects; present them, or name the objects to export",
+                listing.hidden
+            )));
+        }
+        listing.objects.retain(|it| {
+            !matches!(
+                it.state,
+                ObjectState::Unused | ObjectState::Migrated | ObjectState::Incomplete
+            )
+        });
+        let objects = selection.apply(listing.objects, "the data in use")?;
+        let mut writer = blocking(move || Writer::create(&file)).await?;
+        for object in &objects {
+            writer = self
+                .export_one(object, writer)
+                .await
+                .map_err(|why| why.about(&format_args!("cannot export the {object}")))?;
+        }
+        blocking(move || writer.finish()).await.map(|()| objects)
+    }
+
+    async fn export_one(&self, object: &Object, mut writer: Writer) -> Result<Writer, Error> {
+        let interrupted = |error| match failed(error) {
+            Error::Unknown(why) => Error::Unavailable(why),
+            error => error,
+        };
+        let (server, mut candidates) = (self.server().await?, self.exports.candidates());
+        // The call reports a server that has gone.
+        drop(
+            timeout(
+                HELLO_TIMEOUT,
+                candidates.wait_for(|all| all.contains_key(&server)),
+            )
+            .await,
+        );
+        let mut pieces = Box::pin(
+            self.exports
+                .stream_peer(&server, self.call((object.id, object.generation)))
+                .await
+                .map_err(interrupted)?,
+        );
+        loop {
+            match pieces
+                .next()
+                .await
+                .unwrap_or(Err(CallError::Unavailable))
+                .map_err(interrupted)?
+            {
+                Piece::End => return Ok(writer),
+                piece => writer = blocking(move || writer.add(&piece).map(|()| writer)).await?,
+            }
+        }
+    }
+
+    /// Creates the chosen objects of an export, in this or another cluster, and returns their names and kinds.
+    ///
+    /// Nothing changes if the file is damaged, a name is in use, or this node may not write an object. Clients see each
+    /// object only once it is complete. If the import fails later, the objects that are complete stay, and the error is [`Error::Unknown`].
+    pub async fn import(
+        &self,
+        selection: impl Into<Selection>,
+        file: impl AsRef<Path>,
+    ) -> Result<Vec<Object>, Error> {
+        self.import_from(selection.into(), file.as_ref().to_owned())
+            .await
+    }
+
+    #[mosaik_macros::precompiled]
+    async fn import_from(&self, selection: Selection, file: PathBuf) -> Result<Vec<Object>, Error> {
+        let (heads, mut source) = blocking(move || {
+            let opened = Reader::open(&file).and_then(|it| Ok((it.heads()?, Reader::open(&file)?)));
+            opened.map_err(|why| why.about(&file.display()))
+        })
+        .await?;
+        let all = heads
+            .values()
+            .map(|it| Ok(Object::described(it.id, &it.description)?.0));
+        let objects = selection.apply(all.collect::<Result<_, Error>>()?, "the export")?;
+        if let Some(pair) = objects
+            .windows(2)
+            .find(|pair| (&pair[0].name, &pair[0].kind) == (&pair[1].name, &pair[1].kind))
+        {
+            return Err(Error::Invalid(format!(
+                "the export has the {} twice; choose {} or {} as its id (--id)",
+                pair[0],
+                pair[0].id.short(),
+                pair[1].id.short()
+            )));
+        }
+        let about =
+            |object: &Object, why: Error| why.about(&format_args!("cannot import the {object}"));
+        for object in &objects {
+            let head = &heads[&object.id];
+            async {
+                self.for_import(head)?
+                    .request(Request::Check(head.clone()))
+                    .await
+            }
+            .await
+            .map_err(|why| about(object, why))?;
+        }
+        let (mut next, mut done) = (None, 0);
+        while done < objects.len() {
+            let chosen = objects
+                .iter()
+                .find(|it| matches!(&next, Some(Piece::Object(id, _)) if *id == it.id));
+            let step = match chosen {
+                Some(object) => self
+                    .for_import(&heads[&object.id])?
+                    .import_one(&heads[&object.id], source)
+                    .await
+                    .map_err(|why| about(object, why)),
+                None => batch(source).await.map(|(source, _, next)| (source, next)),
+            };
+            (source, next) = step.map_err(|why| {
+                if done == 0 {
+                    why
+                } else {
+                    Error::Unknown(format!(
+                        "{why}. The {done} objects before it have been imported"
+                    ))
+                }
+            })?;
+            done += usize::from(chosen.is_some());
+        }
+        Ok(objects)
+    }
+
+    /// Returns a handle with the object's own secret. Fails if any node could pose as a server, and so get protected data.
+    fn for_import(&self, head: &Head) -> Result<Self, Error> {
+        let description = Object::described(head.id, &head.description)?.1;
+        let is_protected = match &description {
+            Some(description) => description.is_protected(),
+            None => {
+                matches!(postcard::from_bytes(&head.first), Ok(Import::Begin(settings)) if settings.is_protected())
+            }
+        };
+        if is_protected && !self.locator.rule.needs_tickets() {
+            return Err(Error::NotAllowed(
+                Obstacle::unguarded("this client").to_string(),
+            ));
+        }
+        Ok(Self {
+            secret: description.and_then(|it| it.secret),
+            ..self.clone()
+        })
+    }
+
+    async fn import_one(
+        &self,
+        head: &Head,
+        source: Source,
+    ) -> Result<(Source, Option<Piece>), Error> {
+        let Answer::Begun(generation) = self.request(Request::Begin(head.clone())).await? else {
+            return Err(unexpected());
+        };
+        let target = (head.id, generation);
+        let filled = async {
+            let (mut source, mut commands, mut next) = batch(source).await?;
+            commands = commands.get(1..).ok_or_else(damaged)?.to_vec();
+            loop {
+                if !commands.is_empty() {
+                    self.request(Request::Import(target, commands)).await?;
+                }
+                if next.is_some() {
+                    return Ok::<_, Error>((source, next));
+                }
+                (source, commands, next) = batch(source).await?;
+            }
+        };
+        // The last request may have opened the object, whose clients' writes must not be dropped.
+        filled.await.map_err(|why| {
+            Error::Unknown(format!(
+                "{why}. If `mosaik ls` shows it as incomplete, drop it and import it again"
+            ))
+        })
+    }
+}
+
+/// Like [`Cluster::export`], from a server's backup or the data directory of a stopped server. Blocks.
+pub fn export_backup(
+    backup: &Path,
+    selection: &Selection,
+    file: &Path,
+) -> Result<Vec<Object>, Error> {
+    let unreadable =
+        |why: &dyn core::fmt::Display| Error::File(why.to_string()).about(&backup.display());
+    let mut store = DiskStore::open_read_only(backup).map_err(|why| unreadable(&why))?;
+    let registry = stored_registry(&mut store).map_err(|why| unreadable(&why))?;
+    if registry.keepers.is_empty() {
+        return Err(unreadable(&"this is no backup of a server"));
+    }
+    let all = registry
+        .descriptions
+        .iter()
+        .map(|(id, it)| Ok(Object::described(*id, it)?.0));
+    let chosen = selection.apply(all.collect::<Result<_, Error>>()?, "the backup")?;
+    let (mut writer, mut exported) = (Writer::create(file)?, Vec::new());
+    for object in chosen {
+        let (id, bytes) = (object.id, &registry.descriptions[&object.id]);
+        if registry
+            .directory
+            .objects
+            .get(&id)
+            .is_none_or(|it| it.standing == Standing::Unwritten)
+            || !registry.origins.contains_key(&id)
+        {
+            continue;
+        }
+        if !has_history(&mut store, id).map_err(|why| unreadable(&why))? {
+            return Err(unreadable(&format_args!(
+                "the server had no copy of the {object}"
+            )));
+        }
+        let mut head = Some(Piece::Object(id, bytes.clone().into()));
+        let sink = &mut |command: Vec<u8>| {
+            head.take()
+                .into_iter()
+                .chain([Piece::Command(command.into())])
+                .try_for_each(|it| writer.add(&it))
+                .map_err(io::Error::other)
+        };
+        let written = match Object::described(id, bytes)?.1 {
+            Some(description) => {
+                description.visit(CollectionConfig::default(), Stored(&mut store, id, sink))?
+            }
+            None => topics::stored::export(&mut store, id, sink),
+        };
+        written.map_err(|why| Error::File(format!("cannot export the {object}: {why}")))?;
+        exported.extend(head.is_none().then_some(object));
+    }
+    let exported = selection.apply(exported, "the data in use")?;
+    writer.finish().map(|()| exported)
+}

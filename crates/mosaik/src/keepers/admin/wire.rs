@@ -1,0 +1,84 @@
+//! The messages between [`Cluster`](super::Cluster) and a server.
+
+use {
+    super::{Erasure, Object},
+    crate::{
+        collections::service::wire::{MAX_BATCH, at_most},
+        util::{GroupId, PeerId},
+    },
+    bytes::Bytes,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::{Generation, Stamp},
+    serde::{Deserialize, Serialize},
+};
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Call<T> {
+    pub(super) history: Option<Stamp>,
+    /// Shows that the client knows a collection's secret.
+    pub(super) proof: Option<Digest>,
+    pub(super) body: T,
+}
+
+/// Links authenticate the client's id, so no other node can use its proof.
+pub(super) fn proof(secret: &Digest, client: &PeerId) -> Digest {
+    secret.derive("administration").derive(client.as_bytes())
+}
+
+/// One generation of an object.
+pub(super) type Target = (GroupId, Generation);
+
+/// An object's description, and the first of the commands that recreate it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Head {
+    pub(super) id: GroupId,
+    pub(super) description: Bytes,
+    pub(super) first: Bytes,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Request {
+    Hello,
+    /// Lists the objects with this name or all, from after this id.
+    List(Option<String>, Option<GroupId>),
+    /// Drops objects of one name and kind.
+    Drop(Vec<Target>),
+    Purge,
+    /// Waits briefly until the running servers have erased their files up to this index.
+    Erased(u64),
+    /// Checks whether `Begin` would succeed.
+    Check(Head),
+    Begin(Head),
+    Import(
+        Target,
+        #[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Bytes>,
+    ),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Answer {
+    Done,
+    Objects {
+        objects: Vec<Object>,
+        hidden: u64,
+        more_after: Option<GroupId>,
+    },
+    Erasing(u64),
+    Erased {
+        erasure: Erasure,
+        is_final: bool,
+    },
+    Begun(Generation),
+}
+
+pub(super) type Reply = (Stamp, Answer);
+
+/// A part of an export, on the wire and in the file.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Piece {
+    Object(GroupId, Bytes),
+    Command(Bytes),
+    End,
+}
+
+crate::util::pinned::shapes!("administration and exports": Call<Request>, Reply, super::Error, Piece);

@@ -1,0 +1,264 @@
+//! Lists, exports and imports a server's collections, and says who may drop them.
+
+use {
+    super::{
+        Hosting,
+        replica::{Replica, state_of},
+    },
+    crate::{
+        collections::description::Description,
+        keepers::admin::{Asker, Error, Object, ObjectState, Outlet, rule_names},
+        network::keepers::{Named, Obstacle},
+        peer::PeerInfo,
+        util::GroupId,
+    },
+    bytes::Bytes,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::namesakes::Summary,
+    std::{io, sync::Arc},
+    tokio::sync::mpsc,
+};
+
+fn denied(obstacle: Obstacle) -> Error {
+    if obstacle.is_refusal {
+        Error::NotAllowed(obstacle.to_string())
+    } else {
+        obstacle.into()
+    }
+}
+
+impl Hosting {
+    async fn current(&self, group: &GroupId) -> Result<Arc<dyn Replica>, Error> {
+        let (_, replica) = self.get(group).ok_or_else(|| {
+            Error::Unavailable("the collection is not open on the server".to_owned())
+        })?;
+        replica
+            .refresh()
+            .await
+            .map_err(|why| Error::Unavailable(why.to_string()))?;
+        Ok(replica)
+    }
+
+    pub(in crate::keepers) async fn check_access(
+        &self,
+        description: &Description,
+        rules: &[Digest],
+        asker: &Asker,
+    ) -> Result<(), Error> {
+        if !description.secret.is_none_or(|secret| asker.knows(&secret))
+            && !self.keeper.is_keeper(&asker.peer).await
+        {
+            return Err(Error::NotAllowed(
+                "the collection has a secret that this node lacks (--collection-secret-file)"
+                    .to_owned(),
+            ));
+        }
+        self.check_rules(rules, &asker.peer).await.map_err(denied)
+    }
+
+    fn namesakes(&self, description: &Description) -> Vec<GroupId> {
+        self.keeper
+            .state
+            .borrow()
+            .directory
+            .named(&description.store.derive(description.kind()))
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    fn summaries(&self, description: &Description) -> Vec<Summary> {
+        self.namesakes(description)
+            .iter()
+            .filter_map(|id| Some(self.get(id)?.1.summary()))
+            .collect()
+    }
+
+    pub(super) async fn named(&self, store: Digest, client: &PeerInfo) -> Vec<Named> {
+        let (mut open, mut named) = (self.open(), Vec::new());
+        open.retain(|(id, description, _)| description.store == store && self.keeper.is_listed(id));
+        for (group, description, replica) in open {
+            let may_read = description.secret.is_none()
+                && self.check_rules(&description.tickets, client).await.is_ok();
+            let own = replica.summary();
+            named.push(Named {
+                group,
+                of: description.of.clone(),
+                types: if may_read {
+                    description.types.clone()
+                } else {
+                    Default::default()
+                },
+                voters: (
+                    description.consensus.min_voters,
+                    description.consensus.max_voters,
+                ),
+                is_unwritten: own.version == 0,
+                is_closed: own.succession.is_closed()
+                    || self.is_superseded(&own, &self.summaries(&description)),
+            });
+        }
+        named
+    }
+
+    /// Adds the collection's details to `object`.
+    pub(in crate::keepers) async fn describe(
+        &self,
+        object: &mut Object,
+        description: &Description,
+        asker: &Asker,
+    ) -> Result<(), Error> {
+        let secret = Vec::from_iter(description.secret.map(|_| "secret".to_owned()));
+        object.rules = [
+            secret,
+            rule_names("ticket", &description.tickets),
+            rule_names("writer ticket", &description.writer_tickets),
+        ]
+        .concat();
+        self.check_access(description, &description.tickets, asker)
+            .await?;
+        description
+            .of
+            .split_once(" of ")
+            .unwrap_or_default()
+            .1
+            .clone_into(&mut object.type_name);
+        let replica = self.current(&object.id).await?;
+        let (own, all) = (replica.summary(), self.summaries(description));
+        object.value_type = replica
+            .value_type()
+            .or_else(|| Some(description.types[1].clone()).filter(|it| !it.is_empty()));
+        (object.entries, object.bytes) = (
+            Some(replica.len()),
+            Some(self.measure(object.id, &replica).await),
+        );
+        object.state = match state_of(&own) {
+            ObjectState::InUse
+                if own.has_content
+                    && all.iter().any(|it| {
+                        it.id != own.id && it.has_content && own.conflict(it).is_some()
+                    }) =>
+            {
+                ObjectState::Split
+            }
+            ObjectState::InUse if self.is_superseded(&own, &all) => ObjectState::Unused,
+            state => state,
+        };
+        Ok(())
+    }
+
+    /// Succeeds if `asker` may drop the collection, and returns a bound on its fencing tokens.
+    pub(in crate::keepers) async fn check_drop(
+        &self,
+        group: &GroupId,
+        description: &Description,
+        asker: &Asker,
+    ) -> Result<u64, Error> {
+        // The holder of the name owns its predecessors, whose rules no node may meet any more.
+        let mut owners = self.namesakes(description);
+        owners.retain(|id| self.is_bound(id));
+        if owners.is_empty() || owners.contains(group) {
+            owners = vec![*group];
+        }
+        for owner in owners.iter().filter_map(|id| self.recorded(id)) {
+            self.check_access(&owner, &owner.writer_rules(), asker)
+                .await?;
+        }
+        // A collection without a majority can be dropped too.
+        let current = self.current(group).await.ok();
+        if current.is_some_and(|it| {
+            description.is_lock() && it.len() > 0 && !it.summary().succession.is_closed()
+        }) {
+            return Err(Error::InUse(
+                "the lock is held; stop its holder, or wait for the lease to end".to_owned(),
+            ));
+        }
+        Ok(self
+            .get(group)
+            .and_then(|(_, replica)| replica.token())
+            .unwrap_or(0))
+    }
+
+    pub(in crate::keepers) async fn export(
+        &self,
+        group: &GroupId,
+        out: &Outlet,
+    ) -> Result<(), Error> {
+        let (replica, (sender, mut commands)) = (self.current(group).await?, mpsc::channel(1));
+        let encoding = crate::util::spawn_blocking(move || {
+            replica.export(&mut |command| sender.blocking_send(command).map_err(io::Error::other))
+        });
+        while let Some(command) = commands.recv().await {
+            out.send(command).await?;
+        }
+        encoding
+            .await
+            .map_err(io::Error::from)
+            .flatten()
+            .map_err(|why| Error::Invalid(why.to_string()))
+    }
+
+    /// Succeeds if the server can keep the collection, and `peer` may write to it. The description contains any secret.
+    pub(in crate::keepers) async fn check_import(
+        &self,
+        group: &GroupId,
+        description: &Description,
+        peer: &PeerInfo,
+    ) -> Result<(), Error> {
+        drop(self.opener(group, description).await?);
+        if self
+            .sizes
+            .lock()
+            .values()
+            .map(|(_, bytes)| bytes)
+            .sum::<u64>()
+            > self.settings.max_bytes
+        {
+            return Err(Error::Invalid(
+                "the servers have reached --max-bytes".to_owned(),
+            ));
+        }
+        self.check_rules(&description.writer_rules(), peer)
+            .await
+            .map_err(denied)
+    }
+
+    pub(in crate::keepers) async fn begin_import(
+        &self,
+        group: GroupId,
+        description: &Description,
+        peer: &PeerInfo,
+    ) -> Result<(), Error> {
+        self.keeper
+            .describe(
+                group,
+                description.with_own_timing(),
+                self.settings.max_collections,
+            )
+            .await?;
+        self.current(&group).await?;
+        Ok(self.take(group, description, Some(peer)).await?)
+    }
+
+    pub(in crate::keepers) async fn import(
+        &self,
+        group: &GroupId,
+        description: &Description,
+        commands: Vec<Bytes>,
+        peer: &PeerInfo,
+    ) -> Result<(), Error> {
+        self.check_import(group, description, peer).await?;
+        let done = self.is_bound(group)
+            && self
+                .current(group)
+                .await?
+                .execute(commands)
+                .await
+                .map_err(|why| Error::Unknown(why.to_string()))?;
+        done.then_some(()).ok_or_else(|| {
+            Error::Invalid(
+                "the export is malformed, or a program has written to the name meanwhile"
+                    .to_owned(),
+            )
+        })
+    }
+}

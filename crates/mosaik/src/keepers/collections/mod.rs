@@ -1,0 +1,271 @@
+//! [`Hosting`]: a running server's collections, and its decisions on new ones.
+
+mod admin;
+mod names;
+mod replica;
+mod review;
+
+use {
+    super::{Server, topics},
+    crate::{
+        collections::description::{Description, validators},
+        discovery::Discovery,
+        groups::{Groups, naming::TOPIC_PREFIX, terms::Intent},
+        network::{
+            Network,
+            keepers::{Host, Keeper, Named, Obstacle, RoleError},
+        },
+        peer::PeerInfo,
+        tickets::{Denial, Policy, TicketValidator},
+        util::GroupId,
+    },
+    core::{convert::Infallible, time::Duration},
+    futures::future::BoxFuture,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    parking_lot::Mutex,
+    replica::{Opener, Opens, Replica},
+    review::{Open, Sizes},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
+    tokio::time::sleep,
+};
+
+pub(super) use replica::Stored;
+
+/// How often a collection that could not be opened is tried again, in case a ticket has arrived.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A recorded collection, or why it is not open.
+type Held = Result<(Arc<Description>, Arc<dyn Replica>), Obstacle>;
+
+pub(super) struct Hosting {
+    settings: Server,
+    keeper: Arc<Keeper>,
+    discovery: Discovery,
+    groups: Groups,
+    /// Lock this after the registry's state.
+    held: Mutex<BTreeMap<GroupId, Held>>,
+    sizes: Mutex<Sizes>,
+}
+
+impl Hosting {
+    pub(super) fn start(
+        settings: Server,
+        keeper: &Arc<Keeper>,
+        network: &Network,
+    ) -> Result<Arc<Self>, RoleError> {
+        let mut host = keeper.host.lock();
+        if host.as_ref().is_some_and(|host| host.strong_count() > 0) {
+            return Err(RoleError("the node already runs a server".into()));
+        }
+        let hosting = Arc::new(Self {
+            settings,
+            keeper: Arc::clone(keeper),
+            discovery: network.discovery().clone(),
+            groups: network.groups().clone(),
+            held: Mutex::default(),
+            sizes: Mutex::default(),
+        });
+        *host = Some(Arc::<Self>::downgrade(&hosting));
+        Ok(hosting)
+    }
+
+    pub(super) async fn run(&self, network: &Network, topics: &topics::Host) -> Infallible {
+        let (mut state, mut copies) = (self.keeper.state.clone(), self.keeper.changed.subscribe());
+        let opening = async {
+            loop {
+                self.open_recorded(network).await;
+                tokio::select! {
+                    Ok(()) = state.changed() => {}
+                    Ok(()) = copies.changed() => {}
+                    () = sleep(RETRY_INTERVAL) => {}
+                }
+            }
+        };
+        tokio::join!(self.review(topics), self.answer_replicas(), opening).0
+    }
+
+    fn get(&self, group: &GroupId) -> Option<(Arc<Description>, Arc<dyn Replica>)> {
+        let held = self
+            .keeper
+            .is_listed(group)
+            .then(|| self.held.lock().get(group)?.clone().ok())?;
+        held.filter(|(_, replica)| !replica.shared().is_dropped())
+    }
+
+    fn recorded(&self, group: &GroupId) -> Option<Description> {
+        Description::decode(self.keeper.state.borrow().descriptions.get(group)?).ok()
+    }
+
+    fn open(&self) -> Vec<Open> {
+        let held = self.held.lock();
+        let open = held
+            .iter()
+            .filter_map(|(id, held)| held.clone().ok().map(|(it, replica)| (*id, it, replica)));
+        open.collect()
+    }
+
+    async fn open_recorded(&self, network: &Network) {
+        {
+            let state = self.keeper.state.borrow();
+            self.held.lock().retain(|id, held| {
+                held.as_ref()
+                    .map_or(state.descriptions.contains_key(id), |(_, replica)| {
+                        !replica.shared().is_dropped()
+                    })
+            });
+        }
+        let open: BTreeSet<_> = self.held.lock().keys().copied().collect();
+        self.sizes.lock().retain(|id, _| open.contains(id));
+        let is_open = |id: &GroupId, bytes: &[u8]| {
+            bytes.starts_with(TOPIC_PREFIX) || matches!(self.held.lock().get(id), Some(Ok(_)))
+        };
+        for (group, bytes) in self.keeper.openable(is_open) {
+            let opener = async {
+                let description = Description::decode(&bytes)?;
+                Ok((self.opener(&group, &description).await?, description))
+            };
+            let opener = opener.await;
+            let _custody = self.keeper.custody.lock().await;
+            if self.keeper.is_listed(&group)
+                && self.keeper.state.borrow().descriptions.get(&group) == Some(&bytes)
+            {
+                let opened =
+                    opener.map(|(open, description)| (Arc::new(description), open(network)));
+                self.held.lock().insert(group, opened);
+            }
+        }
+    }
+
+    async fn opener(&self, group: &GroupId, description: &Description) -> Result<Opener, Obstacle> {
+        if description.is_protected() && !self.keeper.is_gated {
+            return Err(Obstacle::unguarded("the server"));
+        }
+        let config = description.config(group, &self.settings.validators.0)?;
+        let needed = [&config.tickets[..], &config.writer_tickets].concat();
+        self.check_tickets("server", &self.discovery.my_info(), &needed)
+            .await?;
+        description.visit(config, Opens)
+    }
+
+    async fn check_tickets(
+        &self,
+        who: &str,
+        peer: &PeerInfo,
+        validators: &[Arc<dyn TicketValidator>],
+    ) -> Result<(), Obstacle> {
+        let links = self.discovery.links();
+        let policy = Policy::new(
+            links.network_id(),
+            "a server's collection",
+            |_| true,
+            validators,
+        );
+        let verdict = policy.admit_when_decided(peer, links.limits()).await;
+        verdict.map(drop).map_err(|why| Obstacle {
+            is_exclusion: false,
+            is_refusal: why != Denial::UNDECIDED && why != Denial::PENDING,
+            detail: format!("the {who} has no valid ticket for the collection ({why})"),
+            remedy: format!("Give the {who} a ticket."),
+        })
+    }
+
+    async fn accept(
+        &self,
+        group: GroupId,
+        bytes: &[u8],
+        client: &PeerInfo,
+        exists: bool,
+    ) -> Result<(), Obstacle> {
+        let asked = Description::decode(bytes)?;
+        let config = asked.config(&group, &self.settings.validators.0)?;
+        let brought = Vec::from_iter(exists.then_some(group));
+        if let Some(recorded) = self.recorded(&group) {
+            if recorded.order != asked.order {
+                return Err(Obstacle::refusal(
+                    "the servers keep this queue with another order of priorities",
+                    "Use the same type of priorities in all programs, or another name.",
+                ));
+            }
+            self.check_open(&group, &asked).await?;
+            return self.keeper.adopt(&brought).await;
+        }
+        drop(self.opener(&group, &asked).await?);
+        self.check_tickets("client", client, &config.tickets)
+            .await?;
+        self.check_new(&group, &asked, client, exists).await?;
+        self.keeper.adopt(&brought).await?;
+        self.keeper
+            .describe(
+                group,
+                asked.with_own_timing(),
+                self.settings.max_collections,
+            )
+            .await
+    }
+
+    /// Succeeds if `peer` meets the validators with these signatures, or is a keeper, which has the files anyway.
+    async fn check_rules(&self, signatures: &[Digest], peer: &PeerInfo) -> Result<(), Obstacle> {
+        if signatures.is_empty() || self.keeper.is_keeper(peer).await {
+            return Ok(());
+        }
+        let peer = self
+            .discovery
+            .entry(peer.id())
+            .unwrap_or_else(|| peer.clone());
+        self.check_tickets(
+            "client",
+            &peer,
+            &validators(signatures, &self.settings.validators.0)?,
+        )
+        .await
+    }
+}
+
+impl Host for Hosting {
+    fn admit<'a>(
+        &'a self,
+        group: GroupId,
+        description: &'a [u8],
+        client: &'a PeerInfo,
+        exists: bool,
+    ) -> BoxFuture<'a, Result<(), Obstacle>> {
+        Box::pin(self.accept(group, description, client, exists))
+    }
+
+    fn decide<'a>(
+        &'a self,
+        group: GroupId,
+        client: &'a PeerInfo,
+        intent: Intent,
+    ) -> BoxFuture<'a, Result<(), Obstacle>> {
+        Box::pin(self.allow(group, client, intent))
+    }
+
+    fn look_up<'a>(&'a self, store: Digest, client: &'a PeerInfo) -> BoxFuture<'a, Vec<Named>> {
+        Box::pin(self.named(store, client))
+    }
+
+    fn failure(&self) -> Option<Obstacle> {
+        let (state, held) = (self.keeper.state.borrow(), self.held.lock());
+        state.descriptions.iter().find_map(|(id, description)| {
+            if self.keeper.is_new(&state, id) {
+                return None;
+            }
+            let mut obstacle = match held.get(id) {
+                Some(held) => held.as_ref().err()?.clone(),
+                None if description.starts_with(TOPIC_PREFIX) && self.groups.has_joined(id) => {
+                    return None;
+                }
+                None => state
+                    .origins
+                    .get(id)
+                    .map(|_| Obstacle::passing("the server is starting"))?,
+            };
+            obstacle.detail = format!("group {} is not open: {}", id.short(), obstacle.detail);
+            Some(obstacle)
+        })
+    }
+}

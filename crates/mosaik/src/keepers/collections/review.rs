@@ -1,0 +1,243 @@
+//! Compares a server's collections with each other, with the registry, and with the limit on data.
+
+use {
+    super::{Hosting, replica::Replica},
+    crate::{
+        collections::{
+            Error,
+            description::Description,
+            state::succession::{Phase, Seal, Transition},
+        },
+        groups::NoOp,
+        keepers::topics,
+        network::keepers::Obstacle,
+        util::{GroupId, inspection::problem_kind},
+    },
+    core::{convert::Infallible, time::Duration},
+    futures::future::join_all,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::{
+        Generation,
+        namesakes::{Conflict, Summary},
+        registry::{Command, Standing},
+    },
+    std::{collections::BTreeMap, sync::Arc},
+    tokio::time::sleep,
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) type Open = (GroupId, Arc<Description>, Arc<dyn Replica>);
+/// The size of each collection, with the version at which it was measured.
+pub(super) type Sizes = BTreeMap<GroupId, (u64, u64)>;
+
+impl Hosting {
+    pub(super) async fn measure(&self, id: GroupId, replica: &Arc<dyn Replica>) -> u64 {
+        let (version, known) = (
+            replica.summary().version,
+            self.sizes.lock().get(&id).copied(),
+        );
+        if let Some((_, bytes)) = known.filter(|(measured, _)| *measured == version) {
+            return bytes;
+        }
+        let replica = Arc::clone(replica);
+        let bytes = crate::util::blocking(move || replica.bytes()).await;
+        self.sizes.lock().insert(id, (version, bytes));
+        bytes
+    }
+
+    pub(super) async fn review(&self, topics: &topics::Host) -> Infallible {
+        let max_bytes = self.settings.max_bytes;
+        loop {
+            sleep(INTERVAL).await;
+            let (open, mut sizes) = (self.open(), topics.sizes());
+            let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for one @ (id, description, replica) in &open {
+                names.entry(description.name()).or_default().push(one);
+                sizes.push((*id, self.measure(*id, replica).await));
+            }
+            let is_full = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>() > max_bytes;
+            let full = sizes.iter().max_by_key(|(_, bytes)| bytes).filter(|_| is_full).map(|(largest, _)| (*largest, (
+                problem_kind::FULL_SERVER,
+                format!("the collections exceed the limit of {max_bytes} bytes, and this is the largest"),
+                "Remove entries or consumer groups, or raise --max-bytes on all servers. Until then, writes that add data fail.",
+            )));
+            topics.set_full(full.as_ref());
+            for (id, _, replica) in &open {
+                replica.show(
+                    problem_kind::FULL_SERVER,
+                    full.clone()
+                        .filter(|(largest, _)| largest == id)
+                        .map(|(_, finding)| finding),
+                );
+            }
+            let reviews = open
+                .iter()
+                .map(|one| self.review_one(one, &names[&one.1.name()], is_full));
+            for error in join_all(reviews).await.into_iter().filter_map(Result::err) {
+                // The group reports why it cannot commit.
+                tracing::debug!(%error, "cannot review a collection");
+            }
+        }
+    }
+
+    pub(super) fn is_bound(&self, group: &GroupId) -> bool {
+        self.object(group)
+            .is_some_and(|it| it.standing == Standing::Bound)
+    }
+
+    /// Returns whether a search by name should pass over `own`.
+    pub(super) fn is_superseded(&self, own: &Summary, all: &[Summary]) -> bool {
+        all.iter().any(
+            |other| match (self.is_bound(&own.id), self.is_bound(&other.id)) {
+                (false, true) if !own.has_content => !other.succession.is_closed(),
+                _ => own.is_superseded_by(other),
+            },
+        )
+    }
+
+    /// Tells the registry what has happened without a decision, and ends an interrupted handover.
+    async fn settle(
+        &self,
+        own: &Summary,
+        description: &Description,
+        all: &[Summary],
+    ) -> Result<(), Obstacle> {
+        let (group, succession) = (own.id, &own.succession);
+        let Some(object) = self.object(&group).filter(|_| self.is_upgraded()) else {
+            return Ok(());
+        };
+        let is_sealed = succession.handover().is_some();
+        if object.standing == Standing::Unwritten
+            && !is_sealed
+            && (own.has_content || succession.is_migrating())
+        {
+            self.keeper
+                .execute(Command::Keep {
+                    group,
+                    limit: u32::MAX,
+                    needs_tombstone: false,
+                })
+                .await?;
+        }
+        let holders: Vec<_> = all
+            .iter()
+            .filter(|it| it.id != group && self.is_bound(&it.id))
+            .collect();
+        let is_source = |holder: &&Summary| {
+            holder.succession.is_arriving()
+                && holder
+                    .succession
+                    .arrival
+                    .as_ref()
+                    .is_some_and(|it| it.from == group)
+        };
+        let is_due = if object.standing == Standing::Bound {
+            succession.migration().is_some_and(|seal| {
+                all.iter()
+                    .any(|it| it.id == seal.successor && it.succession.has_arrived())
+            }) || is_sealed && (holders.is_empty() || own.has_content)
+                || own.has_content
+                    && !succession.is_closed()
+                    && holders
+                        .iter()
+                        .any(|it| !it.has_content && !it.succession.is_arriving())
+        } else {
+            is_sealed && holders.iter().any(is_source)
+                || holders.is_empty() && own.has_content && !succession.is_closed()
+        };
+        if is_due && is_sealed && object.standing == Standing::Bound {
+            // Another server may be in the middle of the handover.
+            sleep(INTERVAL).await;
+            self.keeper.refresh().await?;
+            if !self.is_bound(&group) {
+                return Ok(());
+            }
+        }
+        if is_due {
+            self.take(group, description, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn review_one(
+        &self,
+        (id, description, replica): &Open,
+        namesakes: &[&Open],
+        is_full: bool,
+    ) -> Result<(), Obstacle> {
+        let (own, all): (_, Vec<_>) = (
+            replica.summary(),
+            namesakes.iter().map(|it| it.2.summary()).collect(),
+        );
+        replica.set_superseded(self.is_superseded(&own, &all));
+        let members = replica.shared().bonds.bonds::<NoOp>().len();
+        if members >= self.keeper.running().len() {
+            self.keeper.touch(id, false);
+        }
+        if replica.is_leader() {
+            if own.succession.is_full != is_full {
+                replica.transition(Transition::Full(is_full)).await?;
+            }
+            if let Err(obstacle) = self.settle(&own, description, &all).await {
+                tracing::debug!(%obstacle, "cannot settle a name");
+            }
+        }
+        let mut split = None;
+        for (other, theirs, namesake) in namesakes {
+            if other == id || own.conflict(&namesake.summary()).is_none() {
+                continue;
+            }
+            // Either replica may merely lag. Read the successor first, because the seal precedes its opening.
+            let offline = |error: Error<()>| Obstacle::passing(error.to_string());
+            namesake.refresh().await.map_err(offline)?;
+            let namesake = namesake.summary();
+            replica.refresh().await.map_err(offline)?;
+            let own = replica.summary();
+            match own.conflict(&namesake) {
+                Some(Conflict::Stray) if self.trusts_ancestry(other, id) => {
+                    let seal = Seal {
+                        id: Digest::random(),
+                        successor: *other,
+                        phase: Phase::Stray,
+                    };
+                    replica
+                        .transition(Transition::Seal {
+                            after: own.succession.transitions,
+                            seal,
+                        })
+                        .await?;
+                }
+                Some(_)
+                    if own.has_content
+                        && namesake.has_content
+                        && (!description.is_lock()
+                            || self.is_bound(id) && self.is_bound(other)) =>
+                {
+                    split = Some((
+                        problem_kind::SPLIT_NAME,
+                        format!(
+                            "the servers also keep this name {} (group {}), and both have content",
+                            theirs.difference(description),
+                            other.short()
+                        ),
+                        "Stop the programs that use one of them, copy what you need from it, and remove it with `mosaik drop NAME --id ID`.",
+                    ));
+                }
+                _ => {}
+            }
+        }
+        replica.show(problem_kind::SPLIT_NAME, split);
+        Ok(())
+    }
+
+    /// A copy that a client has brought since the upgrade may descend from a private collection that merely has the same id.
+    fn trusts_ancestry(&self, successor: &GroupId, predecessor: &GroupId) -> bool {
+        self.object(successor)
+            .zip(self.object(predecessor))
+            .is_some_and(|(new, old)| {
+                new.standing == Standing::Bound
+                    && (new.generation != Generation::ADOPTED || new.created_at <= old.created_at)
+            })
+    }
+}

@@ -1,0 +1,185 @@
+//! Lists, exports and imports a server's topics, and says who may drop them.
+
+use {
+    super::{
+        Host,
+        replica::{Replica, group_id},
+        requests::Right,
+    },
+    crate::{
+        keepers::admin::{Error, Object, ObjectState, Outlet, rule_names},
+        topics::{
+            self,
+            state::{Entry, Import, Outcome, check_name, root},
+            wire::Fault,
+        },
+        util::{GroupId, PeerId},
+    },
+    bytes::Bytes,
+    std::sync::Arc,
+};
+
+pub(super) fn encode(step: &Import) -> Vec<u8> {
+    postcard::to_allocvec(step).expect("numbers, text and bytes can be encoded")
+}
+
+fn decode(command: &[u8]) -> Result<Import, Error> {
+    postcard::from_bytes(command)
+        .map_err(|why| Error::Invalid(format!("the export is malformed: {why}")))
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Offline(why) => Self::Unavailable(why),
+            Fault::Unknown(why) => Self::Unknown(why),
+            Fault::Refused(topics::Error::NotAllowed(why)) => Self::NotAllowed(why),
+            Fault::Refused(error @ topics::Error::NotFound) => Self::NotFound(error.to_string()),
+            Fault::Refused(error) => Self::Invalid(error.to_string()),
+        }
+    }
+}
+
+impl Host {
+    async fn current(&self, name: &str) -> Result<Arc<Replica>, Fault> {
+        let replica = self.find(name).await?.ok_or(topics::Error::NotFound)?;
+        replica.refresh().await?;
+        Ok(replica)
+    }
+
+    /// Adds the topic's details to `object`.
+    pub(in crate::keepers) async fn describe(
+        &self,
+        object: &mut Object,
+        peer: &PeerId,
+    ) -> Result<(), Error> {
+        let rules = self
+            .authorize(&object.name, Right::Either, peer)
+            .await?
+            .unwrap_or_default();
+        object.rules = [
+            rule_names("reader ticket", &rules.readers),
+            rule_names("publisher ticket", &rules.publishers),
+        ]
+        .concat();
+        let replica = self.current(&object.name).await?;
+        let state = replica.store.state.read();
+        state
+            .types
+            .last()
+            .map_or("anything", |it| &it.name)
+            .clone_into(&mut object.type_name);
+        object.entries = Some(
+            state
+                .segments
+                .iter()
+                .map(|it| it.end.offset - it.start.offset)
+                .sum(),
+        );
+        object.bytes = Some(state.bytes());
+        object.state = match (state.exists, state.is_importing()) {
+            (true, _) => ObjectState::InUse,
+            (_, true) => ObjectState::Incomplete,
+            _ => ObjectState::Unused,
+        };
+        Ok(())
+    }
+
+    pub(in crate::keepers) async fn check_manager(
+        &self,
+        name: &str,
+        peer: &PeerId,
+    ) -> Result<(), Error> {
+        // Without a rule for keepers, no topic has access rules. It can then be dropped although it has no majority.
+        let is_open = self
+            .get(root(name))
+            .is_some_and(|it| !it.store.state.read().settings.is_protected());
+        if is_open && !self.node.keeper.is_gated {
+            return Ok(());
+        }
+        match self.authorize(name, Right::Both, peer).await {
+            Ok(_) | Err(Fault::Refused(topics::Error::NotFound)) => Ok(()),
+            Err(fault) => Err(fault.into()),
+        }
+    }
+
+    pub(in crate::keepers) async fn export(
+        &self,
+        name: &str,
+        peer: &PeerId,
+        out: &Outlet,
+    ) -> Result<(), Error> {
+        self.authorize(name, Right::Read, peer).await?;
+        let replica = self.current(name).await?;
+        let ([first, last], segments) = {
+            let state = Some(replica.store.state.read())
+                .filter(|it| it.exists)
+                .ok_or(Fault::from(topics::Error::NotFound))?;
+            (state.export(), state.segments.clone())
+        };
+        for step in first {
+            out.send(encode(&step)).await?;
+        }
+        for segment in segments {
+            if replica.store.state.read().segment(segment.id()).is_none() {
+                return Err(Error::Unavailable("retention has removed items during the export; try again, or export from a backup".to_owned()));
+            }
+            let records = replica.whole(segment, false).await.map_err(Fault::from)?;
+            out.send(encode(&Import::Segment {
+                position: segment.id(),
+                records,
+            }))
+            .await?;
+        }
+        for step in last {
+            out.send(encode(&step)).await?;
+        }
+        Ok(())
+    }
+
+    /// Succeeds if `peer` could import a topic that begins with `command`.
+    pub(in crate::keepers) async fn check_import(
+        &self,
+        name: &str,
+        id: &GroupId,
+        command: &[u8],
+        peer: &PeerId,
+    ) -> Result<(), Error> {
+        let (Import::Begin(settings), true) = (
+            decode(command)?,
+            check_name(name).is_ok() && group_id(name) == *id,
+        ) else {
+            return Err(Error::Invalid("the export is malformed".to_owned()));
+        };
+        self.check_settings(&settings).map_err(Fault::from)?;
+        self.check_rules(&settings.rules.unwrap_or_default(), Right::Both, peer)
+            .await?;
+        self.check_manager(name, peer).await
+    }
+
+    pub(in crate::keepers) async fn begin_import(&self, name: &str) -> Result<(), Error> {
+        if root(name) != name {
+            self.current(root(name)).await?;
+        }
+        Ok(self.create(name).await?.refresh().await?)
+    }
+
+    pub(in crate::keepers) async fn import(
+        &self,
+        name: &str,
+        commands: &[Bytes],
+        peer: &PeerId,
+    ) -> Result<(), Error> {
+        let replica = self.current(name).await?;
+        self.authorize(name, Right::Both, peer).await?;
+        for command in commands {
+            replica.check_room().map_err(Fault::from)?;
+            if let Outcome::Refused(why) = replica.submit(Entry::Import(decode(command)?)).await? {
+                return Err(Fault::from(why).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+crate::util::pinned::shapes!("imports of topics": Import);

@@ -1,0 +1,330 @@
+//! [`Files`]: a topic's segments on one keeper's disk. Most methods block.
+//!
+//! The group's log makes an item durable at first. These files are written later, and synced before that log is compacted.
+
+use {
+    crate::topics::state::{Appended, Segment},
+    bytes::Bytes,
+    mosaik_storage::{
+        create_private,
+        segments::{self, SEAL_BYTES},
+        sync_file,
+    },
+    parking_lot::Mutex,
+    std::{
+        collections::{BTreeMap, BTreeSet, VecDeque},
+        fs::{self, File},
+        io::{self, ErrorKind, Read, Seek, SeekFrom, Write},
+        path::{Path, PathBuf},
+        sync::OnceLock,
+    },
+};
+
+/// The space that topics leave free. Without it, no command could commit, including one that deletes items.
+const HEADROOM_BYTES: u64 = 128 << 20;
+
+/// The topic's directory, that of all topics, and the data directory.
+const DEPTH: usize = 3;
+
+#[derive(Clone)]
+struct Part {
+    segment: u64,
+    position: u64,
+    records: Bytes,
+}
+
+impl Part {
+    fn end(&self) -> u64 {
+        self.position + self.records.len() as u64
+    }
+}
+
+#[derive(Default)]
+struct Writer {
+    /// Whether the topic has been dropped. Its directory may already be a later topic's.
+    is_closed: bool,
+    unsynced: BTreeSet<u64>,
+    /// How many directories, from the topic's upwards, have entries that may not be durable.
+    unsynced_directories: usize,
+}
+
+pub(super) struct Files {
+    directory: PathBuf,
+    /// Consecutive records that are not in the files yet.
+    unwritten: Mutex<VecDeque<Part>>,
+    /// Held while writing. Lock it before `unwritten`.
+    writer: Mutex<Writer>,
+    /// Why the disk should get no further items.
+    pub(super) trouble: Mutex<Option<String>>,
+    /// Why only a restart helps, which writes the items again from the log.
+    pub(super) failure: OnceLock<String>,
+}
+
+fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl Files {
+    pub(super) fn new(directory: PathBuf) -> Self {
+        Self {
+            directory,
+            unwritten: Mutex::default(),
+            // An earlier process may have created the directories and died.
+            writer: Mutex::new(Writer {
+                unsynced_directories: DEPTH,
+                ..Writer::default()
+            }),
+            trouble: Mutex::default(),
+            failure: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn path(&self, segment: u64) -> PathBuf {
+        self.directory.join(format!("{segment:020}"))
+    }
+
+    pub(super) fn close(&self) {
+        self.writer.lock().is_closed = true;
+    }
+
+    /// Queues records without blocking.
+    pub(super) fn append(
+        &self,
+        Appended {
+            segment,
+            position,
+            mut records,
+        }: Appended,
+    ) {
+        records.shrink_to_fit();
+        self.unwritten.lock().push_back(Part {
+            segment,
+            position,
+            records: records.into(),
+        });
+    }
+
+    pub(super) fn unwritten_bytes(&self) -> u64 {
+        let parts = self.unwritten.lock();
+        parts
+            .front()
+            .zip(parts.back())
+            .map_or(0, |(first, last)| last.end() - first.position)
+    }
+
+    /// Drops the queued records before `position`.
+    pub(super) fn discard(&self, position: u64) {
+        let _writer = self.writer.lock();
+        self.unwritten
+            .lock()
+            .retain(|part| part.position >= position);
+    }
+
+    fn open(&self, segment: u64, position: u64, writer: &mut Writer) -> io::Result<File> {
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        if !self.directory.is_dir() {
+            create_private(&self.directory)?;
+            writer.unsynced_directories = DEPTH;
+        }
+        let mut file = options
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.path(segment))?;
+        file.seek(SeekFrom::Start(position - segment))?;
+        writer.unsynced.insert(segment);
+        writer.unsynced_directories = writer.unsynced_directories.max(1);
+        Ok(file)
+    }
+
+    fn sync_file(&self, file: &File, path: &Path) -> io::Result<()> {
+        let len = file.metadata()?.len();
+        // A later sync could succeed although the data is lost.
+        sync_file(file).inspect_err(|error| {
+            self.failure
+                .get_or_init(|| format!("a sync has failed ({error})"));
+        })?;
+        // The tests of power loss drop everything else.
+        tracing::trace!("synced {len} bytes of {}", path.display());
+        Ok(())
+    }
+
+    fn write_queued(&self, writer: &mut Writer) -> io::Result<()> {
+        if writer.is_closed {
+            return Err(io::Error::other("the topic has been dropped"));
+        }
+        let parts: Vec<_> = self.unwritten.lock().iter().cloned().collect();
+        for run in parts.chunk_by(|a, b| a.segment == b.segment) {
+            let mut file = self.open(run[0].segment, run[0].position, writer)?;
+            for part in run {
+                file.write_all(&part.records)?;
+            }
+            // A restored backup may have later records and a seal, which are not of this history.
+            let len = file.stream_position()?;
+            if file.metadata()?.len() > len {
+                file.set_len(len)?;
+            }
+            self.unwritten.lock().drain(..run.len());
+        }
+        self.failure
+            .get()
+            .cloned()
+            .map_or(Ok(()), |why| Err(io::Error::other(why)))
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        #[cfg(unix)]
+        if let Some(space) = self
+            .directory
+            .ancestors()
+            .find_map(|it| rustix::fs::statvfs(it).ok())
+        {
+            // Some file systems, such as ramfs and many under FUSE, report no size.
+            return (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize));
+        }
+        None
+    }
+
+    /// Writes the queued records. After a failure, they stay queued and `trouble` has the cause.
+    pub(super) fn flush(&self) {
+        let failure = self
+            .write_queued(&mut self.writer.lock())
+            .err()
+            .map(|error| format!("writing items fails: {error}"));
+        let is_low = self.free_bytes().is_some_and(|free| free < HEADROOM_BYTES);
+        *self.trouble.lock() = failure.or_else(|| {
+            is_low.then(|| {
+                format!(
+                    "less than {} MiB of the disk are free",
+                    HEADROOM_BYTES >> 20
+                )
+            })
+        });
+    }
+
+    /// Makes all records durable.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        let mut writer = self.writer.lock();
+        self.write_queued(&mut writer)?;
+        let files = writer.unsynced.iter().map(|segment| self.path(*segment));
+        let directories = self
+            .directory
+            .ancestors()
+            .take(if cfg!(unix) && files.len() > 0 {
+                writer.unsynced_directories
+            } else {
+                0
+            });
+        for path in files
+            .chain(directories.map(PathBuf::from))
+            .collect::<Vec<_>>()
+        {
+            // Windows syncs only files that are open for writing.
+            if let Some(file) =
+                unless_missing(File::options().read(true).write(cfg!(windows)).open(&path))?
+            {
+                self.sync_file(&file, &path)?;
+            }
+        }
+        if !core::mem::take(&mut writer.unsynced).is_empty() {
+            writer.unsynced_directories = 0;
+        }
+        Ok(())
+    }
+
+    /// Returns the queued bytes in a range, which are at its end. Does not block.
+    pub(super) fn queued(&self, from: u64, len: usize) -> Vec<u8> {
+        let (parts, end, mut bytes) = (self.unwritten.lock(), from + len as u64, Vec::new());
+        for part in parts
+            .range(parts.partition_point(|it| it.end() <= from)..)
+            .take_while(|it| it.position < end)
+        {
+            let range = from.saturating_sub(part.position) as usize
+                ..(end.min(part.end()) - part.position) as usize;
+            bytes.extend_from_slice(&part.records[range]);
+        }
+        bytes
+    }
+
+    fn read_file(&self, segment: u64, from: u64, len: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; len];
+        if len > 0 {
+            let mut file = File::open(self.path(segment))?;
+            file.seek(SeekFrom::Start(from - segment))?;
+            file.read_exact(&mut bytes)?;
+        }
+        Ok(bytes)
+    }
+
+    /// Returns bytes of a segment without verifying them.
+    pub(super) fn read(&self, segment: u64, from: u64, len: usize) -> io::Result<Vec<u8>> {
+        let queued = self.queued(from, len);
+        let mut bytes = self.read_file(segment, from, len - queued.len())?;
+        bytes.extend(queued);
+        Ok(bytes)
+    }
+
+    /// Returns a whole segment if it is intact.
+    pub(super) fn read_whole(&self, segment: &Segment) -> Option<Vec<u8>> {
+        let read = self.read(segment.id(), segment.id(), segment.len());
+        let read =
+            read.inspect_err(|error| tracing::debug!(%error, "a topic's segment cannot be read"));
+        read.ok()
+            .filter(|bytes| segments::verify(bytes) == (segment.len(), segment.checksum))
+    }
+
+    pub(super) fn is_sealed(&self, segment: &Segment) -> bool {
+        self.read_file(segment.id(), segment.end.position, SEAL_BYTES)
+            .is_ok_and(|it| it == segments::seal(segment.checksum))
+    }
+
+    /// Seals a complete segment that has been verified. The seal itself need not be durable.
+    pub(super) fn seal(&self, segment: &Segment) -> io::Result<()> {
+        let mut writer = self.writer.lock();
+        self.write_queued(&mut writer)?;
+        let path = self.path(segment.id());
+        let mut file = File::options().write(true).open(&path)?;
+        self.sync_file(&file, &path)?;
+        file.seek(SeekFrom::Start(segment.len() as u64))?;
+        file.write_all(&segments::seal(segment.checksum))?;
+        file.set_len((segment.len() + SEAL_BYTES) as u64)
+    }
+
+    /// Durably overwrites the start of a segment.
+    pub(super) fn replace(&self, segment: u64, bytes: &[u8]) -> io::Result<()> {
+        let mut writer = self.writer.lock();
+        self.write_queued(&mut writer)?;
+        self.open(segment, segment, &mut writer)?.write_all(bytes)?;
+        drop(writer);
+        self.sync()
+    }
+
+    /// Returns the length of each segment's file.
+    pub(super) fn list(&self) -> io::Result<BTreeMap<u64, u64>> {
+        let mut lengths = BTreeMap::new();
+        for entry in unless_missing(fs::read_dir(&self.directory))?
+            .into_iter()
+            .flatten()
+        {
+            let entry = entry?;
+            if let Ok(segment) = entry.file_name().to_string_lossy().parse() {
+                lengths.insert(segment, entry.metadata()?.len());
+            }
+        }
+        Ok(lengths)
+    }
+
+    /// Removes a file if `is_unused` holds while nothing is being written.
+    pub(super) fn remove(&self, segment: u64, is_unused: impl Fn() -> bool) -> io::Result<()> {
+        let writer = self.writer.lock();
+        if !writer.is_closed && is_unused() {
+            unless_missing(fs::remove_file(self.path(segment)))?;
+        }
+        Ok(())
+    }
+}

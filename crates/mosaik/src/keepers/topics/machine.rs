@@ -1,0 +1,233 @@
+//! [`Machine`]: connects a topic's state and files to its group.
+
+use {
+    super::{files::Files, marks::Marks},
+    crate::{
+        groups::{ApplyContext, LogReplaySync, StateMachine},
+        topics::{
+            state::{Entry, Outcome, Segment, State},
+            wire::unix_ms,
+        },
+    },
+    core::sync::atomic::{AtomicBool, Ordering},
+    mosaik_primitives::Digest,
+    parking_lot::{Mutex, RwLock},
+    std::{collections::BTreeMap, io, path::PathBuf, sync::Arc, time::SystemTime},
+    tokio::sync::{Notify, watch},
+};
+
+const FORMAT: u8 = 1;
+/// The same encoding, for a state with holes, which 0.6.0 would misread.
+const FORMAT_WITH_HOLES: u8 = 2;
+/// The amounts of unwritten records at which the background task writes, at which applying waits for the
+/// disk, and at which the group stops on this node.
+const FLUSH_BYTES: u64 = 1 << 20;
+const BLOCK_BYTES: u64 = 32 << 20;
+const HALT_BYTES: u64 = 512 << 20;
+
+/// Why a segment's file must not be served.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Doubt {
+    /// The segment's end when the doubt arose. Verifying fewer bytes does not settle it.
+    upto: u64,
+    /// Whether the file has failed a check. Otherwise a snapshot lists the segment, and nobody has looked yet.
+    pub(super) is_missing: bool,
+}
+
+/// One keeper's copy of a topic.
+pub(super) struct Store {
+    pub(super) state: RwLock<State>,
+    pub(super) files: Files,
+    pub(super) marks: Marks,
+    /// Lock this after `state`.
+    pub(super) doubts: Mutex<BTreeMap<u64, Doubt>>,
+    /// Whether the state has caught up since it was last replaced. Until then, it may be arbitrarily old.
+    pub(super) is_current: AtomicBool,
+    pub(super) changed: watch::Sender<()>,
+    pub(super) should_flush: Notify,
+}
+
+impl Store {
+    pub(super) fn new(directory: PathBuf) -> Self {
+        Self {
+            state: RwLock::default(),
+            files: Files::new(directory),
+            marks: Marks::default(),
+            doubts: Mutex::default(),
+            is_current: AtomicBool::new(false),
+            changed: watch::Sender::new(()),
+            should_flush: Notify::new(),
+        }
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        self.is_current.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the next item could go into a segment that may be damaged.
+    pub(super) fn doubts_open_segment(&self) -> bool {
+        let state = self.state.read();
+        state.is_open
+            && state
+                .segments
+                .back()
+                .is_some_and(|last| self.doubts.lock().contains_key(&last.id()))
+    }
+
+    /// Records whether a segment's file has passed a check.
+    pub(super) fn judge(&self, segment: &Segment, is_intact: bool) {
+        let (state, mut doubts) = (self.state.read(), self.doubts.lock());
+        let upto = doubts
+            .get(&segment.id())
+            .map_or(0, |doubt| doubt.upto)
+            .max(segment.end.position);
+        if is_intact && upto == segment.end.position || state.segment(segment.id()).is_none() {
+            doubts.remove(&segment.id());
+        } else if !is_intact {
+            if !doubts.contains_key(&segment.id()) {
+                tracing::warn!(file = %self.files.path(segment.id()).display(), "a topic's file is damaged or missing; check the disk");
+            }
+            doubts.insert(
+                segment.id(),
+                Doubt {
+                    upto,
+                    is_missing: true,
+                },
+            );
+        }
+    }
+
+    fn replace(&self, new: State) {
+        self.is_current.store(false, Ordering::Release);
+        self.files.flush();
+        let lost_from = self.state.read().end.position - self.files.unwritten_bytes();
+        self.files.discard(u64::MAX);
+        let (mut state, mut doubts) = (self.state.write(), self.doubts.lock());
+        for segment in &new.segments {
+            if state.segment(segment.id()) != Some(*segment) || segment.end.position > lost_from {
+                doubts.entry(segment.id()).or_default().upto = segment.end.position;
+            }
+        }
+        *state = new;
+        self.marks.clear();
+        self.changed.send_replace(());
+    }
+}
+
+pub(super) fn wall_clock() -> u64 {
+    unix_ms(SystemTime::now())
+}
+
+fn snapshot(state: &State) -> Vec<u8> {
+    let format = state.holes().next().map_or(FORMAT, |_| FORMAT_WITH_HOLES);
+    [&[format][..], &state.encode()].concat()
+}
+
+pub(super) fn restored(snapshot: &[u8]) -> io::Result<State> {
+    match snapshot {
+        [FORMAT | FORMAT_WITH_HOLES, state @ ..] => State::decode(state).map_err(io::Error::other),
+        _ => Err(io::Error::other(
+            "the topic was saved by a later version of mosaik",
+        )),
+    }
+}
+
+pub(super) struct Machine {
+    store: Arc<Store>,
+    frozen: Option<Vec<u8>>,
+}
+
+impl Machine {
+    pub(super) const fn new(store: Arc<Store>) -> Self {
+        Self {
+            store,
+            frozen: None,
+        }
+    }
+}
+
+impl StateMachine for Machine {
+    type Command = Entry;
+    type Query = ();
+    type QueryResult = Outcome;
+    type StateSync = LogReplaySync<Self>;
+
+    fn signature(&self) -> Digest {
+        Digest::hash(b"mosaik topic")
+    }
+
+    fn apply(&mut self, command: Entry, context: &dyn ApplyContext) {
+        self.apply_with_result(command, context);
+    }
+
+    fn apply_with_result(&mut self, command: Entry, context: &dyn ApplyContext) -> Option<Outcome> {
+        let Store {
+            state,
+            files,
+            changed,
+            should_flush,
+            ..
+        } = &*self.store;
+        // Queued records must be consecutive, but an export may have holes.
+        if matches!(command, Entry::Import(_)) {
+            files.flush();
+        }
+        let (mut state, mut appended) = (state.write(), Vec::new());
+        let outcome = state.apply_entry(command, unix_ms(context.committed_time()), &mut appended);
+        for records in appended {
+            files.append(records);
+        }
+        drop(state);
+        changed.send_replace(());
+        match files.unwritten_bytes() {
+            ..FLUSH_BYTES => {}
+            FLUSH_BYTES..BLOCK_BYTES => should_flush.notify_one(),
+            BLOCK_BYTES..HALT_BYTES => files.flush(),
+            // A state machine has no other way to stop its group. The log still has these items.
+            _ => {
+                let why = files
+                    .failure
+                    .get_or_init(|| format!("items cannot be written: {:?}", files.trouble.lock()));
+                panic!("{why}")
+            }
+        }
+        Some(outcome)
+    }
+
+    fn query(&self, (): ()) -> Outcome {
+        Outcome::Done
+    }
+
+    fn start_over(&mut self) -> bool {
+        self.store.replace(State::default());
+        true
+    }
+
+    fn freeze(&self) -> Option<Self> {
+        Some(Self {
+            store: Arc::clone(&self.store),
+            frozen: Some(snapshot(&self.store.state.read())),
+        })
+    }
+
+    fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
+        // The snapshot replaces the log entries that have been the items' only durable copy.
+        self.store.files.sync()?;
+        match &self.frozen {
+            Some(state) => out.write_all(state)?,
+            None => out.write_all(&snapshot(&self.store.state.read()))?,
+        }
+        Ok(true)
+    }
+
+    fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes)?;
+        self.store.replace(restored(&bytes)?);
+        Ok(true)
+    }
+
+    fn state_sync(&self) -> LogReplaySync<Self> {
+        LogReplaySync::default()
+    }
+}

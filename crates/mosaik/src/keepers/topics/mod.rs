@@ -1,0 +1,297 @@
+//! A server's topics (ADR 41).
+//!
+//! The keepers' registry lists the topics, and each has a group. Its `machine` applies commands to the state and queues
+//! records for the `files`. Clients do not join that group: they send `requests`.
+
+mod admin;
+mod disks;
+mod files;
+mod leading;
+mod losses;
+mod machine;
+mod marks;
+mod polling;
+mod reading;
+mod replica;
+mod report;
+mod requests;
+mod shares;
+pub(crate) mod stored;
+mod upkeep;
+
+use {
+    super::Server,
+    crate::{
+        discovery::Discovery,
+        functions::Functions,
+        groups::{
+            Groups,
+            naming::{DISKS, TOPIC_PREFIX, TOPICS},
+        },
+        network::{
+            Network,
+            keepers::{Keeper, Obstacle, RoleError},
+        },
+        tickets::{Policy, TicketValidator},
+        topics::{
+            Error,
+            wire::{self, Call, Calls, Fault},
+        },
+        util::inspection::report::Subject,
+    },
+    core::{convert::Infallible, sync::atomic::AtomicBool},
+    disks::Disks,
+    mosaik_primitives::Digest,
+    mosaik_storage::segments,
+    parking_lot::Mutex,
+    replica::Replica,
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        path::PathBuf,
+        sync::{Arc, Weak},
+    },
+    tokio::{sync::Semaphore, time::timeout},
+    tokio_util::task::AbortOnDropHandle,
+};
+
+/// Each waiting reader or worker is one call.
+const MAX_CALLS: usize = 8_192;
+const MAX_DISK_READS: usize = 8;
+
+/// What the topics of one server share.
+struct Node {
+    keeper: Arc<Keeper>,
+    discovery: Discovery,
+    groups: Groups,
+    calls: Calls,
+    functions: Functions,
+    disks: Disks,
+    directory: PathBuf,
+    reads: Semaphore,
+    /// Whether the server has reached its limit on data in memory.
+    is_full: AtomicBool,
+    scrubbing: tokio::sync::Mutex<()>,
+}
+
+/// A topic with its background task.
+type Running = (Arc<Replica>, AbortOnDropHandle<()>);
+
+pub(super) struct Host {
+    this: Weak<Self>,
+    node: Arc<Node>,
+    /// The server's validators, by signature.
+    policies: BTreeMap<Digest, Policy>,
+    max_groups: u32,
+    topics: Mutex<BTreeMap<String, Running>>,
+}
+
+fn topic_names(descriptions: &BTreeMap<Digest, Vec<u8>>) -> Vec<String> {
+    let names = descriptions
+        .values()
+        .filter_map(|it| it.strip_prefix(TOPIC_PREFIX));
+    names
+        .map(|name| String::from_utf8_lossy(name).into_owned())
+        .collect()
+}
+
+fn fault(obstacle: &Obstacle) -> Fault {
+    if obstacle.is_refusal {
+        Error::invalid(obstacle).into()
+    } else {
+        Fault::Offline(obstacle.to_string())
+    }
+}
+
+fn stopping() -> Fault {
+    Fault::Offline("the server is stopping".to_owned())
+}
+
+pub(super) fn host(
+    network: &Network,
+    keeper: &Arc<Keeper>,
+    settings: &Server,
+) -> Result<Arc<Host>, RoleError> {
+    let closed = || RoleError("the network is closed".into());
+    let policies = settings.validators.0.iter().map(|validator| {
+        let policy = Policy::new(
+            network.network_id(),
+            "a topic's clients",
+            |_| true,
+            core::slice::from_ref(validator),
+        );
+        (
+            validator.signature(),
+            policy.recording(
+                network.discovery().links().probes(),
+                "function",
+                Subject::of(TOPICS.into()),
+            ),
+        )
+    });
+    let policies = policies.collect();
+    let node = Arc::new(Node {
+        keeper: Arc::clone(keeper),
+        discovery: network.discovery().clone(),
+        groups: network.groups().clone(),
+        calls: wire::caller(network.functions()),
+        functions: network.functions().clone(),
+        disks: Disks::new(network.functions()),
+        directory: network
+            .groups()
+            .directory()
+            .ok_or_else(closed)?
+            .join(segments::DIRECTORY),
+        reads: Semaphore::new(MAX_DISK_READS),
+        is_full: false.into(),
+        scrubbing: tokio::sync::Mutex::new(()),
+    });
+    Ok(Arc::new_cyclic(|this| Host {
+        this: this.clone(),
+        node,
+        policies,
+        max_groups: settings.max_collections,
+        topics: Mutex::default(),
+    }))
+}
+
+/// Keeps and serves the topics until the future is dropped.
+pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallible, RoleError> {
+    let keeper = &host.node.keeper;
+    let (weak, handler) = (
+        Arc::downgrade(host),
+        network.functions().handler().with_function_id(TOPICS),
+    );
+    let handler = handler
+        .with_max_concurrent(MAX_CALLS)
+        .serve(move |call: Call, context| {
+            let host = weak.upgrade();
+            async move {
+                let host = host.ok_or_else(stopping)?;
+                Box::pin(host.reply(call, context.caller().id())).await
+            }
+        });
+    let weak = Arc::downgrade(host);
+    let disks =
+        network
+            .functions()
+            .handler()
+            .with_function_id(DISKS)
+            .serve(move |question, context| {
+                let host = weak.upgrade();
+                async move {
+                    Box::pin(
+                        host.ok_or_else(stopping)?
+                            .account(question, context.caller().id()),
+                    )
+                    .await
+                }
+            });
+    let _handlers = handler
+        .ok()
+        .zip(disks.ok())
+        .ok_or_else(|| RoleError("the node already runs a server".into()))?;
+    let (mut registry, mut following) = (keeper.state.clone(), Box::pin(host.follow_disks()));
+    let mut copies = keeper.changed.subscribe();
+    loop {
+        host.open_recorded().await;
+        tokio::select! {
+            never = &mut following => match never {},
+            Ok(()) = copies.changed() => {}
+            changed = registry.changed() => if changed.is_err() {
+                return Err(RoleError(keeper.stopped().await));
+            },
+        }
+    }
+}
+
+impl Host {
+    async fn open_recorded(&self) {
+        let _custody = self.node.keeper.custody.lock().await;
+        self.open_in_custody();
+    }
+
+    fn open_in_custody(&self) {
+        self.topics
+            .lock()
+            .retain(|_, (replica, _)| !replica.group.shared().is_dropped());
+        let open: BTreeSet<_> = self
+            .topics
+            .lock()
+            .values()
+            .map(|(replica, _)| *replica.group.id())
+            .collect();
+        let closed = self
+            .node
+            .keeper
+            .openable(|id, bytes| open.contains(id) || !bytes.starts_with(TOPIC_PREFIX));
+        for name in topic_names(&closed.into_iter().collect()) {
+            self.topics.lock().entry(name).or_insert_with_key(|name| {
+                let replica = Arc::new(Replica::open(&self.node, name));
+                let (own, host) = (Arc::clone(&replica), self.this.clone());
+                let task = self.node.discovery.tasks().spawn_owned(async move {
+                    tokio::join!(
+                        own.keep_files(),
+                        own.tick(),
+                        own.review_leading(),
+                        own.move_dead_letters(&host)
+                    );
+                });
+                (replica, task)
+            });
+        }
+    }
+
+    /// Returns every topic that any keeper has recorded.
+    async fn all(&self) -> Result<Vec<Arc<Replica>>, Fault> {
+        self.node.keeper.refresh().await.map_err(|it| fault(&it))?;
+        let (mut names, mut all) = (
+            topic_names(&self.node.keeper.state.borrow().descriptions),
+            Vec::new(),
+        );
+        names.sort();
+        for name in names {
+            all.extend(self.find(&name).await?);
+        }
+        Ok(all)
+    }
+
+    fn get(&self, name: &str) -> Option<Arc<Replica>> {
+        let replica = Arc::clone(&self.topics.lock().get(name)?.0);
+        (self.node.keeper.is_listed(replica.group.id()) && !replica.group.shared().is_dropped())
+            .then_some(replica)
+    }
+
+    async fn find(&self, name: &str) -> Result<Option<Arc<Replica>>, Fault> {
+        if let Some(replica) = self.get(name) {
+            return Ok(Some(replica));
+        }
+        let keeper = &self.node.keeper;
+        keeper.refresh().await.map_err(|it| fault(&it))?;
+        let (id, mut copies) = (replica::group_id(name), keeper.changed.subscribe());
+        let opened = timeout(wire::POLL, async {
+            while keeper.state.borrow().descriptions.contains_key(&id) {
+                self.open_recorded().await;
+                if let Some(replica) = self.get(name) {
+                    return Some(replica);
+                }
+                copies.changed().await.ok()?;
+            }
+            None
+        });
+        opened
+            .await
+            .map_err(|_| Fault::Offline("the server is opening the topic".to_owned()))
+    }
+
+    async fn create(&self, name: &str) -> Result<Arc<Replica>, Fault> {
+        if self.get(name).is_none() {
+            let description = [TOPIC_PREFIX, name.as_bytes()].concat();
+            self.node
+                .keeper
+                .describe(replica::group_id(name), description, self.max_groups)
+                .await
+                .map_err(|it| fault(&it))?;
+        }
+        Ok(self.find(name).await?.ok_or(Error::NotFound)?)
+    }
+}

@@ -1,0 +1,227 @@
+//! [`Replica`]: a keeper's member of one topic's group.
+
+use {
+    super::{
+        Node,
+        machine::{Machine, Store, wall_clock},
+    },
+    crate::{
+        groups::{ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Shared},
+        topics::{
+            state::{Command, Entry, Operation, Outcome, Turn},
+            wire::Fault,
+        },
+        util::{
+            GroupId,
+            inspection::{
+                node,
+                report::{Problem, TopicReport},
+            },
+        },
+    },
+    core::sync::atomic::Ordering,
+    mosaik_primitives::Digest,
+    std::{io, path::PathBuf, sync::Arc},
+    tokio::sync::Mutex,
+};
+
+fn key(name: &str) -> GroupKey {
+    GroupKey::new(Digest::hash(b"mosaik topic").derive(name.as_bytes()))
+}
+
+/// Merging forks would give two items the same offset.
+fn consensus() -> ConsensusConfig {
+    ConsensusConfig {
+        merge_policy: MergePolicy::Refuse,
+        ..ConsensusConfig::default()
+    }
+}
+
+/// Returns the id of a topic's group, which depends only on the name.
+pub(super) fn group_id(name: &str) -> GroupId {
+    let machine = Machine::new(Arc::new(Store::new(PathBuf::new())));
+    *GroupConfig::new(key(name), consensus(), &machine, Vec::new()).group_id()
+}
+
+pub(super) struct Replica {
+    pub(super) name: String,
+    pub(super) node: Arc<Node>,
+    pub(super) group: Group<Machine>,
+    pub(super) store: Arc<Store>,
+    pub(super) sessions: parking_lot::Mutex<super::shares::Sessions>,
+    /// Held while a segment is fetched, so that many readers fetch it once.
+    pub(super) repairing: Mutex<()>,
+    /// Held while a worker that had to wait claims, so that one item does not cost a command for each idle worker.
+    pub(super) waking: Mutex<()>,
+}
+
+fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicReport {
+    let status = shared.status.lock().clone();
+    let state = store.state.read();
+    let others = status
+        .voters()
+        .map(|voter| (node(&voter.peer), voter.incarnation));
+    let others = others.filter(|voter| {
+        voter.0 != local && !state.segments.is_empty() && !state.holders.contains(voter)
+    });
+    let own = (!store.is_current() || !store.doubts.lock().is_empty()).then_some(local);
+    TopicReport {
+        incomplete: others.map(|(id, _)| id).chain(own).collect(),
+        ..super::report::of_topic(&state, name, wall_clock())
+    }
+}
+
+impl Replica {
+    pub(super) fn open(local: &Arc<Node>, name: &str) -> Self {
+        let store = Arc::new(Store::new(local.directory.join(group_id(name).to_string())));
+        let group = local
+            .groups
+            .with_key(key(name))
+            .with_name(name)
+            .with_kind("topic", Default::default())
+            .with_consensus_config(consensus())
+            .with_state_machine(Machine::new(Arc::clone(&store)))
+            .join_gated(&local.keeper.rules);
+        let (own_name, own_store, id) =
+            (name.to_owned(), Arc::clone(&store), node(&group.local_id()));
+        group
+            .shared()
+            .topic
+            .get_or_init(|| Box::new(move |shared| report(&own_name, &own_store, shared, id)));
+        if let Some(kept) = &group.shared().kept {
+            let (closed, swept) = (Arc::clone(&store), Arc::clone(&store));
+            kept.close_files
+                .get_or_init(|| Box::new(move || closed.files.close()));
+            kept.sweep_files.get_or_init(|| {
+                Box::new(move || {
+                    if swept.is_current() {
+                        swept.sweep()
+                    } else {
+                        Err(io::Error::other("a topic is catching up"))
+                    }
+                })
+            });
+        }
+        Self {
+            name: name.to_owned(),
+            sessions: parking_lot::Mutex::default(),
+            node: Arc::clone(local),
+            group,
+            store,
+            repairing: Mutex::new(()),
+            waking: Mutex::new(()),
+        }
+    }
+
+    pub(super) fn report(&self) -> TopicReport {
+        self.group
+            .shared()
+            .topic()
+            .expect("`open` has set the function")
+    }
+
+    fn offline(&self) -> String {
+        let known = self.group.status().obstacle();
+        known.unwrap_or_else(|| "the servers have no leader or no majority".to_owned())
+    }
+
+    /// Waits until the state has every acknowledged command.
+    pub(super) async fn refresh(&self) -> Result<(), Fault> {
+        self.group
+            .query((), Consistency::Strong)
+            .await
+            .map_err(|_| Fault::Offline(self.offline()))?;
+        self.store.is_current.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Like `refresh`, but free for a member that has caught up and has a leader.
+    pub(super) async fn follow(&self) -> Result<(), Fault> {
+        if self.store.is_current() && self.group.leader().is_some() {
+            return Ok(());
+        }
+        self.refresh().await
+    }
+
+    pub(super) async fn execute(
+        &self,
+        turn: Option<Turn>,
+        operation: Operation,
+    ) -> Result<Outcome, Fault> {
+        if matches!(operation, Operation::Publish(_))
+            && turn.is_none_or(|turn| self.store.state.read().sessions.recall(&turn).is_none())
+        {
+            self.check_room()?;
+        }
+        // If no intact copy of a segment is left, new items in it would be lost with the old ones.
+        if matches!(operation, Operation::Publish(_)) && self.store.doubts_open_segment() {
+            self.group
+                .execute(Command(None, Operation::Roll).into())
+                .await
+                .map_err(|_| Fault::Offline(self.offline()))?;
+        }
+        self.submit(Command(turn, operation).into()).await
+    }
+
+    pub(super) async fn submit(&self, entry: Entry) -> Result<Outcome, Fault> {
+        match self.group.execute_with_result(entry).await {
+            Ok(Some(outcome)) => Ok(outcome),
+            Err(error) if error.is_surely_not_done() => Err(Fault::Offline(self.offline())),
+            _ => Err(Fault::Unknown(self.offline())),
+        }
+    }
+
+    /// Executes a keeper's own command, which is safe to repeat.
+    pub(super) async fn commit(&self, operation: Operation) -> Result<(), Fault> {
+        match self.execute(None, operation).await? {
+            Outcome::Refused(error) | Outcome::Published(_, Some(error)) => Err(error.into()),
+            Outcome::Undeclared => Err(Fault::Offline("the topic's types have changed".to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs `work` where it may block. Closing the network waits for it, so that no write follows the directory's unlocking.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> T {
+        let (store, (running, ended)) = (
+            Arc::clone(&self.store),
+            tokio::sync::oneshot::channel::<()>(),
+        );
+        self.node
+            .discovery
+            .tasks()
+            .spawn_to_end(async move { drop(ended.await) });
+        crate::util::blocking(move || {
+            let _running = running;
+            work(&store)
+        })
+        .await
+    }
+
+    /// Raises the problem if there is a `detail`, and withdraws it otherwise.
+    pub(super) fn show(&self, kind: &str, is_error: bool, detail: Option<String>, remedy: &str) {
+        let Some(detail) = detail else {
+            return self.group.shared().withdraw(kind);
+        };
+        let (kind, remedy, subject) = (
+            kind.to_owned(),
+            remedy.to_owned(),
+            self.group.config().subject(),
+        );
+        self.group.shared().raise(Problem {
+            is_error,
+            kind,
+            subject,
+            peers: Vec::new(),
+            detail,
+            remedy,
+        });
+    }
+}
+
+#[test]
+fn the_id_is_pinned() {
+    crate::util::pinned::bytes("a topic's id", [group_id("orders").as_bytes()]);
+}

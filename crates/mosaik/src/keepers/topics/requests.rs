@@ -1,0 +1,363 @@
+//! Checks and answers the calls to a keeper's topics.
+
+use {
+    super::{Host, reading::PAGE_BYTES, replica::Replica},
+    crate::{
+        tickets::Policy,
+        topics::{
+            Error, MAX_ITEM_BYTES,
+            state::{MAX_BATCH, Operation, Outcome, Rules, Settings, check_name, root},
+            wire::{self, Answer, Call, Fault, Reply, Request, admit},
+        },
+        util::PeerId,
+    },
+    bytes::Bytes,
+    futures::future::try_join_all,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::collections::BTreeSet,
+};
+
+#[derive(Clone, Copy)]
+pub(super) enum Right {
+    Publish,
+    Read,
+    Either,
+    Both,
+}
+
+fn right_to(operation: &Operation) -> Result<Right, Error> {
+    Ok(match operation {
+        Operation::Publish(drafts) if drafts.len() <= 3 * MAX_ITEM_BYTES => Right::Publish,
+        Operation::Declare(..) => Right::Publish,
+        Operation::Settle(_, settlements) if settlements.len() <= MAX_BATCH => Right::Read,
+        Operation::Join(..) => Right::Read,
+        Operation::Configure(_)
+        | Operation::Delete
+        | Operation::Reset(..)
+        | Operation::Leave(_) => Right::Both,
+        _ if operation.is_accept_loss() => Right::Both,
+        _ => return Err(Error::invalid("malformed request")),
+    })
+}
+
+impl Host {
+    fn policy(&self, signature: &Digest) -> Result<&Policy, Error> {
+        if !self.node.keeper.is_gated {
+            return Err(wire::unguarded("the server"));
+        }
+        self.policies.get(signature).ok_or_else(|| {
+            Error::NotAllowed(format!(
+                "the server lacks the topic's validator {}. Give every server that rule with \
+                 --validator (`Server::with_validator`)",
+                signature.short()
+            ))
+        })
+    }
+
+    async fn check_tickets(
+        &self,
+        validators: &BTreeSet<Digest>,
+        peer: &PeerId,
+    ) -> Result<(), Fault> {
+        for signature in validators {
+            admit(&self.node.discovery, self.policy(signature)?, peer).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn check_rules(
+        &self,
+        rules: &Rules,
+        right: Right,
+        peer: &PeerId,
+    ) -> Result<(), Fault> {
+        match right {
+            Right::Publish => self.check_tickets(&rules.publishers, peer).await,
+            Right::Read => self.check_tickets(&rules.readers, peer).await,
+            Right::Either => {
+                let Err(to_publish) = self.check_tickets(&rules.publishers, peer).await else {
+                    return Ok(());
+                };
+                // A greeting does not say which operation follows, so the refusal explains both.
+                self.check_tickets(&rules.readers, peer)
+                    .await
+                    .map_err(|to_read| match (to_publish, to_read) {
+                        (
+                            Fault::Refused(Error::NotAllowed(publish)),
+                            Fault::Refused(Error::NotAllowed(read)),
+                        ) if publish != read => {
+                            Error::NotAllowed(format!("to publish, {publish}; to read, {read}"))
+                                .into()
+                        }
+                        (fault @ Fault::Offline(_), _) | (_, fault) => fault,
+                    })
+            }
+            Right::Both => {
+                self.check_tickets(&(&rules.publishers | &rules.readers), peer)
+                    .await
+            }
+        }
+    }
+
+    /// Returns the rules that `peer` has met. There are none before the topic is first created.
+    pub(super) async fn authorize(
+        &self,
+        topic: &str,
+        right: Right,
+        peer: &PeerId,
+    ) -> Result<Option<Rules>, Fault> {
+        let owner = self.find(root(topic)).await?.ok_or(Error::NotFound)?;
+        owner.follow().await?;
+        let rules = owner.store.state.read().settings.rules.clone();
+        if let Some(rules) = &rules
+            && let Err(fault) = Box::pin(self.check_rules(rules, right, peer)).await
+        {
+            // Keepers have the files anyway, and can so replace rules that nobody meets.
+            let keeper = &self.node.keeper;
+            if !keeper.is_gated
+                || admit(&self.node.discovery, &keeper.rule, peer)
+                    .await
+                    .is_err()
+            {
+                return Err(fault);
+            }
+        }
+        Ok(rules)
+    }
+
+    /// Refuses settings that are invalid, or whose rules this server cannot enforce.
+    pub(super) fn check_settings(&self, settings: &Settings) -> Result<(), Error> {
+        settings.validate()?;
+        settings
+            .rules
+            .iter()
+            .flat_map(Rules::all)
+            .try_for_each(|it| self.policy(it).map(drop))
+    }
+
+    pub(super) async fn reply(
+        &self,
+        Call {
+            topic,
+            types,
+            request,
+            history,
+        }: Call,
+        peer: &PeerId,
+    ) -> Result<Reply, Fault> {
+        let (keeper, is_greeting) = (&self.node.keeper, matches!(request, Request::Hello { .. }));
+        let cluster = keeper
+            .stamp(None, history, true)
+            .map_err(|it| super::fault(&it))?;
+        if matches!(request, Request::List) {
+            return Ok(Reply {
+                history: cluster,
+                answer: Box::pin(self.list(peer)).await?,
+                is_preferred: true,
+                ..Reply::default()
+            });
+        }
+        check_name(&topic)?;
+        let replica = match (&request, self.find(&topic).await?) {
+            (_, Some(replica)) => replica,
+            (
+                Request::Hello {
+                    declared,
+                    create: true,
+                },
+                None,
+            ) => {
+                self.check_settings(declared)?;
+                if root(&topic) != topic {
+                    self.find(root(&topic)).await?.ok_or_else(|| {
+                        Error::invalid(
+                            "names that end in .dead are for the dead letters of an existing topic",
+                        )
+                    })?;
+                    self.authorize(&topic, Right::Either, peer).await?;
+                } else if let Some(rules) = &declared.rules {
+                    self.check_rules(rules, Right::Either, peer).await?;
+                }
+                self.create(&topic).await?
+            }
+            _ => return Err(Error::NotFound.into()),
+        };
+        let group = replica.group.id();
+        let before = keeper
+            .stamp(Some(group), history, is_greeting)
+            .map_err(|it| super::fault(&it))?;
+        keeper.touch(group, matches!(request, Request::Fetch { .. }));
+        let answer = self.answer(&replica, request, peer).await?;
+        let history = keeper
+            .stamp(Some(group), before, false)
+            .map_err(|it| Fault::Unknown(it.to_string()))?;
+        let state = replica.store.state.read();
+        Ok(Reply {
+            is_preferred: replica.group.is_leader() && replica.store.files.trouble.lock().is_none(),
+            version: state.version,
+            history,
+            types: (types != state.types_version)
+                .then(|| (state.types_version, state.types.clone())),
+            answer,
+        })
+    }
+
+    async fn answer(
+        &self,
+        replica: &Replica,
+        request: Request,
+        peer: &PeerId,
+    ) -> Result<Answer, Fault> {
+        let require = async |right| {
+            replica.follow().await?;
+            self.authorize(&replica.name, right, peer)
+                .await?
+                .ok_or(Fault::Refused(Error::NotFound))
+        };
+        Ok(match request {
+            Request::Hello { declared, create } => {
+                Answer::Settings(Box::pin(self.hello(replica, declared, create, peer)).await?)
+            }
+            Request::Status | Request::List => {
+                replica.refresh().await?;
+                require(Right::Either).await?;
+                Answer::Topics(vec![
+                    Some(replica.report())
+                        .filter(|it| it.exists)
+                        .ok_or(Error::NotFound)?,
+                ])
+            }
+            Request::Seek(seek) => {
+                replica.refresh().await?;
+                require(Right::Read).await?;
+                let at = replica.seek(seek).await?;
+                Answer::Found {
+                    at,
+                    end: replica.store.state.read().end.offset,
+                }
+            }
+            Request::Read(at) => {
+                require(Right::Read).await?;
+                let answer = replica.read(at).await?;
+                // The rules may have changed during the wait.
+                require(Right::Read).await?;
+                answer
+            }
+            Request::Claim(turn, claim) => {
+                require(Right::Read).await?;
+                replica.check_session(&turn, peer)?;
+                let answer = replica.claim(turn, claim).await?;
+                require(Right::Read).await?;
+                answer
+            }
+            Request::Execute(turn, operation) => {
+                // A repeated request may be the one that has changed the rules.
+                let known = replica
+                    .store
+                    .state
+                    .read()
+                    .sessions
+                    .recall(&turn)
+                    .filter(|it| *it == Outcome::Done);
+                if let Some(outcome) = known {
+                    return Ok(Answer::Done(outcome, Bytes::new()));
+                }
+                require(right_to(&operation)?).await?;
+                replica.check_session(&turn, peer)?;
+                replica.check_memory(&operation)?;
+                if let Operation::Configure(settings) = &operation {
+                    self.check_settings(settings)?;
+                    if settings.rules.is_some() && root(&replica.name) != replica.name {
+                        return Err(Error::invalid(
+                            "dead letters have the access rules of their topic",
+                        )
+                        .into());
+                    }
+                }
+                let outcome = if operation.is_accept_loss() {
+                    Box::pin(replica.accept_loss(turn)).await
+                } else {
+                    replica.execute(Some(turn), operation).await
+                };
+                Answer::Done(outcome?, Bytes::new())
+            }
+            Request::Fetch { segment, from, len } => {
+                admit(&self.node.discovery, &self.node.keeper.rule, peer).await?;
+                let known = replica.store.state.read().segment(segment);
+                let fits = known.is_some_and(|it| {
+                    from >= segment && from.saturating_add(len.into()) <= it.end.position
+                });
+                if !fits || len as usize > PAGE_BYTES || !replica.group.bonds().contains_peer(peer)
+                {
+                    return Err(Error::NotFound.into());
+                }
+                let part = replica.bytes(segment, from, len as usize).await;
+                Answer::Part(
+                    part.map_err(|error| Fault::Offline(error.to_string()))?
+                        .into(),
+                )
+            }
+        })
+    }
+
+    async fn hello(
+        &self,
+        replica: &Replica,
+        mut declared: Settings,
+        create: bool,
+        peer: &PeerId,
+    ) -> Result<Settings, Fault> {
+        replica.refresh().await?;
+        loop {
+            let (exists, settings) = {
+                let state = replica.store.state.read();
+                (state.exists, state.settings.clone())
+            };
+            let rules = self.authorize(&replica.name, Right::Either, peer).await?;
+            if rules.is_some() && declared.rules.is_some() && rules != declared.rules {
+                let why = "the program declares other access rules than the topic has. Change the topic's with \
+                           `mosaik topic configure` (`Topic::configure`)";
+                return Err(Error::NotAllowed(why.to_owned()).into());
+            }
+            // New limits could remove items, which takes the right to manage the topic.
+            if exists
+                && settings.or(&declared) != settings
+                && self
+                    .authorize(&replica.name, Right::Both, peer)
+                    .await
+                    .is_err()
+            {
+                declared = Settings::default();
+            }
+            if !create || exists && settings.or(&declared) == settings {
+                return if exists {
+                    Ok(settings)
+                } else {
+                    Err(Error::NotFound.into())
+                };
+            }
+            self.check_settings(&declared)?;
+            replica
+                .commit(Operation::Create {
+                    declared: declared.clone(),
+                    checked: settings.rules,
+                })
+                .await?;
+        }
+    }
+
+    async fn list(&self, peer: &PeerId) -> Result<Answer, Fault> {
+        let mut replicas = self.all().await?;
+        replicas.retain(|replica| self.node.keeper.exists(replica.group.id()));
+        let reports = replicas.iter().map(async |replica| {
+            match self.answer(replica, Request::Status, peer).await {
+                Ok(Answer::Topics(reports)) => Ok(reports),
+                Ok(_) | Err(Fault::Refused(_)) => Ok(Vec::new()),
+                Err(fault) => Err(fault),
+            }
+        });
+        Ok(Answer::Topics(
+            try_join_all(reports.collect::<Vec<_>>()).await?.concat(),
+        ))
+    }
+}

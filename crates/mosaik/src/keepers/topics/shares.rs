@@ -1,0 +1,112 @@
+//! Limits what one client can take of a topic's sessions, and what topics can take of a server's memory.
+
+use {
+    super::{Host, replica::Replica},
+    crate::{
+        collections::replicated::duties::Finding,
+        topics::{
+            Error,
+            state::{Consumers, MAX_CLAIMED, Operation, Turn},
+            wire::Fault,
+        },
+        util::{GroupId, PeerId, inspection::problem_kind},
+    },
+    core::{sync::atomic::Ordering::Relaxed, time::Duration},
+    std::collections::HashMap,
+    tokio::time::Instant,
+};
+
+/// A quarter of the sessions that a topic remembers, in the time for which a client repeats a request by default.
+const MAX_NEW_SESSIONS: u32 = 1_024;
+const PERIOD: Duration = Duration::from_secs(30);
+const MAX_PEERS: usize = 4_096;
+
+/// How many sessions each peer has opened in the current period.
+#[derive(Default)]
+pub(super) struct Sessions {
+    ends_at: Option<Instant>,
+    opened: HashMap<PeerId, u32>,
+}
+
+impl Sessions {
+    /// A peer that is alone displaces no other's sessions, and has no limit.
+    fn admit(&mut self, peer: PeerId, is_new: bool, now: Instant) -> bool {
+        if self.ends_at.is_none_or(|at| now >= at) || self.opened.len() >= MAX_PEERS {
+            *self = Self {
+                ends_at: Some(now + PERIOD),
+                opened: HashMap::new(),
+            };
+        }
+        let opened = self.opened.entry(peer).or_default();
+        *opened = opened.saturating_add(is_new.into());
+        !is_new || *opened <= MAX_NEW_SESSIONS || self.opened.len() == 1
+    }
+}
+
+impl Replica {
+    pub(super) fn check_session(&self, turn: &Turn, peer: &PeerId) -> Result<(), Fault> {
+        // An idle worker polls without ever being recorded.
+        let is_new = turn.number == 1 && !self.store.state.read().sessions.contains(turn.session);
+        self.sessions.lock().admit(*peer, is_new, Instant::now()).then_some(()).ok_or_else(|| {
+            Fault::Offline(format!("this node has used its share of {MAX_NEW_SESSIONS} new sessions in {PERIOD:?}; reuse its publishers and workers"))
+        })
+    }
+
+    pub(super) fn check_memory(&self, operation: &Operation) -> Result<(), Error> {
+        match operation {
+            Operation::Join(name, _) | Operation::Reset(name, _)
+                if self.node.is_full.load(Relaxed)
+                    && !self.store.state.read().groups.contains_key(name) =>
+            {
+                Err(Error::DiskFull(
+                    "they have reached --max-bytes, and create no consumer group".to_owned(),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A group works on with a small window, although keys then hold up more items.
+    pub(super) fn may_look_ahead(&self, group: &Consumers) -> bool {
+        group.window_len() < MAX_CLAIMED as usize || !self.node.is_full.load(Relaxed)
+    }
+}
+
+impl Host {
+    /// Returns the memory that each topic's state takes.
+    pub(in crate::keepers) fn sizes(&self) -> Vec<(GroupId, u64)> {
+        self.topics
+            .lock()
+            .values()
+            .map(|(it, _)| (*it.group.id(), it.store.state.read().memory_bytes()))
+            .collect()
+    }
+
+    /// `full` has the largest object and the problem to show there, while the server is full.
+    pub(in crate::keepers) fn set_full(&self, full: Option<&(GroupId, Finding)>) {
+        if !self.node.is_full.swap(full.is_some(), Relaxed) && full.is_none() {
+            return;
+        }
+        for (replica, _) in self.topics.lock().values() {
+            let (detail, remedy) = full
+                .filter(|(id, _)| id == replica.group.id())
+                .map(|(_, (_, detail, remedy))| (detail.clone(), *remedy))
+                .unzip();
+            replica.show(
+                problem_kind::FULL_SERVER,
+                true,
+                detail,
+                remedy.unwrap_or_default(),
+            );
+        }
+    }
+}
+
+#[test]
+fn a_peer_exceeds_its_share_of_sessions_only_while_it_is_alone() {
+    let [greedy, other] = [1, 2].map(|byte| iroh::SecretKey::from_bytes(&[byte; 32]).public());
+    let (mut sessions, now) = (Sessions::default(), Instant::now());
+    assert!((0..2 * MAX_NEW_SESSIONS).all(|_| sessions.admit(greedy, true, now)));
+    assert!(sessions.admit(other, true, now) && sessions.admit(greedy, false, now));
+    assert!(!sessions.admit(greedy, true, now) && sessions.admit(greedy, true, now + PERIOD));
+}

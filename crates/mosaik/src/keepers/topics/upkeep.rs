@@ -1,0 +1,303 @@
+//! Keeps a topic's files equal to its state: writes, seals, checks, fetches and removes segments.
+
+use {
+    super::{machine::Store, replica::Replica},
+    crate::{
+        topics::{
+            Error,
+            state::{Operation, Segment},
+        },
+        util::inspection::{node, problem_kind},
+    },
+    core::{pin::pin, time::Duration},
+    std::{io, sync::Arc},
+    tokio::time::{Instant, sleep, timeout},
+};
+
+pub(super) const INTERVAL: Duration = Duration::from_millis(250);
+/// How often the directory is listed, and the free space is measured.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a server verifies one more segment. Its topics take turns.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+/// How long writing may take before other servers get the items.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
+
+/// Names the first segment, and sums up the others, because `accept-loss` gives up all of them.
+fn describe_loss(lost: &[(Error, Segment)]) -> Option<String> {
+    let ((first, _), others) = lost.split_first()?;
+    let count: u64 = others
+        .iter()
+        .map(|(_, it)| it.end.offset - it.start.offset)
+        .sum();
+    Some(match others.last() {
+        Some((_, last)) => format!(
+            "{first}, nor of {count} more before offset {}",
+            last.end.offset
+        ),
+        None => first.to_string(),
+    })
+}
+
+impl Store {
+    /// Removes the files that the state does not list, and doubts the segments whose files are too short.
+    pub(super) fn sweep(&self) -> io::Result<()> {
+        let (segments, first, written) = {
+            let state = self.state.read();
+            (
+                state.segments.clone(),
+                state.first().position,
+                state.end.position - self.files.unwritten_bytes(),
+            )
+        };
+        self.files.discard(first);
+        let mut lengths = self.files.list()?;
+        for segment in &segments {
+            if segment.id() + lengths.remove(&segment.id()).unwrap_or(0)
+                < written.min(segment.end.position)
+            {
+                self.judge(segment, false);
+            }
+        }
+        lengths.into_keys().try_for_each(|id| {
+            self.files.remove(id, || {
+                self.state.read().segment(id).is_none() && self.is_current()
+            })
+        })
+    }
+
+    /// Verifies a segment unless it has a seal, and seals it if it is complete.
+    fn check(&self, segment: &Segment) -> io::Result<()> {
+        let is_missing = self
+            .doubts
+            .lock()
+            .get(&segment.id())
+            .is_some_and(|doubt| doubt.is_missing);
+        let is_sealed = !is_missing && self.files.is_sealed(segment);
+        let is_intact = is_sealed || self.files.read_whole(segment).is_some();
+        self.judge(segment, is_intact);
+        let is_complete = {
+            let state = self.state.read();
+            state.segment(segment.id()) == Some(*segment) && segment.end != state.end
+        };
+        if is_intact && is_complete && !is_sealed {
+            self.files.seal(segment)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn doubted(&self, is_missing: bool) -> Vec<Segment> {
+        let (state, mut doubts) = (self.state.read(), self.doubts.lock());
+        doubts.retain(|id, _| state.segment(*id).is_some());
+        doubts
+            .iter()
+            .filter(|(_, doubt)| doubt.is_missing == is_missing)
+            .filter_map(|(id, _)| state.segment(*id))
+            .collect()
+    }
+}
+
+impl Replica {
+    pub(super) async fn keep_files(&self) {
+        tokio::join!(
+            self.write(),
+            self.tidy(),
+            self.scrub(),
+            self.repair(),
+            self.announce()
+        );
+    }
+
+    /// An old state would miss the files that retention has removed, and remove those that it does not know yet.
+    async fn caught_up(&self) {
+        while !self.store.is_current() && self.refresh().await.is_err() {
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn seal(&self, segment: Segment) {
+        if let Err(error) = self.blocking(move |store| store.check(&segment)).await {
+            tracing::debug!(%error, "a segment stays unsealed until it is verified again");
+        }
+    }
+
+    /// Finds damage that no reader comes across, and adds the seals that a full disk or a repair has left out.
+    async fn scrub(&self) {
+        let (mut next, mut changed) = (0, self.store.changed.subscribe());
+        loop {
+            self.caught_up().await;
+            while self.store.state.read().segments.is_empty() {
+                // `self` keeps the channel open.
+                let _ = changed.changed().await;
+            }
+            let _turn = self.node.scrubbing.lock().await;
+            sleep(SCRUB_INTERVAL).await;
+            let segment = [next, 0]
+                .into_iter()
+                .find_map(|id| self.store.state.read().segment_from(id));
+            if let Some(segment) = segment {
+                self.verify(segment).await;
+                self.seal(segment).await;
+                next = segment.end.position;
+            }
+        }
+    }
+
+    fn show_trouble(&self) {
+        let files = &self.store.files;
+        let trouble = files.trouble.lock().clone();
+        let failure = files.failure.get().cloned();
+        self.node.disks.note(&self.name, trouble.clone());
+        self.show(
+            problem_kind::NO_ROOM_FOR_ITEMS,
+            true,
+            trouble.filter(|_| failure.is_none()),
+            DISK,
+        );
+        self.show(
+            problem_kind::FAILED_DISK,
+            true,
+            failure,
+            "Check the disk, and restart the server.",
+        );
+    }
+
+    async fn write(&self) {
+        let (files, mut review_at) = (&self.store.files, Instant::now());
+        loop {
+            if files.unwritten_bytes() > 0
+                || files.trouble.lock().is_some()
+                || review_at <= Instant::now()
+            {
+                let mut flushed = pin!(self.blocking(|store| store.files.flush()));
+                if timeout(WRITE_TIMEOUT, &mut flushed).await.is_err() {
+                    *files.trouble.lock() =
+                        Some(format!("writing items takes more than {WRITE_TIMEOUT:?}"));
+                    self.show_trouble();
+                    flushed.await;
+                }
+                review_at = Instant::now() + REVIEW_INTERVAL;
+                self.show_trouble();
+            }
+            // Records are written in either case.
+            let _ = timeout(INTERVAL, self.store.should_flush.notified()).await;
+        }
+    }
+
+    async fn tidy(&self) {
+        let mut swept = 0;
+        let mut sealed = 0;
+        let mut review_at = Instant::now();
+        loop {
+            self.caught_up().await;
+            let mut unchecked = self.store.doubted(false);
+            let mut outcome = None;
+            let first = {
+                let state = self.store.state.read();
+                sealed = state.end.position.min(sealed);
+                while let Some(segment) =
+                    state.segment_from(sealed).filter(|it| it.end != state.end)
+                {
+                    unchecked.push(segment);
+                    sealed = segment.end.position;
+                }
+                state.first().position
+            };
+            for batch in unchecked.chunks(64).map(<[_]>::to_vec) {
+                outcome = outcome.or(self
+                    .blocking(move |store| batch.iter().try_for_each(|it| store.check(it)))
+                    .await
+                    .err());
+            }
+            let is_review = review_at <= Instant::now();
+            // A running backup may still need the files of removed items.
+            if (is_review || first != swept)
+                && let Ok(hold) = Arc::clone(&self.node.keeper.item_files).try_read_owned()
+            {
+                outcome = outcome.or(self
+                    .blocking(move |store| (store.sweep(), hold).0)
+                    .await
+                    .err());
+                swept = first;
+            }
+            if is_review || outcome.is_some() {
+                self.show(
+                    problem_kind::FAILING_DISK,
+                    false,
+                    outcome.map(|error| format!("the topic's files cannot be maintained: {error}")),
+                    DISK,
+                );
+                review_at = Instant::now() + REVIEW_INTERVAL;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn repair(&self) {
+        let mut had_failed = false;
+        loop {
+            self.caught_up().await;
+            let missing = self.store.doubted(true);
+            let mut lost = Vec::new();
+            if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
+                tracing::warn!(
+                    topic = self.name,
+                    segments = missing.len(),
+                    "fetching missing or damaged items from other keepers"
+                );
+            }
+            for segment in missing {
+                if self.store.files.trouble.lock().is_some() {
+                    break;
+                }
+                match self.whole(segment, false).await {
+                    Ok(_) => self.seal(segment).await,
+                    Err(_) if self.store.state.read().segment(segment.id()).is_none() => {}
+                    Err(error) => lost.push((error, segment)),
+                }
+            }
+            let failure = describe_loss(&lost);
+            // The first attempt may precede the connections to the other keepers.
+            let has_lasted = core::mem::replace(&mut had_failed, failure.is_some());
+            let remedy = "Start the other keepers, or copy the topic's files from a backup. A restart writes the latest \
+                          items again from the log. If nothing helps, run `mosaik topic accept-loss`.";
+            self.show(
+                problem_kind::MISSING_ITEMS,
+                true,
+                failure.filter(|_| has_lasted),
+                remedy,
+            );
+            sleep(if had_failed { 8 * INTERVAL } else { INTERVAL }).await;
+        }
+    }
+
+    /// Tells the other keepers whether this one has every item.
+    async fn announce(&self) {
+        loop {
+            self.caught_up().await;
+            let own = (
+                node(&self.group.local_id()),
+                self.group.shared().status.lock().incarnation,
+            );
+            let is_listed = self.store.state.read().holders.contains(&own);
+            let has_changed = {
+                let doubts = self.store.doubts.lock();
+                if is_listed {
+                    doubts.values().any(|it| it.is_missing)
+                } else {
+                    doubts.is_empty()
+                }
+            };
+            if has_changed
+                && self.group.leader().is_some()
+                && let Err(fault) = self
+                    .commit(Operation::Holds(own.0, (!is_listed).then_some(own.1)))
+                    .await
+            {
+                tracing::debug!(?fault, "cannot tell the keepers about this copy");
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}

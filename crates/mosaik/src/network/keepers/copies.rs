@@ -1,0 +1,150 @@
+//! [`Copies`]: the groups that a node with a role holds, with the cluster and generation of each.
+
+use {
+    super::{Role, Settings, stored_registry},
+    crate::{
+        groups::{Groups, has_history, naming::GENERATIONS_FILE},
+        network::{Error, store::Opened},
+        util::{GroupId, replace_file},
+    },
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::Generation,
+    mosaik_storage::{DiskStore, LogStore},
+    parking_lot::Mutex,
+    serde::{Deserialize, Serialize},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        fs, io,
+    },
+};
+
+/// The cluster and generation of a copy.
+pub(super) type Note = (u64, Generation);
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Notes {
+    pub(super) groups: BTreeMap<GroupId, Note>,
+    /// Whether the store's files may have the bytes of a dropped object.
+    pub(super) needs_scrub: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Copies {
+    /// The groups whose history was on disk at the start, and still is. The registry must know them, or keepers could found them again.
+    pub(super) stored: Mutex<BTreeSet<GroupId>>,
+    pub(super) notes: Mutex<Notes>,
+    saving: tokio::sync::Mutex<()>,
+    is_durable: bool,
+}
+
+impl Notes {
+    fn read(store: &DiskStore) -> io::Result<Option<Self>> {
+        let bytes = match fs::read(store.directory().join(GENERATIONS_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            bytes => bytes?,
+        };
+        let body = bytes
+            .split_first_chunk()
+            .filter(|(hash, body)| Digest::hash(body).as_bytes() == *hash);
+        let notes = body.and_then(|(_, body)| postcard::from_bytes(body).ok());
+        if notes.is_none() {
+            tracing::warn!(
+                "the file `{GENERATIONS_FILE}` is damaged, and will be written again; check the disk"
+            );
+        }
+        Ok(notes)
+    }
+
+    fn write(&self, store: &DiskStore) -> io::Result<()> {
+        let body = postcard::to_allocvec(self).map_err(io::Error::other)?;
+        replace_file(
+            &store.directory().join(GENERATIONS_FILE),
+            &[&Digest::hash(&body).as_bytes()[..], &body].concat(),
+        )
+    }
+
+    /// A keeper that has lost the file must not take its copies for dropped ones.
+    fn rebuild(store: &mut DiskStore) -> io::Result<Self> {
+        let objects = stored_registry(store)?.directory.objects.into_iter();
+        let notes = Self {
+            groups: objects.map(|(id, it)| (id, (0, it.generation))).collect(),
+            needs_scrub: false,
+        };
+        if let Err(error) = notes.write(store) {
+            tracing::warn!(%error, "cannot write the file `{GENERATIONS_FILE}`");
+        }
+        Ok(notes)
+    }
+}
+
+impl Copies {
+    pub(crate) async fn load(settings: &Settings, disk: Option<&Opened>) -> Result<Self, Error> {
+        let Some((role, mut store)) = settings.role.zip(disk.map(|disk| disk.store.clone())) else {
+            return Ok(Self::default());
+        };
+        let read = crate::util::spawn_blocking(move || {
+            let mut stored = BTreeSet::new();
+            for group in store.groups().map_err(io::Error::other)? {
+                if has_history(&mut store, group).map_err(io::Error::other)? {
+                    stored.insert(group);
+                }
+            }
+            let mut notes = match Notes::read(&store)? {
+                None if role != Role::Client => Notes::rebuild(&mut store)?,
+                notes => notes.unwrap_or_default(),
+            };
+            notes
+                .groups
+                .retain(|id, _| role != Role::Client || stored.contains(id));
+            Ok(Self {
+                stored: stored.into(),
+                notes: notes.into(),
+                is_durable: true,
+                ..Self::default()
+            })
+        });
+        read.await
+            .map_err(io::Error::from)
+            .flatten()
+            .map_err(Error::DataDir)
+    }
+
+    pub(super) fn note(&self, group: &GroupId) -> Option<Note> {
+        self.notes.lock().groups.get(group).copied()
+    }
+
+    pub(super) fn generation(&self, group: &GroupId) -> Generation {
+        self.note(group)
+            .map_or(Generation::ADOPTED, |(_, generation)| generation)
+    }
+
+    /// Without a data directory, a copy ends with its member.
+    pub(super) fn forget_closed(&self, groups: &Groups) {
+        if !self.is_durable {
+            self.notes
+                .lock()
+                .groups
+                .retain(|id, _| groups.has_joined(id));
+        }
+    }
+
+    /// Changes the notes, on disk first.
+    pub(super) async fn edit(
+        &self,
+        groups: &Groups,
+        change: impl FnOnce(&mut Notes),
+    ) -> io::Result<()> {
+        let _turn = self.saving.lock().await;
+        let mut notes = self.notes.lock().clone();
+        change(&mut notes);
+        if self.is_durable && notes != *self.notes.lock() {
+            notes = groups
+                .with_store(move |store| notes.write(store).map(|()| notes))
+                .await?;
+        }
+        *self.notes.lock() = notes;
+        Ok(())
+    }
+}
+
+crate::util::pinned::shapes!("the generations of stored groups": Notes);

@@ -1,0 +1,305 @@
+//! Makes a keeper's files follow the registry: notes new generations, erases dropped ones, and purges deleted values.
+
+use {
+    super::{
+        INTERVAL, Keeper, Obstacle, kept,
+        problems::show,
+        registry::{Command, State},
+    },
+    crate::{
+        groups::{Overview, keeping::Custody},
+        util::{GroupId, inspection::problem_kind},
+    },
+    core::time::Duration,
+    futures::{StreamExt, future::join_all, stream},
+    mosaik_state::cluster::{Fate, registry::Erased},
+    mosaik_storage::{DiskStore, LogStore, StoreError, WriteBatch, segments},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        fs, io,
+        path::Path,
+        sync::Arc,
+    },
+    tokio::time::{Instant, sleep, timeout},
+};
+
+/// How long one group may take to save its state.
+const COMPACT_TIMEOUT: Duration = Duration::from_mins(2);
+const CONCURRENT: usize = 8;
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+const MAX_SET_ASIDE: usize = 16;
+
+fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
+    if store.load(group).map_err(io::Error::other)?.is_some() {
+        match store
+            .clone()
+            .essential()
+            .write(WriteBatch::new(group).remove())
+        {
+            // The driver has removed the group meanwhile.
+            Ok(()) | Err(StoreError::Invalid { .. }) => {}
+            Err(error) => return Err(io::Error::other(error)),
+        }
+    }
+    let topics = store.directory().join(segments::DIRECTORY);
+    match fs::remove_dir_all(topics.join(group.to_string())) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Ok(()) if cfg!(unix) => fs::File::open(topics)?.sync_all(),
+        removed => removed,
+    }
+}
+
+/// Returns the copies of the store that are in a data directory.
+fn set_aside(directory: &Path) -> io::Result<Vec<String>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name().display().to_string();
+        if name == "set-aside" || name.starts_with("damaged-") {
+            found.push(name);
+        }
+    }
+    found.truncate(MAX_SET_ASIDE);
+    Ok(found)
+}
+
+impl Keeper {
+    fn show_failure(&self, kind: &'static str, failure: Option<String>) {
+        let registry = kept(&self.node.groups)
+            .into_iter()
+            .find(|it| it.config.group_id() == self.registry.id());
+        let remedy =
+            "Check the disk, which needs room for a copy of the store. The server keeps trying.";
+        if let Some(registry) = registry {
+            show(
+                &registry,
+                kind,
+                false,
+                failure.map(|why| Obstacle::refusal(why, remedy)),
+            );
+        }
+    }
+
+    fn is_caught_up(&self) -> bool {
+        !self.keepers().is_empty() && self.identity().is_some_and(|own| self.is_confirmed(&own))
+    }
+
+    pub(super) async fn follow_objects(&self) {
+        let (mut state, mut had_failed) = (self.state.clone(), false);
+        loop {
+            let failure = self.reconcile().await.err();
+            if core::mem::replace(&mut had_failed, failure.is_some()) || had_failed {
+                self.show_failure(
+                    problem_kind::FAILING_DISK,
+                    failure.map(|why| format!("objects cannot be created or erased: {why}")),
+                );
+            }
+            // The copies are reviewed in either case.
+            drop(
+                timeout(
+                    if self.is_caught_up() {
+                        INTERVAL
+                    } else {
+                        INTERVAL / 10
+                    },
+                    state.changed(),
+                )
+                .await,
+            );
+        }
+    }
+
+    /// Returns the dropped objects of which this node has a copy.
+    fn dropped(&self, state: &State, joined: &[Overview]) -> BTreeSet<GroupId> {
+        // A program's own group may be waiting to be founded again.
+        let is_copy = |it: &&Overview| {
+            !it.shared.is_dropped()
+                && it.shared.is_keeper()
+                && (it.config.naming.is_internal
+                    || it.shared.topic.get().is_some()
+                    || it.shared.has_history())
+        };
+        let mut held = self.copies.stored.lock().clone();
+        held.extend(self.copies.notes.lock().groups.keys());
+        held.extend(joined.iter().filter(is_copy).map(|it| it.config.group_id()));
+        held.retain(|id| state.fate(id, self.copies.generation(id)) == Fate::Dropped);
+        held
+    }
+
+    /// Returns whether all dropped objects are gone.
+    async fn reconcile(&self) -> io::Result<bool> {
+        let Some(own) = self.identity().filter(|_| self.is_caught_up()) else {
+            return Ok(false);
+        };
+        let groups = &self.node.groups;
+        let _custody = self.custody.lock().await;
+        let joined = groups.overview();
+        let mut dropped = self.dropped(&self.state.borrow(), &joined);
+        // Without a generation, a copy may be newer than this node's registry.
+        if dropped.iter().any(|id| self.copies.note(id).is_none()) && self.barrier().await.is_err()
+        {
+            return Ok(false);
+        }
+        let mut notes: BTreeMap<_, _> = {
+            let state = self.state.borrow();
+            dropped = self.dropped(&state, &joined);
+            state
+                .directory
+                .objects
+                .iter()
+                .map(|(id, it)| (*id, (own.cluster, it.generation)))
+                .collect()
+        };
+        // A backup needs the store, the files and the notes to agree.
+        let no_backup = Arc::clone(&self.item_files).try_read_owned().ok();
+        let is_deferred = no_backup.is_none() && !dropped.is_empty();
+        if is_deferred {
+            for id in core::mem::take(&mut dropped) {
+                notes.insert(id, (own.cluster, self.copies.generation(&id)));
+            }
+        }
+        let ending: Vec<_> = joined
+            .into_iter()
+            .filter(|it| dropped.contains(it.config.group_id()))
+            .collect();
+        let is_unwritten = |it: &&Overview| {
+            it.shared.status.lock().last.is_zero()
+                && !self.copies.stored.lock().contains(it.config.group_id())
+        };
+        let had_values = ending.iter().filter(is_unwritten).count() < dropped.len();
+        if dropped.is_empty() && notes == self.copies.notes.lock().groups {
+            return Ok(!is_deferred);
+        }
+        join_all(ending.iter().map(Overview::erase)).await;
+        let erased = groups
+            .with_store(move |store| {
+                for close in ending
+                    .iter()
+                    .filter_map(|it| it.shared.kept.as_ref()?.close_files.get())
+                {
+                    close();
+                }
+                dropped
+                    .iter()
+                    .try_for_each(|id| remove(store, *id))
+                    .map(|()| dropped)
+            })
+            .await?;
+        self.copies.stored.lock().retain(|id| !erased.contains(id));
+        self.copies
+            .edit(groups, |it| {
+                it.groups = notes;
+                it.needs_scrub |= had_values;
+            })
+            .await?;
+        self.changed.send_replace(());
+        Ok(!is_deferred)
+    }
+
+    /// Removes the records and files that only have dropped, deleted or expired values.
+    pub(crate) async fn shed(&self) -> io::Result<()> {
+        self.reconcile().await?;
+        let mut groups = kept(&self.node.groups);
+        // A program's own state machine may be unable to save its state.
+        groups.retain(|it| {
+            it.shared.topic.get().is_some() || matches!(it.config.custody, Custody::Described(_))
+        });
+        let shed = stream::iter(groups).map(|group| async move {
+            let label = group.config.subject().label();
+            let is_current = group.catch_up().await;
+            if !is_current && group.shared.has_history() && !group.shared.is_dropped()
+                || group.shared.status.lock().stall.is_some()
+            {
+                return Err(io::Error::other(format!(
+                    "{label} has no majority, or the disk is full"
+                )));
+            }
+            if group.shared.status.lock().committed.is_zero() {
+                return Ok(());
+            }
+            timeout(COMPACT_TIMEOUT, group.compact())
+                .await
+                .map_err(|_| io::Error::other(format!("the state of {label} cannot be saved")))?;
+            let _no_backup = self.item_files.read().await;
+            self.node
+                .groups
+                .with_store(move |_| {
+                    group
+                        .shared
+                        .kept
+                        .as_ref()
+                        .and_then(|it| it.sweep_files.get())
+                        .map_or(Ok(()), |sweep| sweep())
+                })
+                .await
+        });
+        shed.buffer_unordered(CONCURRENT)
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .collect()
+    }
+
+    pub(super) async fn follow_erasures(&self) {
+        let mut state = self.state.clone();
+        loop {
+            let (done, erase_upto, purge_upto) = {
+                let directory = &state.borrow_and_update().directory;
+                (
+                    directory.erased.get(&self.id).map_or(0, |it| it.upto),
+                    directory.erase_upto,
+                    directory.purge_upto,
+                )
+            };
+            if self.is_caught_up() && (done < erase_upto || self.copies.notes.lock().needs_scrub) {
+                let started = Instant::now();
+                let failure = self.scrub(erase_upto, done < purge_upto).await.err();
+                self.show_failure(
+                    problem_kind::NOT_ERASED,
+                    failure.as_ref().map(|why| {
+                        format!("dropped or purged values are still in this server's files: {why}")
+                    }),
+                );
+                // Frequent drops get at most half of the disk's time.
+                sleep(if failure.is_some() {
+                    RETRY_DELAY
+                } else {
+                    started.elapsed()
+                })
+                .await;
+            }
+            // The registry is read again in either case.
+            drop(timeout(INTERVAL, state.changed()).await);
+        }
+    }
+
+    async fn scrub(&self, upto: u64, is_purge: bool) -> io::Result<()> {
+        if is_purge {
+            self.shed().await?;
+        }
+        if !self.reconcile().await? {
+            return Ok(());
+        }
+        let (groups, running) = (&self.node.groups, Arc::new(()));
+        let wanted = Arc::downgrade(&running);
+        let set_aside = groups
+            .with_store(move |store| {
+                store
+                    .scrub(&|| wanted.strong_count() > 0)
+                    .map_err(io::Error::other)?;
+                set_aside(store.directory())
+            })
+            .await?;
+        // An object that was dropped meanwhile has raised the registry's index, which causes another round.
+        self.copies
+            .edit(groups, |it| it.needs_scrub = false)
+            .await?;
+        if let Err(obstacle) = self
+            .execute(Command::Erased(self.id, Erased { upto, set_aside }))
+            .await
+        {
+            tracing::debug!("{obstacle}");
+            self.registry.when().online().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,332 @@
+//! [`Locator`]: the one way in which a node's handles reach servers. It keeps them all in one cluster.
+
+use {
+    super::{
+        ClusterId, Named, Obstacle, Settings,
+        rivals::advertised_by,
+        wire::{Reply, Request, function},
+    },
+    crate::{
+        discovery::Discovery,
+        functions::{Caller, Functions},
+        network::inspect::Inspector,
+        tickets::{Jwt, Policy},
+        util::{PeerId, impl_debug},
+    },
+    core::time::Duration,
+    futures::{FutureExt, StreamExt, stream::FuturesUnordered},
+    mosaik_primitives::{Digest, time::Instant as Time},
+    mosaik_state::cluster::{
+        Distrust, Generation, History, Identity, Input, Output, Rank, Search, Stamp, Timing, Trust,
+    },
+    parking_lot::Mutex,
+    std::sync::{Arc, OnceLock},
+    tokio::{
+        sync::watch,
+        time::{Instant, sleep_until, timeout},
+    },
+};
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+const TIMING: Timing = Timing {
+    stagger: Duration::from_millis(150),
+    head_start: Duration::from_millis(200),
+};
+const MAX_ASKED: usize = 64;
+/// How long only foreign servers are in reach before that is a refusal.
+const GRACE: Duration = Duration::from_secs(4);
+
+pub(crate) struct Locator {
+    discovery: Discovery,
+    functions: Functions,
+    caller: OnceLock<Caller<Request, Reply, ()>>,
+    /// With `require_handler_ticket`, the functions' ids would depend on the rule for keepers.
+    pub(crate) rule: Policy,
+    /// Whether a node that meets the rule for keepers has answered, or there is no rule.
+    pub(crate) is_verified: watch::Sender<bool>,
+    trust: Mutex<Trust>,
+    foreign_since: Mutex<Option<Instant>>,
+}
+
+impl_debug! { Locator { .. } }
+
+pub(crate) struct Located<T> {
+    /// The best one first.
+    pub(crate) answers: Vec<(PeerId, T)>,
+    /// Why servers were not asked, if all others were silent.
+    pub(crate) foreign: Option<Obstacle>,
+}
+
+impl Locator {
+    pub(in crate::network) fn new(settings: &Settings, node: &Inspector) -> Self {
+        let rules = settings.rules();
+        Self {
+            discovery: node.discovery.clone(),
+            functions: node.functions.clone(),
+            caller: OnceLock::new(),
+            rule: Policy::new(&node.network.id, "the rule for keepers", |_| true, &rules),
+            is_verified: watch::Sender::new(rules.is_empty()),
+            trust: Mutex::new(Trust::new(settings.cluster.map(|it| it.0))),
+            foreign_since: Mutex::default(),
+        }
+    }
+
+    pub(super) fn caller(&self) -> &Caller<Request, Reply, ()> {
+        self.caller.get_or_init(|| {
+            let caller = self
+                .functions
+                .caller()
+                .with_function_id(function())
+                .with_call_timeout(TIMEOUT);
+            caller.online_when(|when| when.minimum_of(0)).build()
+        })
+    }
+
+    pub(super) fn advert(&self, peer: &PeerId) -> Option<Identity> {
+        let own = (*peer == self.discovery.links().local_id()).then(|| self.discovery.my_info());
+        let info = own.or_else(|| self.discovery.entry(peer))?;
+        advertised_by(&info)
+    }
+
+    pub(crate) fn sees_servers(&self) -> bool {
+        let function = function();
+        self.discovery
+            .catalog()
+            .peers()
+            .any(|peer| peer.functions().contains(&function))
+    }
+
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.trust.lock().is_pinned()
+    }
+
+    /// Returns the stamp for a greeting from a handle that has used this generation.
+    pub(crate) fn greeting(&self, generation: Option<Generation>) -> Option<Stamp> {
+        self.trust
+            .lock()
+            .seen()
+            .map(|seen| Stamp { generation, ..seen })
+    }
+
+    /// Makes a keeper's own handles use its cluster.
+    pub(super) fn join(&self, own: Stamp) {
+        let mut trust = self.trust.lock();
+        if trust.seen().is_none() {
+            trust
+                .accept(Some(own))
+                .expect("the first cluster is accepted");
+        }
+    }
+
+    /// Checks the stamp of a server's reply.
+    pub(crate) fn accept(&self, stamp: Option<Stamp>) -> Result<(), Distrust> {
+        let before = {
+            let mut trust = self.trust.lock();
+            let before = trust.seen();
+            trust.accept(stamp)?;
+            before
+        };
+        let Some(now) = stamp else { return Ok(()) };
+        let cluster = ClusterId(now.cluster);
+        match before {
+            Some(before) if ![0, now.epoch.id].contains(&before.epoch.id) => {
+                tracing::warn!(%cluster, "the cluster has been recovered or restored, so its data may have gone back");
+            }
+            None if !self.rule.needs_tickets()
+                && self
+                    .discovery
+                    .my_info()
+                    .tickets_of(Jwt::CLASS)
+                    .next()
+                    .is_some() =>
+            {
+                tracing::warn!(
+                    "this node has a ticket, but would use any server; if these are its servers, give it --cluster {cluster} (MOSAIK_CLUSTER)"
+                );
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the stamp of a handle's request. Fails if the handle must greet a server first.
+    pub(crate) fn expectation(
+        &self,
+        history: &History,
+        is_greeting: bool,
+    ) -> Result<Option<Stamp>, Distrust> {
+        let latest = self.greeting(history.stamp.and_then(|it| it.generation));
+        match history.stamp.zip(latest) {
+            Some((own, latest)) if !is_greeting => own.follows(&latest).map(|()| Some(own)),
+            _ => Ok(latest),
+        }
+    }
+
+    /// Checks a server against the rule for keepers.
+    pub(crate) async fn check(&self, peer: PeerId) -> Result<(), Obstacle> {
+        if !self.rule.needs_tickets() || peer == self.discovery.links().local_id() {
+            return Ok(());
+        }
+        let info = self.discovery.entry(&peer).ok_or_else(unanswered)?;
+        self.rule.admit_when_decided(&info, self.discovery.links().limits()).await.map(drop).map_err(|why| Obstacle::waiting(
+            format!("node {} claims to be a keeper, but does not meet this node's rule for keepers ({why})", peer.fmt_short()),
+            "Start the real keepers, or check their tickets and ids against the rule.",
+        ))
+    }
+
+    /// Removes the servers of other clusters, and moves those of younger ones to the end. Returns where these start.
+    fn arrange(&self, servers: &mut Vec<PeerId>) -> (usize, Option<Distrust>) {
+        let (seen, mut foreign) = (self.greeting(None), None);
+        servers.retain(|peer| {
+            let clusters = seen
+                .zip(self.advert(peer))
+                .map(|(ours, theirs)| (ours.cluster, theirs.cluster));
+            let other = clusters.filter(|(ours, theirs)| ours != theirs);
+            foreign = other
+                .map(|(ours, theirs)| Distrust::OtherCluster { ours, theirs })
+                .or(foreign);
+            other.is_none()
+        });
+        let oldest = servers
+            .iter()
+            .filter_map(|peer| self.advert(peer))
+            .min_by_key(Identity::seniority);
+        let is_younger = |peer: &PeerId| {
+            self.advert(peer)
+                .zip(oldest)
+                .is_some_and(|(it, oldest)| it.cluster != oldest.cluster)
+        };
+        servers.sort_by_cached_key(is_younger);
+        servers.truncate(MAX_ASKED);
+        (servers.partition_point(|peer| !is_younger(peer)), foreign)
+    }
+
+    /// Greets `servers`, the first one first, until the best is known. `greet` gets the list into which [`Rank::Usable`] points.
+    /// Clusters do not matter to a group that `is_exempt` from keepers.
+    pub(crate) async fn find<T, F: Future<Output = (Rank, T)>>(
+        &self,
+        timing: Timing,
+        mut servers: Vec<PeerId>,
+        is_exempt: bool,
+        greet: impl Fn(PeerId, Arc<[PeerId]>) -> F,
+    ) -> Located<T> {
+        let (first_reserve, foreign) = if is_exempt {
+            (MAX_ASKED, None)
+        } else {
+            self.arrange(&mut servers)
+        };
+        let servers = Arc::<[PeerId]>::from(servers);
+        let mut search = Search::new(timing, servers.len().min(MAX_ASKED), first_reserve);
+        let (started, mut greetings, mut answers) =
+            (Instant::now(), FuturesUnordered::new(), Vec::new());
+        let (mut input, mut outputs, mut best) = (Input::Tick, Vec::new(), Rank::Silent);
+        let chosen = 'search: loop {
+            search.handle(Time::ZERO + started.elapsed(), input, &mut outputs);
+            for output in outputs.drain(..) {
+                match output {
+                    Output::Ask(at) => greetings.push(
+                        greet(servers[at], Arc::clone(&servers)).map(move |answer| (at, answer)),
+                    ),
+                    Output::Chosen(at) => break 'search at.map(|at| servers[at]),
+                }
+            }
+            let due = search.deadline().map(|at| started + at.since(Time::ZERO));
+            input = tokio::select! {
+                biased;
+                Some((at, (rank, answer))) = greetings.next() => {
+                    answers.push((servers[at], answer));
+                    best = best.max(rank);
+                    Input::Answered(at, rank)
+                }
+                () = sleep_until(due.unwrap_or(started)), if due.is_some() => Input::Tick,
+            };
+        };
+        answers.sort_by_key(|(peer, _)| (Some(*peer) != chosen, *peer));
+        let mut since = self.foreign_since.lock();
+        *since = since.filter(|_| best == Rank::Silent || is_exempt);
+        let foreign = foreign.filter(|_| best == Rank::Silent);
+        Located {
+            answers,
+            foreign: foreign.map(|why| Obstacle {
+                is_refusal: since.get_or_insert(started).elapsed() >= GRACE,
+                ..why.into()
+            }),
+        }
+    }
+
+    async fn ask_one(
+        &self,
+        peer: PeerId,
+        request: Request,
+    ) -> (Rank, Result<Reply, Option<Obstacle>>) {
+        if let Err(obstacle) = self.check(peer).await {
+            return (Rank::Silent, Err(Some(obstacle)));
+        }
+        let reply = match self.caller().call_peer(&peer, request).await {
+            Ok(reply) => reply,
+            Err(error) => {
+                tracing::debug!(%error, "a keeper did not answer");
+                return (Rank::Silent, Err(None));
+            }
+        };
+        self.is_verified.send_replace(true);
+        if let Err(why) = self.accept(reply.stamp) {
+            let own_account = reply
+                .obstacle
+                .filter(|it| !it.is_refusal && reply.keepers.is_empty());
+            return (Rank::Unavailable, Err(own_account.or(Some(why.into()))));
+        }
+        let rank = match &reply.obstacle {
+            None => Rank::Preferred,
+            Some(_) if reply.keepers.is_empty() => Rank::Unavailable,
+            Some(obstacle) if obstacle.is_refusal => Rank::Refused,
+            Some(_) => Rank::Pending,
+        };
+        (rank, Ok(reply))
+    }
+
+    /// Returns the first success, or else the most telling reply, of the nodes that may be keepers.
+    pub(super) async fn ask(&self, request: &Request) -> Reply {
+        let peers = self
+            .caller()
+            .candidates()
+            .borrow()
+            .keys()
+            .copied()
+            .collect();
+        let Located { answers, foreign } = self
+            .find(TIMING, peers, false, |peer, _| {
+                self.ask_one(peer, request.clone())
+            })
+            .await;
+        let best = answers
+            .into_iter()
+            .next()
+            .map_or(Err(None), |(_, answer)| answer);
+        best.unwrap_or_else(|obstacle| Reply {
+            obstacle: Some(foreign.or(obstacle).unwrap_or_else(unanswered)),
+            ..Reply::default()
+        })
+    }
+
+    /// Returns the servers' collections with this name, or none if no server answers.
+    pub(crate) async fn look_up(&self, store: Digest) -> Vec<Named> {
+        // A new caller takes a moment to read the catalog.
+        let mut candidates = self.caller().candidates();
+        drop(timeout(TIMING.stagger, candidates.wait_for(|all| !all.is_empty())).await);
+        self.ask(&Request {
+            lookup: Some(store),
+            stamp: self.greeting(None),
+            ..Request::default()
+        })
+        .await
+        .named
+    }
+}
+
+fn unanswered() -> Obstacle {
+    Obstacle::waiting(
+        "this node is a client, and no keeper answers",
+        "Start the keepers with `mosaik server`, or check the connection with `mosaik doctor`.",
+    )
+}

@@ -1,0 +1,20 @@
+//! The rules by which servers own their data (ADR 49).
+//!
+//! `identity` says which servers are the same cluster, and `locator` chooses one of them. The `registry` lists the objects,
+//! `names` decides which of them has a name, and `shares` divides a server among its clients.
+
+mod identity;
+mod locator;
+pub mod names;
+pub mod namesakes;
+pub mod registry;
+mod shares;
+#[cfg(all(test, feature = "planted"))]
+mod simulation;
+
+pub use {
+    identity::{Distrust, Epoch, Generation, History, Identity, Relation, Stamp, Trust},
+    locator::{Input, Output, Rank, Search, Timing},
+    registry::Fate,
+    shares::Shares,
+};

@@ -1,0 +1,505 @@
+//! The keepers' registry: names the keepers, records how each group began, and lists the objects with their names.
+
+use {
+    super::{Epoch, Generation},
+    crate::collections::planted::planted,
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+    std::collections::{BTreeMap, BTreeSet, VecDeque},
+};
+
+type GroupId = Digest;
+
+pub const MAX_KEEPERS: u32 = 15;
+pub const MAX_GROUPS: usize = 65_536;
+/// Precedes a topic's name in its description.
+pub const TOPIC_PREFIX: &[u8] = b"mosaik topic\0";
+/// The most nodes that are remembered, including those that wait to be added.
+pub const MAX_NODES: usize = 64;
+/// The least number of unwritten objects for which there is room.
+pub const MIN_UNWRITTEN: usize = 64;
+const MAX_EPOCHS: usize = 1_024;
+/// Starts a snapshot that has a [`Directory`]. It is no valid length, so 0.6.0 refuses such a snapshot.
+const UPGRADED: &[u8] = &[0xff; 10];
+
+/// Add variants last. Those after `Change` wait until no keeper runs 0.6.0, and `Begin` is the first of them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Command {
+    /// A node has registered its stored groups. The first `of` nodes become the keepers.
+    Enrol {
+        node: Digest,
+        name: String,
+        of: u32,
+    },
+    /// Records that these groups exist, unless they have a record or a tombstone.
+    Adopt(Vec<GroupId>),
+    /// Records a group's genesis, unless the group has a record.
+    Found(GroupId, Vec<u8>),
+    /// Creates an object, unless `limit` objects hold a slot.
+    Describe {
+        group: GroupId,
+        description: Vec<u8>,
+        limit: u32,
+    },
+    /// Replaces the list of keepers, if it is still `from`.
+    Change {
+        from: Vec<Digest>,
+        to: Vec<Digest>,
+    },
+    /// Begins the epoch of a lineage, or resumes it after that of the time `after` has superseded it.
+    Begin {
+        id: u64,
+        after: u64,
+        founded_at: u64,
+    },
+    /// Records the time of a later epoch that has served.
+    Superseded(u64),
+    /// Like `Found` or `Adopt`, unless that generation has been dropped.
+    Record {
+        group: GroupId,
+        generation: Generation,
+        genesis: Option<Vec<u8>>,
+    },
+    /// Gives an object a slot, unless `limit` objects hold one.
+    Keep {
+        group: GroupId,
+        limit: u32,
+        needs_tombstone: bool,
+    },
+    /// Gives an object a slot and its name, and takes the name from others, if the name still has this revision.
+    Bind {
+        group: GroupId,
+        revision: Generation,
+        released: Vec<GroupId>,
+        limit: u32,
+    },
+    /// Removes objects of one name, if that still has this revision. Later fencing tokens exceed `token`.
+    Drop {
+        groups: Vec<GroupId>,
+        revision: Generation,
+        token: u64,
+    },
+    /// Removes those of the objects that hold no slot, and the records of adopted groups that no server has opened.
+    Evict(Vec<GroupId>),
+    /// Records that these objects are in use.
+    Touch(Vec<GroupId>),
+    /// Asks every keeper to erase the values that were deleted or have expired.
+    Purge,
+    Erased(Digest, Erased),
+}
+
+/// How far a keeper has erased its files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Erased {
+    pub upto: u64,
+    /// The copies in its data directory that the keeper leaves to the operator.
+    pub set_aside: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Standing {
+    /// The object has only been opened. It holds no slot, and may be evicted.
+    Unwritten,
+    /// The object holds a slot, and takes part in migrations.
+    Kept,
+    /// The object has its name.
+    Bound,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Object {
+    pub name: Digest,
+    pub generation: Generation,
+    pub standing: Standing,
+    pub created_at: u64,
+    pub used_at: u64,
+    /// Whether a node may have a copy without knowing its generation.
+    pub needs_tombstone: bool,
+}
+
+/// The objects that have one kind and name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Name {
+    /// Changes whenever the name is bound, or an object with a slot is dropped.
+    pub revision: Generation,
+    pub groups: BTreeSet<GroupId>,
+}
+
+/// What has become of a stored copy's object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Listed,
+    Dropped,
+    /// The registry's history lacks the object's creation, as after a recovery.
+    Unknown,
+}
+
+/// The part of the registry that 0.6.0 lacks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Directory {
+    /// The number of commands since the first epoch began.
+    pub index: u64,
+    pub founded_at: u64,
+    pub epoch: Epoch,
+    /// Where each earlier epoch ends in this history.
+    ends: VecDeque<Generation>,
+    pub superseded_by: u64,
+    pub objects: BTreeMap<GroupId, Object>,
+    pub names: BTreeMap<Digest, Name>,
+    pub tombstones: BTreeSet<GroupId>,
+    pub token_floor: u64,
+    /// The indices of the latest drop or purge, and of the latest purge.
+    pub erase_upto: u64,
+    pub purge_upto: u64,
+    pub erased: BTreeMap<Digest, Erased>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct State {
+    /// Empty until all of the first keepers have enrolled.
+    pub keepers: Vec<Digest>,
+    /// The enrolled nodes with their names, the latest last.
+    pub nodes: Vec<(Digest, String)>,
+    /// The genesis of each group that exists, or `None` if it was adopted.
+    pub origins: BTreeMap<GroupId, Option<Vec<u8>>>,
+    pub descriptions: BTreeMap<GroupId, Vec<u8>>,
+    #[serde(skip)]
+    pub directory: Directory,
+}
+
+/// Returns what stands for the kind and name in a description.
+pub fn name_of(description: &[u8]) -> Digest {
+    match postcard::from_bytes::<(Digest, &str, &str)>(description) {
+        Ok((store, _, of)) if !description.starts_with(TOPIC_PREFIX) => {
+            store.derive(of.split_once(" of ").unwrap_or_default().0)
+        }
+        _ => Digest::hash(description),
+    }
+}
+
+impl Directory {
+    const fn position(&self) -> Generation {
+        Generation {
+            epoch: self.epoch.id,
+            index: self.index,
+        }
+    }
+
+    pub fn slots(&self) -> usize {
+        self.objects
+            .values()
+            .filter(|it| it.standing > Standing::Unwritten)
+            .count()
+    }
+
+    /// Returns the objects of a name.
+    pub fn named(&self, name: &Digest) -> impl Iterator<Item = (GroupId, &Object)> + use<'_> {
+        let groups = self.names.get(name).into_iter().flat_map(|it| &it.groups);
+        groups.filter_map(|id| Some((*id, self.objects.get(id)?)))
+    }
+
+    /// Returns whether `group` has its name, and no other object does.
+    pub fn is_sole_holder(&self, group: &GroupId) -> bool {
+        self.objects.get(group).is_some_and(|own| {
+            self.named(&own.name)
+                .all(|(id, it)| (it.standing == Standing::Bound) == (id == *group))
+        })
+    }
+
+    fn list(&mut self, group: GroupId, description: &[u8], is_adopted: bool, now: u64) {
+        let (name, revision) = (name_of(description), self.position());
+        let is_bound =
+            is_adopted || description.starts_with(TOPIC_PREFIX) || planted("opening-binds");
+        let entry = self.names.entry(name).or_default();
+        if is_bound || entry.groups.is_empty() {
+            entry.revision = revision;
+        }
+        entry.groups.insert(group);
+        self.objects.insert(
+            group,
+            Object {
+                name,
+                generation: if is_adopted {
+                    Generation::ADOPTED
+                } else {
+                    revision
+                },
+                standing: if is_bound {
+                    Standing::Bound
+                } else {
+                    Standing::Unwritten
+                },
+                created_at: now,
+                used_at: now,
+                needs_tombstone: is_adopted,
+            },
+        );
+    }
+
+    fn begin(&mut self, id: u64, after: u64, founded_at: u64, now: u64) {
+        if self.epoch.time == 0 {
+            self.founded_at = founded_at;
+        } else if self.epoch.id != id {
+            self.ends.push_front(Generation {
+                index: self.index - 1,
+                ..self.position()
+            });
+            self.ends.truncate(MAX_EPOCHS);
+            // This registry may lag behind the objects, so their content must decide who has a name.
+            for object in self
+                .objects
+                .values_mut()
+                .filter(|_| !planted("trusts-lagging-registry"))
+            {
+                object.standing = Standing::Bound;
+            }
+        } else if after < self.epoch.time {
+            return;
+        }
+        let latest = self.epoch.time.max(after).max(self.superseded_by);
+        self.epoch = Epoch {
+            id,
+            time: now.max(latest.saturating_add(1)),
+        };
+    }
+
+    fn keep(&mut self, group: &GroupId, limit: u32) -> Option<&mut Object> {
+        let has_room = self.slots() < limit as usize;
+        let object = self
+            .objects
+            .get_mut(group)
+            .filter(|it| has_room || it.standing > Standing::Unwritten)?;
+        object.standing = object.standing.max(Standing::Kept);
+        Some(object)
+    }
+
+    /// Gives the name of `group` a new revision if it has the `expected` one, and returns the name.
+    fn revise(&mut self, group: &GroupId, expected: Generation) -> Option<Digest> {
+        let (name, revision) = (self.objects.get(group)?.name, self.position());
+        self.names
+            .get_mut(&name)
+            .filter(|it| it.revision == expected || planted("any-revision"))?
+            .revision = revision;
+        Some(name)
+    }
+}
+
+impl State {
+    pub fn encode(&self) -> postcard::Result<Vec<u8>> {
+        if self.is_upgraded() {
+            postcard::to_extend(&(self, &self.directory), UPGRADED.to_vec())
+        } else {
+            postcard::to_allocvec(self)
+        }
+    }
+
+    pub fn decode(bytes: &[u8]) -> postcard::Result<Self> {
+        if let Some(bytes) = bytes.strip_prefix(UPGRADED) {
+            let (state, directory): (Self, _) = postcard::from_bytes(bytes)?;
+            return Ok(Self { directory, ..state });
+        }
+        let mut state: Self = postcard::from_bytes(bytes)?;
+        for (group, description) in &state.descriptions {
+            state.directory.list(*group, description, true, 0);
+        }
+        Ok(state)
+    }
+
+    /// Returns whether the first epoch has begun.
+    pub const fn is_upgraded(&self) -> bool {
+        self.directory.epoch.time > 0
+    }
+
+    pub fn is_enrolled(&self, node: &Digest) -> bool {
+        self.nodes.iter().any(|(id, _)| id == node)
+    }
+
+    pub fn fate(&self, group: &GroupId, generation: Generation) -> Fate {
+        let directory = &self.directory;
+        let listed = directory.objects.get(group).map(|it| it.generation);
+        let was_listed = if generation == Generation::ADOPTED {
+            // Keepers' own programs may have founded the id again, without a description.
+            directory.tombstones.contains(group)
+                && (listed.is_some() || !self.origins.contains_key(group))
+        } else {
+            let mut ends = directory.ends.iter().copied().chain([directory.position()]);
+            ends.any(|end| {
+                end.epoch == generation.epoch
+                    && (generation.index <= end.index || planted("erases-unknown"))
+            })
+        };
+        if listed == Some(generation) || listed.is_some() && planted("ignores-generation") {
+            Fate::Listed
+        } else if was_listed {
+            Fate::Dropped
+        } else {
+            Fate::Unknown
+        }
+    }
+
+    /// Applies a command that was committed at the time `now`. Returns `None` if a condition of it does not hold.
+    pub fn apply(&mut self, command: Command, now: u64) -> Option<()> {
+        self.directory.index += u64::from(self.is_upgraded());
+        let directory = &mut self.directory;
+        match command {
+            Command::Enrol { node, name, of } => self.enrol(node, name, of),
+            Command::Adopt(groups) => {
+                for group in groups {
+                    if !self.directory.tombstones.contains(&group) {
+                        self.record(group, None);
+                    }
+                }
+            }
+            Command::Found(group, genesis) => self.record(group, Some(genesis)),
+            Command::Describe {
+                group,
+                description,
+                limit,
+            } => self.describe(group, description, limit as usize, now),
+            Command::Change { from, to } => {
+                if self.keepers == from && (1..=MAX_KEEPERS as usize).contains(&to.len()) {
+                    self.keepers = to;
+                }
+            }
+            Command::Begin {
+                id,
+                after,
+                founded_at,
+            } => directory.begin(id, after, founded_at, now),
+            Command::Superseded(time) => {
+                directory.superseded_by = directory.superseded_by.max(time);
+            }
+            Command::Record {
+                group,
+                generation,
+                genesis,
+            } => {
+                if self.fate(&group, generation) != Fate::Dropped || planted("records-dropped") {
+                    self.record(group, genesis);
+                }
+            }
+            Command::Keep {
+                group,
+                limit,
+                needs_tombstone,
+            } => directory.keep(&group, limit)?.needs_tombstone |= needs_tombstone,
+            Command::Bind {
+                group,
+                revision,
+                released,
+                limit,
+            } => {
+                directory.revise(&group, revision)?;
+                let object = directory.keep(&group, limit)?;
+                (object.standing, object.used_at) = (Standing::Bound, now);
+                for other in released {
+                    directory
+                        .objects
+                        .entry(other)
+                        .and_modify(|it| it.standing = Standing::Kept);
+                }
+            }
+            Command::Drop {
+                groups,
+                revision,
+                token,
+            } => {
+                directory.revise(groups.first()?, revision)?;
+                directory.token_floor = directory.token_floor.max(token);
+                directory.erase_upto = directory.index;
+                for group in &groups {
+                    self.remove(group);
+                }
+            }
+            Command::Evict(groups) => {
+                for group in &groups {
+                    let is_spare = match self.directory.objects.get(group) {
+                        Some(object) => {
+                            object.standing == Standing::Unwritten || planted("evicts-any")
+                        }
+                        None => self.origins.get(group) == Some(&None),
+                    };
+                    if is_spare {
+                        self.remove(group);
+                    }
+                }
+            }
+            Command::Touch(groups) => {
+                for group in groups {
+                    directory
+                        .objects
+                        .entry(group)
+                        .and_modify(|it| it.used_at = now);
+                }
+            }
+            Command::Purge => {
+                (directory.erase_upto, directory.purge_upto) = (directory.index, directory.index);
+            }
+            Command::Erased(node, erased) => drop(directory.erased.insert(node, erased)),
+        }
+        Some(())
+    }
+
+    fn enrol(&mut self, node: Digest, name: String, of: u32) {
+        self.nodes.retain(|(id, _)| *id != node);
+        self.nodes.push((node, name));
+        if self.keepers.is_empty() && self.nodes.len() >= of.min(MAX_KEEPERS) as usize {
+            self.keepers = self.nodes.iter().map(|(id, _)| *id).collect();
+        }
+        let spare = self
+            .nodes
+            .iter()
+            .position(|(id, _)| !self.keepers.contains(id));
+        if let Some(oldest) = spare.filter(|_| self.nodes.len() > MAX_NODES) {
+            self.directory.erased.remove(&self.nodes.remove(oldest).0);
+        }
+    }
+
+    fn describe(&mut self, group: GroupId, description: Vec<u8>, limit: usize, now: u64) {
+        let (slots, objects) = (self.directory.slots(), &self.directory.objects);
+        if slots >= MAX_GROUPS.min(limit) || objects.contains_key(&group) {
+            return;
+        }
+        let unwritten = objects
+            .iter()
+            .filter(|(_, it)| it.standing == Standing::Unwritten);
+        if objects.len() >= MAX_GROUPS.min(slots + limit.max(MIN_UNWRITTEN))
+            && let Some((&oldest, _)) = unwritten.min_by_key(|(_, it)| it.used_at)
+        {
+            self.remove(&oldest);
+        }
+        // A snapshot of 0.6.0 has no times, and all keepers must arrive at the same state.
+        let now = if self.is_upgraded() { now } else { 0 };
+        let is_adopted = !self.is_upgraded() || self.origins.contains_key(&group);
+        self.directory.list(group, &description, is_adopted, now);
+        self.descriptions.insert(group, description);
+    }
+
+    /// A full registry founds nothing either, so a group that it cannot record stays unique.
+    fn record(&mut self, group: GroupId, genesis: Option<Vec<u8>>) {
+        if self.origins.len() < MAX_GROUPS && self.origins.entry(group).or_insert(genesis).is_none()
+        {
+            self.directory.keep(&group, u32::MAX);
+        }
+    }
+
+    fn remove(&mut self, group: &GroupId) {
+        self.origins.remove(group);
+        self.descriptions.remove(group);
+        let directory = &mut self.directory;
+        let Some(object) = directory.objects.remove(group) else {
+            return;
+        };
+        let groups = &mut directory.names.entry(object.name).or_default().groups;
+        groups.remove(group);
+        if groups.is_empty() && !planted("keeps-names") {
+            directory.names.remove(&object.name);
+        }
+        if object.needs_tombstone && !planted("no-tombstone") {
+            if directory.tombstones.len() == MAX_GROUPS {
+                directory.tombstones.pop_first();
+            }
+            directory.tombstones.insert(*group);
+        }
+    }
+}
