@@ -52,6 +52,7 @@ from ._hints import (
     u64,
     u128,
 )
+from ._predecessor import Predecessor
 from ._results import Changes, DeadLetter, Item, Token
 from ._shapes import shape
 from ._tickets import Jwt, issue_ticket
@@ -85,6 +86,7 @@ __all__ = [
     "Network",
     "NotAllowedError",
     "NotFoundError",
+    "Predecessor",
     "Producer",
     "Queue",
     "QueueJob",

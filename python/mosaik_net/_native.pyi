@@ -12,6 +12,7 @@ __all__ = [
     "VERSION",
     "Caller",
     "Claims",
+    "Cluster",
     "Codec",
     "Consumer",
     "Data",
@@ -21,7 +22,9 @@ __all__ = [
     "Job",
     "Lock",
     "Map",
+    "Migration",
     "Node",
+    "OldEntry",
     "Operation",
     "Producer",
     "Queue",
@@ -187,10 +190,29 @@ class Worker:
     def close(self) -> None: ...
 
 @final
+class Cluster:
+    def __new__(cls, node: Node, secret: str | None, timeout: float) -> Cluster: ...
+    def objects(self, name: str | None, kind: str | None) -> Operation[str]: ...
+    def remove(self, name: str, kind: str | None, id: str | None) -> Operation[str]: ...
+    def purge(self) -> Operation[str]: ...
+
+@final
+class Migration:
+    def __new__(
+        cls, key: Codec, value: Codec, settings: _Settings, options: _Settings
+    ) -> Migration: ...
+    def next(self, node: Node) -> Operation[tuple[int, Data, Data, OldEntry] | None]: ...
+
+@final
+class OldEntry:
+    def replace(self, key: Data, value: Data) -> None: ...
+    def fail(self, reason: str) -> None: ...
+
+@final
 class Map:
     @staticmethod
     def open(
-        node: Node, key: Codec, value: Codec, settings: _Settings
+        node: Node, key: Codec, value: Codec, settings: _Settings, migration: Migration | None
     ) -> Operation[tuple[Map, int]]: ...
     def fenced(self, token: Token) -> Map: ...
     def get(self, key: Data) -> Operation[Data | None]: ...
@@ -214,7 +236,7 @@ class Entries:
 class Queue:
     @staticmethod
     def open(
-        node: Node, key: Codec, value: Codec, settings: _Settings
+        node: Node, key: Codec, value: Codec, settings: _Settings, migration: Migration | None
     ) -> Operation[tuple[Queue, int]]: ...
     @property
     def key_outline(self) -> str: ...

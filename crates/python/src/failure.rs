@@ -3,7 +3,7 @@
 use {
     crate::runtime,
     core::fmt::Display,
-    mosaik::{collections, topics},
+    mosaik::{collections, keepers, topics},
     pyo3::{exceptions::PySystemExit, prelude::*},
 };
 
@@ -162,5 +162,21 @@ impl From<topics::Error> for Failure {
             _ => Kind::Other,
         };
         kind.of(error)
+    }
+}
+
+impl From<keepers::Error> for Failure {
+    fn from(error: keepers::Error) -> Self {
+        use keepers::Error as E;
+        let kind = match &error {
+            E::Unavailable(_) => Kind::Unavailable,
+            E::Unknown(_) => Kind::UnknownOutcome,
+            E::NotFound(_) => Kind::NotFound,
+            E::NotAllowed(_) => Kind::NotAllowed,
+            E::Invalid(_) => Kind::InvalidValue,
+            _ => Kind::Other,
+        };
+        kind.of(error.to_string().replace("(--kind)", "(kind=)"))
+            .having_run(error.has_run())
     }
 }

@@ -9,6 +9,7 @@
     reason = "PyO3 extracts owned arguments"
 )]
 
+mod cluster;
 mod codec;
 mod collections;
 mod exclusive;
@@ -42,8 +43,9 @@ fn run_tool(py: Python<'_>, arguments: Vec<OsString>) -> u8 {
 mod _native {
     #[pymodule_export]
     use super::{
+        cluster::Cluster,
         codec::{Codec, Data},
-        collections::{Claims, Entries, Guard, Lock, Map, Queue},
+        collections::{Claims, Entries, Guard, Lock, Map, Migration, OldEntry, Queue},
         functions::{Caller, Handler, Request, Responses},
         job::{Job, Token},
         logging::{logged, set_log_level, take_logs},

@@ -42,6 +42,7 @@ settings! {
         from_env: bool,
         preset: Option<String>,
         role: Option<String>,
+        cluster: Option<String>,
         peers: Vec<String>,
         relays: Vec<String>,
         port: Option<u16>,
@@ -82,6 +83,9 @@ impl Settings {
             .fold(node, NetworkBuilder::with_data_dir);
         if let Some(preset) = &self.preset {
             node = node.with_preset(parse("preset", preset)?);
+        }
+        if let Some(cluster) = &self.cluster {
+            node = node.with_cluster(parse("cluster", cluster)?);
         }
         if let Some(location) = &self.location {
             node = node.with_location(parse("location", location)?);

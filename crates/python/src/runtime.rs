@@ -73,6 +73,15 @@ pub(crate) async fn in_background<T: Send + 'static>(
         .map_err(Failure::unknown)?
 }
 
+/// Like [`in_background`], but starts before the future is polled.
+pub(crate) fn started<T: Send + 'static>(
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<impl Future<Output = Result<T>> + Send + 'static> {
+    let _runtime = enter()?;
+    let task = AbortOnDropHandle::new(tokio::spawn(work));
+    Ok(async move { task.await.map_err(Failure::unknown)? })
+}
+
 /// Notes that this thread is about to finalize the interpreter.
 #[pyfunction]
 pub(crate) fn begin_exit() {

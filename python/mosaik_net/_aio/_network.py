@@ -8,30 +8,17 @@ from .. import _native, _session
 from .._arguments import File, Several, at_least, named, not_empty, several
 from .._functions import Dispatcher, Function, Signature
 from .._hints import ANY, K, R, T, TypeForm
+from .._predecessor import Predecessor
 from .._shapes import codec
 from .._tickets import Rules, validators
 from ._calls import Caller, Handler
 from ._locks import Lock, Locks
 from ._maps import Map
+from ._opening import collection, opened
 from ._queues import Queue
 from ._streams import Consumer, Producer
 from ._topics import Topic
 from ._waiting import IS_ASYNC, handler_loop, run
-
-
-def _collection(
-    name: str, keep: bool, secret: str | None, rules: Rules, writer_rules: Rules, timeout: float
-) -> dict[str, object]:
-    at_least(0, timeout=timeout)
-    not_empty(secret=secret)
-    return {
-        "name": named(name),
-        "keep": keep,
-        "secret": secret,
-        "require_ticket": validators(rules),
-        "require_writer_ticket": validators(writer_rules),
-        "timeout": timeout,
-    }
 
 
 class Network:
@@ -41,6 +28,8 @@ class Network:
     "client", `mosaik server` creates and keeps its collections. `data_dir` stores the identity, and
     the collections that are opened with `keep`. Unless `from_env` is false, the `MOSAIK_*`
     variables supply the defaults. All times are in seconds.
+
+    With `cluster`, an id that `mosaik ls` prints, the node uses no other cluster's servers.
     """
 
     def __init__(
@@ -49,6 +38,7 @@ class Network:
         *,
         preset: Literal["local", "lan", "internet", "isolated"] | None = None,
         role: Literal["client"] | None = None,
+        cluster: str | None = None,
         peers: Several[str] = (),
         relays: Several[str] = (),
         port: int | None = None,
@@ -66,6 +56,7 @@ class Network:
         settings: dict[str, object] = {
             "preset": preset,
             "role": role,
+            "cluster": cluster,
             "peers": several(peers),
             "relays": several(relays),
             "port": port,
@@ -248,6 +239,8 @@ class Network:
         key: TypeForm[K] = ANY,
         value: TypeForm[T] = ANY,
         *,
+        version: int | None = None,
+        migrating_from: Predecessor | None = None,
         keep: bool = False,
         secret: str | None = None,
         require_ticket: Rules = (),
@@ -258,10 +251,18 @@ class Network:
 
         Types that are left out are those of the existing map. With `keep`, this node holds a
         replica and serves it, so that no server is needed.
+
+        With a `version`, only that one is opened; without, the current one. `migrating_from` fills
+        the map from its predecessor, once, and makes that one's version the default. A migration
+        that is under way may exceed `timeout`.
         """
         keys, values = codec(key, is_key=True), codec(value)
-        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
-        handle, form = await run(_native.Map.open(self._node, keys, values, settings))
+        settings = collection(
+            name, version, keep, secret, require_ticket, require_writer_ticket, timeout
+        )
+        handle, form = await opened(
+            _native.Map.open, self._node, keys, values, settings, migrating_from
+        )
         return Map(handle, [keys, *keys.nested][form], values)
 
     async def queue(
@@ -270,6 +271,8 @@ class Network:
         job: TypeForm[T] = ANY,
         *,
         key: TypeForm[K] = ANY,
+        version: int | None = None,
+        migrating_from: Predecessor | None = None,
         keep: bool = False,
         secret: str | None = None,
         require_ticket: Rules = (),
@@ -278,8 +281,12 @@ class Network:
     ) -> Queue[T, K]:
         """Opens a queue. The settings are those of `map`."""
         keys, values = codec(key, is_key=True), codec(job)
-        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
-        handle, form = await run(_native.Queue.open(self._node, keys, values, settings))
+        settings = collection(
+            name, version, keep, secret, require_ticket, require_writer_ticket, timeout
+        )
+        handle, form = await opened(
+            _native.Queue.open, self._node, keys, values, settings, migrating_from, is_queue=True
+        )
         return Queue(handle, [keys, *keys.nested][form], values)
 
     async def lock(
@@ -287,6 +294,7 @@ class Network:
         name: str,
         *,
         lease: float = 10,
+        version: int | None = None,
         keep: bool = False,
         secret: str | None = None,
         require_ticket: Rules = (),
@@ -295,7 +303,9 @@ class Network:
     ) -> Lock:
         """Opens a lock without acquiring it. A dead holder loses it after `lease`. See `map`."""
         at_least(1, lease=lease)
-        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
+        settings = collection(
+            name, version, keep, secret, require_ticket, require_writer_ticket, timeout
+        )
         return Lock(await run(_native.Lock.open(self._node, False, lease, settings)), self._session)
 
     async def locks(
@@ -303,6 +313,7 @@ class Network:
         name: str,
         *,
         lease: float = 10,
+        version: int | None = None,
         keep: bool = False,
         secret: str | None = None,
         require_ticket: Rules = (),
@@ -311,8 +322,47 @@ class Network:
     ) -> Locks:
         """Opens a collection of named locks. The settings are those of `lock`."""
         at_least(1, lease=lease)
-        settings = _collection(name, keep, secret, require_ticket, require_writer_ticket, timeout)
+        settings = collection(
+            name, version, keep, secret, require_ticket, require_writer_ticket, timeout
+        )
         return Locks(await run(_native.Lock.open(self._node, True, lease, settings)), self._session)
+
+    async def objects(
+        self,
+        name: str | None = None,
+        *,
+        kind: str | None = None,
+        secret: str | None = None,
+        timeout: float = 30,
+    ) -> list[dict[str, Any]]:
+        """Lists the servers' topics and collections, or those of a `name`, as `mosaik ls` does."""
+        not_empty(name=name, kind=kind, secret=secret)
+        cluster = _native.Cluster(self._node, secret, timeout)
+        return list(json.loads(await run(cluster.objects(name, kind))))
+
+    async def drop(
+        self,
+        name: str,
+        *,
+        kind: str | None = None,
+        id: str | None = None,
+        secret: str | None = None,
+        timeout: float = 30,
+    ) -> dict[str, list[str]]:
+        """Removes a name with all of its data from the servers, for good.
+
+        `kind` and `id` choose among the name's `objects`. The result is that of `purge`.
+        """
+        not_empty(kind=kind, id=id and id.strip(), secret=secret)
+        cluster = _native.Cluster(self._node, secret, timeout)
+        return dict(json.loads(await run(cluster.remove(named(name), kind, id))))
+
+    async def purge(self, *, timeout: float = 30) -> dict[str, list[str]]:
+        """Erases deleted, overwritten and expired values from the servers' files.
+
+        Returns where they may remain: on "pending" servers, and in copies that are "set_aside".
+        """
+        return dict(json.loads(await run(_native.Cluster(self._node, None, timeout).purge())))
 
     def add_ticket(self, token: str) -> None:
         """Presents a JSON Web Token to all peers. To renew one, add the new one first."""

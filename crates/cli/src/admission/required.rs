@@ -68,6 +68,30 @@ pub(crate) struct CollectionTickets {
 }
 
 impl CollectionTickets {
+    pub(crate) fn new(members: &[Rule], writers: &[Rule]) -> Self {
+        Self {
+            require_ticket: members.to_vec(),
+            require_writer_ticket: writers.to_vec(),
+        }
+    }
+
+    /// Says what protects a collection with these rules.
+    pub(crate) fn protection(&self, has_secret: bool) -> String {
+        let all = [
+            has_secret.then_some("a secret"),
+            self.require_ticket.first().and(Some("a ticket rule")),
+            self.require_writer_ticket
+                .first()
+                .and(Some("a rule for writers")),
+        ];
+        let all: Vec<_> = all.into_iter().flatten().collect();
+        if all.is_empty() {
+            "no secret or ticket rule".to_owned()
+        } else {
+            all.join(" and ")
+        }
+    }
+
     pub(crate) fn apply(&self, config: CollectionConfig) -> CollectionConfig {
         let members = self.require_ticket.iter().map(Rule::validator);
         let writers = self.require_writer_ticket.iter().map(Rule::validator);

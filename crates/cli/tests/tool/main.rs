@@ -24,6 +24,7 @@ mod lan;
 mod lifecycles;
 mod lock;
 mod map;
+mod migrate;
 mod pipes;
 mod planted;
 mod programs;

@@ -38,6 +38,7 @@ pub struct CollectionConfig {
     pub(super) version: u32,
     pub(super) migration: Option<Arc<dyn Migration>>,
     pub(super) may_lack_predecessor: bool,
+    pub(super) changes_meaning: bool,
 }
 
 impl CollectionConfig {
@@ -134,6 +135,16 @@ impl CollectionConfig {
             old,
             convert: Box::new(convert),
         }));
+        self
+    }
+
+    /// Declares that the [migration](Self::migrating_from) changes what the values mean, as from euros to cents.
+    ///
+    /// Python handles that state no version otherwise follow a migration if their types fit. They are refused
+    /// after this one, and after all later ones. This has no effect on a migration that is complete.
+    #[must_use]
+    pub const fn changing_meaning(mut self) -> Self {
+        self.changes_meaning = true;
         self
     }
 

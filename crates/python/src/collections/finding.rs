@@ -3,6 +3,8 @@
 //! Types and voter limits are part of a collection's id, so a wrong guess would open a second, empty one. Whatever
 //! the program does not state is therefore taken from the collection that exists.
 
+pub(super) mod migration;
+
 use {
     crate::{
         codec::Codec,
@@ -12,7 +14,7 @@ use {
         settings::settings,
         tickets::{Validator, require},
     },
-    core::{any::Any, time::Duration},
+    core::{any::Any, pin::pin, time::Duration},
     futures::FutureExt,
     mosaik::{
         GroupId, Network,
@@ -26,7 +28,7 @@ use {
         network::control,
     },
     pyo3::Py,
-    std::path::Path,
+    std::{path::Path, sync::Arc},
     tokio::time::{Instant, sleep, timeout},
 };
 
@@ -36,6 +38,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 settings! {
     pub(super) struct Settings {
         name: String,
+        version: Option<u32>,
         keep: bool,
         secret: Option<String>,
         require_ticket: Vec<Validator>,
@@ -63,6 +66,10 @@ pub(super) trait Client: Clone + Send + Sync + 'static {
     ) -> Opened<Self::Replica>;
     fn online(&self) -> impl Future<Output = Opened<()>> + Send;
     fn is_empty(&self) -> impl Future<Output = Opened<bool>> + Send;
+
+    fn has_new_meaning(&self) -> bool {
+        false
+    }
 }
 
 /// The collections that a program's hints allow.
@@ -75,12 +82,22 @@ pub(super) struct Wanted {
     /// value can fit several members of a union, so only the codec that stored a key is sure to find it.
     keys: Vec<Shape>,
     value: Option<Shape>,
+    version: Option<u32>,
 }
 
 /// A type, and the voter limits.
 type Choice = (CollectionType, u32, u32);
 
-pub(super) fn shape<T: mosaik::Datum>() -> Shape {
+fn with_usual_voters(of: &CollectionType) -> Choice {
+    let usual = ConsensusConfig::default();
+    (of.clone(), usual.min_voters, usual.max_voters)
+}
+
+pub(super) fn queue_type(key: &Shape, value: &Shape) -> CollectionType {
+    CollectionType::queue(&shape::<i64>(), key, value)
+}
+
+fn shape<T: mosaik::Datum>() -> Shape {
     Shape::clone(&Shape::of::<T>().expect("the built-in types have shapes"))
 }
 
@@ -91,6 +108,7 @@ impl From<CollectionType> for Wanted {
             nested: Vec::new(),
             keys: Vec::new(),
             value: None,
+            version: None,
         }
     }
 }
@@ -123,6 +141,21 @@ impl Wanted {
             nested,
             keys: hinted,
             value,
+            version: None,
+        })
+    }
+
+    fn with_version(mut self, version: Option<u32>) -> Self {
+        let versioned = |of: CollectionType| of.with_version(version.unwrap_or(1));
+        self.new = versioned(self.new);
+        self.nested = self.nested.into_iter().map(versioned).collect();
+        Self { version, ..self }
+    }
+
+    fn search(&self, node: &Node, settings: &Settings) -> Result<Search> {
+        node.with(|network| {
+            let search = Search::new(network, &*settings.name, settings.config());
+            Ok(self.forms().cloned().fold(search, Search::with_hint))
         })
     }
 
@@ -163,7 +196,8 @@ impl Wanted {
     }
 
     fn allows(&self, of: &CollectionType) -> bool {
-        (self.keys.is_empty() || self.key_form(of).is_some())
+        self.version.is_none_or(|it| it == of.version())
+            && (self.keys.is_empty() || self.key_form(of).is_some())
             && (self.value.is_none()
                 || self
                     .forms()
@@ -183,8 +217,18 @@ impl Wanted {
 
     /// Returns the existing collection to open. Fails if the name is in use, but not by exactly one that is allowed.
     fn among(&self, name: &str, found: Vec<Found>) -> Result<Option<Choice>> {
+        let written = found.iter().filter(|it| !it.is_unwritten).cloned();
+        let is_unwritten = self.candidates(written.collect()).next().is_none();
         let (mut allowed, others): (Vec<_>, Vec<_>) =
             self.candidates(found).partition(|it| self.allows(&it.0));
+        let own = with_usual_voters(&self.new);
+        if is_unwritten && allowed.len() > 1 && allowed.contains(&own) {
+            if self.value.is_some() {
+                return Ok(Some(own));
+            }
+            // The untyped one is there only because a handle like this one has opened the name.
+            allowed.retain(|it| *it != own);
+        }
         let listed = |all: &[Choice]| {
             all.iter()
                 .map(|it| it.0.to_string())
@@ -193,35 +237,38 @@ impl Wanted {
         };
         match allowed.len() {
             0 if !others.is_empty() => Err(Kind::WrongType.of(format_args!(
-                "{name:?} is a {}, but this program's types make it a {}",
+                "{name:?} is a {}, but this program's types make it a {}. State its types and version, \
+                 or change them with migrating_from=",
                 listed(&others),
                 self.new
             ))),
             0 | 1 => Ok(allowed.pop()),
             _ => Err(Failure::invalid(format_args!(
-                "{name:?} stands for a {}, whose types or voter limits differ; state the types",
+                "{name:?} stands for a {}, whose types or voter limits differ; state the types and \
+                 the version, or remove one with `mosaik drop --id`",
                 listed(&allowed)
             ))),
         }
+    }
+
+    /// Adds the hints' shapes to a type that they allow.
+    fn shaped(&self, of: CollectionType) -> CollectionType {
+        let key = self.key_form(&of).map(|at| self.keys[at].clone());
+        let of = key.into_iter().fold(of, CollectionType::with_key);
+        self.value
+            .iter()
+            .cloned()
+            .fold(of, CollectionType::with_declared_value)
     }
 
     fn open<C: Client>(
         &self,
         node: &Node,
         settings: &Settings,
+        config: CollectionConfig,
         (of, min, max): Choice,
     ) -> Result<(C, Option<C::Replica>)> {
-        let of = self
-            .key_form(&of)
-            .map(|at| self.keys[at].clone())
-            .into_iter()
-            .fold(of, CollectionType::with_key);
-        let of = self
-            .value
-            .iter()
-            .cloned()
-            .fold(of, CollectionType::with_declared_value);
-        let config = settings.config().with_voters(min, max);
+        let (of, config) = (self.shaped(of), config.with_voters(min, max));
         node.with(|network| {
             let replica = settings
                 .keep
@@ -237,16 +284,18 @@ impl Wanted {
         self,
         node: &Node,
         settings: &Settings,
+        source: Option<Arc<migration::Source>>,
     ) -> Result<(Node, C, (CollectionType, usize))> {
-        let name = settings.name.clone();
-        let search = node.with(|network| {
-            let search = Search::new(network, &*name, settings.config());
-            Ok(self.forms().cloned().fold(search, Search::with_hint))
-        })?;
-        let (client, choice) = self.find::<C>(node, settings, &search).await?;
-        let of = (choice.0.clone(), self.key_form(&choice.0).unwrap_or(0));
+        let _ending = source.as_ref().map(|it| it.ended.clone().drop_guard());
+        let (name, wanted) = (settings.name.clone(), self.with_version(settings.version));
+        let search = wanted.search(node, settings)?;
+        let (client, choice) = match &source {
+            Some(source) => Box::pin(source.migrate::<C>(&wanted, node, settings, &search)).await?,
+            None => wanted.find::<C>(node, settings, &search).await?,
+        };
+        let of = (choice.0.clone(), wanted.key_form(&choice.0).unwrap_or(0));
         Ok((
-            node.until(self.outdated(name, search, client.clone(), choice)),
+            node.until(wanted.outdated(name, search, client.clone(), choice)),
             client,
             of,
         ))
@@ -261,11 +310,15 @@ impl Wanted {
         client: impl Client,
         choice: Choice,
     ) -> Failure {
+        // These were passed over on purpose. If one takes the name, the servers refuse this handle.
+        let mut unwritten = search.results();
+        unwritten.retain(|it| it.is_unwritten);
+        let known: Vec<_> = self.candidates(unwritten).collect();
         loop {
             sleep(REVIEW_INTERVAL).await;
             let other = self
                 .candidates(search.results())
-                .find(|it| self.allows(&it.0) && *it != choice);
+                .find(|it| self.allows(&it.0) && *it != choice && !known.contains(it));
             if let Some((other, ..)) = other
                 && client.is_empty().await.unwrap_or(false)
             {
@@ -312,19 +365,26 @@ impl Wanted {
         };
         let connecting = async {
             let own = self.own(node, settings).await?;
-            let mut chosen = tokio::select! {
+            let mut settled = pin!(search.settled());
+            let early = tokio::select! {
                 biased;
-                found = other_than(None) => found?,
-                () = search.settled() => current()?,
+                found = other_than(None) => Some(found),
+                () = &mut settled => None,
+            };
+            let mut chosen = match early {
+                // Only the registry knows which of the servers' collections has the name.
+                Some(_) if search.sees_servers() => {
+                    settled.await;
+                    current()?
+                }
+                Some(found) => found?,
+                None => current()?,
             };
             loop {
-                let usual = ConsensusConfig::default();
-                let choice =
-                    chosen.unwrap_or_else(|| (own.clone(), usual.min_voters, usual.max_voters));
-                let (client, replica) = self.open::<C>(node, settings, choice.clone())?;
-                let group = choice
-                    .0
-                    .group_id(name, &settings.config().with_voters(choice.1, choice.2));
+                let choice = chosen.unwrap_or_else(|| with_usual_voters(own));
+                let (client, replica) =
+                    self.open::<C>(node, settings, settings.config(), choice.clone())?;
+                let group = settings.group(&choice);
                 let online = tokio::select! {
                     biased;
                     why = stranded(node, group), if settings.keep => return Err(why?),
@@ -341,7 +401,14 @@ impl Wanted {
                     chosen = Some(found);
                     continue;
                 }
-                online.map_err(|why| existing().err().unwrap_or_else(|| why.into()))?;
+                online.map_err(|why| existing().err().unwrap_or_else(|| advised(why)))?;
+                if self.version.is_none() && client.has_new_meaning() {
+                    return Err(Kind::WrongType.of(format_args!(
+                        "a migration has changed the meaning of the values in {name:?}; adapt this program, \
+                         and then pass version={}",
+                        choice.0.version()
+                    )));
+                }
                 if let Some(replica) = replica {
                     node.keep(replica)?;
                 }
@@ -353,34 +420,57 @@ impl Wanted {
         if let Ok(connected) = timeout(limit, &mut connecting).await {
             return connected;
         }
-        let problems = node.with(|network| Ok(network.inspect().problems))?;
-        let causes = problems
-            .iter()
-            .filter(|it| it.is_error && it.subject.name == name);
-        let causes: String = causes
-            .flat_map(|it| [it.detail.trim_end_matches('.'), ". "])
-            .collect();
-        let advice = match (existing()?.is_some(), node.is_client()) {
-            (true, true) => {
-                "With role=\"client\", only servers count. Leave the role out if another program keeps the \
-                 data, and pass keep=True if it is in this node's data_dir; see `mosaik inspect`"
-            }
-            (false, true) if search.voters_with_other_secret().is_empty() => {
-                "With role=\"client\", `mosaik server` must run and be ready; see `mosaik inspect`"
-            }
-            (exists, false) if exists || settings.keep => {
-                "Its nodes lack a majority or refuse this node; see `mosaik inspect`"
-            }
-            _ if !search.voters_with_other_secret().is_empty() => "Its nodes have another secret",
-            _ => {
-                "Start `mosaik server` and open the Network with role=\"client\", \
-                 or pass keep=True to hold it in this process"
-            }
-        };
-        Err(Kind::Unavailable.of(format_args!(
-            "no node has served {name:?} within {limit:?}. {causes}{advice}"
-        )))
+        unserved(node, settings, search, existing()?.is_some())
     }
+}
+
+fn advised(error: Error<()>) -> Failure {
+    let mut failure = Failure::from(error);
+    if failure.kind == Kind::WrongType {
+        failure.message +=
+            ". Give new fields a default, or pass a higher version= with migrating_from=";
+    }
+    failure
+}
+
+/// Fails with the reason why opening has timed out.
+fn unserved<T>(node: &Node, settings: &Settings, search: &Search, exists: bool) -> Result<T> {
+    let (name, limit) = (&*settings.name, settings.timeout.0);
+    let problems = node.with(|network| Ok(network.inspect().problems))?;
+    let causes = problems
+        .iter()
+        .filter(|it| it.is_error && it.subject.name == name);
+    let causes: String = causes
+        .flat_map(|it| [it.detail.trim_end_matches('.'), ". "])
+        .collect();
+    let advice = match (exists, node.is_client()) {
+        (true, true) => {
+            "With role=\"client\", only servers count. Leave the role out if another program keeps the \
+                 data, and pass keep=True if it is in this node's data_dir; see `mosaik inspect`"
+        }
+        (false, true) if search.voters_with_other_secret().is_empty() => {
+            "With role=\"client\", `mosaik server` must run and be ready; see `mosaik inspect`"
+        }
+        (_, false)
+            if !settings.keep
+                && search.sees_servers()
+                && search.voters_with_other_secret().is_empty() =>
+        {
+            "`mosaik server` is running, but creates collections only for a Network with role=\"client\"; \
+                 see `mosaik inspect`"
+        }
+        (exists, false) if exists || settings.keep => {
+            "Its nodes lack a majority or refuse this node; see `mosaik inspect`"
+        }
+        _ if !search.voters_with_other_secret().is_empty() => "Its nodes have another secret",
+        _ => {
+            "Start `mosaik server` and open the Network with role=\"client\", \
+                 or pass keep=True to hold it in this process"
+        }
+    };
+    Err(Kind::Unavailable.of(format_args!(
+        "no node has served {name:?} within {limit:?}. {causes}{advice}"
+    )))
 }
 
 /// Resolves if the node's data directory holds an earlier form of `group`, which would otherwise open empty.
@@ -391,7 +481,7 @@ async fn stranded(node: &Node, group: GroupId) -> Result<Failure> {
             problem.kind == problem_kind::STRANDED_DATA && problem.subject.id == group
         }) {
             return Ok(Kind::WrongType.of(format_args!(
-                "{}. State those types, or use another name",
+                "{}. State those types, pass them in migrating_from=, or use another name",
                 problem.detail
             )));
         }
@@ -400,6 +490,10 @@ async fn stranded(node: &Node, group: GroupId) -> Result<Failure> {
 }
 
 impl Settings {
+    fn group(&self, (of, min, max): &Choice) -> GroupId {
+        of.group_id(&*self.name, &self.config().with_voters(*min, *max))
+    }
+
     fn config(&self) -> CollectionConfig {
         let config = self
             .secret

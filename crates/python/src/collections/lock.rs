@@ -94,11 +94,15 @@ impl Lock {
             in_background(async move {
                 let (node, handle) = if is_many {
                     let wanted = wanted(CollectionType::from_description(LOCKS));
-                    let (node, locks, _) = wanted.connect::<LocksClient>(&owner, &settings).await?;
+                    let (node, locks, _) = wanted
+                        .connect::<LocksClient>(&owner, &settings, None)
+                        .await?;
                     (node, Handle::Many(locks.with_lease(lease.0)))
                 } else {
                     let wanted = wanted(CollectionType::lock());
-                    let (node, lock, _) = wanted.connect::<LockClient>(&owner, &settings).await?;
+                    let (node, lock, _) = wanted
+                        .connect::<LockClient>(&owner, &settings, None)
+                        .await?;
                     (node, Handle::One(lock.with_lease(lease.0)))
                 };
                 Ok(Self {

@@ -1,7 +1,7 @@
 //! [`Map`], and its listings and watches.
 
 use {
-    super::finding::{Client, Opened, Settings, Wanted, in_any_form},
+    super::finding::{Client, Opened, Settings, Wanted, in_any_form, migration::Migration},
     crate::{
         codec::{Codec, Data},
         exclusive::Exclusive,
@@ -9,7 +9,7 @@ use {
         job::Token,
         node::Node,
         operation::{Operation, Seconds},
-        runtime::{Owned, in_background},
+        runtime::{Owned, started},
     },
     futures::{FutureExt, StreamExt, stream::BoxStream},
     mosaik::{
@@ -49,6 +49,10 @@ impl Client for DynamicMapClient {
         self.online().await
     }
 
+    fn has_new_meaning(&self) -> bool {
+        self.has_new_meaning()
+    }
+
     async fn is_empty(&self) -> Opened<bool> {
         Ok(self.len().await? == 0)
     }
@@ -72,17 +76,25 @@ impl Map {
 #[pymethods]
 impl Map {
     #[staticmethod]
-    fn open(node: &Node, key: &Codec, value: &Codec, settings: Settings) -> Result<Operation> {
+    fn open(
+        node: &Node,
+        key: &Codec,
+        value: &Codec,
+        settings: Settings,
+        migration: Option<PyRef<'_, Migration>>,
+    ) -> Result<Operation> {
+        let source = migration.as_deref().map(Migration::source);
         let (wanted, owner) = (
             Wanted::keyed(key, value, CollectionType::map)?,
             node.clone(),
         );
         Ok(node.read(
             "a server",
-            in_background(async move {
-                let (node, client, (_, key_form)) = wanted.connect(&owner, &settings).await?;
+            started(async move {
+                let (node, client, (_, key_form)) =
+                    wanted.connect(&owner, &settings, source).await?;
                 Ok((Self::of(&node, client), key_form))
-            }),
+            })?,
         ))
     }
 

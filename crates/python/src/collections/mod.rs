@@ -9,6 +9,7 @@ mod map;
 mod queue;
 
 pub(crate) use {
+    finding::migration::{Migration, OldEntry},
     lock::{Guard, Lock},
     map::{Entries, Map},
     queue::{Claims, Queue},

@@ -1,7 +1,9 @@
 //! [`Queue`], and the claims on its jobs.
 
 use {
-    super::finding::{Client, Opened, Settings, Wanted, in_any_form, shape},
+    super::finding::{
+        Client, Opened, Settings, Wanted, in_any_form, migration::Migration, queue_type,
+    },
     crate::{
         codec::{Codec, Data},
         exclusive::Exclusive,
@@ -9,7 +11,7 @@ use {
         job::{Claim, Job, RETRY_DELAY, Terms, Token, Verdict},
         node::Node,
         operation::Operation,
-        runtime::{Owned, in_background},
+        runtime::{Owned, in_background, started},
     },
     core::time::Duration,
     mosaik::{
@@ -49,6 +51,10 @@ impl Client for DynamicQueueClient {
 
     async fn online(&self) -> Opened<()> {
         self.online().await
+    }
+
+    fn has_new_meaning(&self) -> bool {
+        self.has_new_meaning()
     }
 
     async fn is_empty(&self) -> Opened<bool> {
@@ -126,15 +132,21 @@ pub(crate) struct Queue {
 #[pymethods]
 impl Queue {
     #[staticmethod]
-    fn open(node: &Node, key: &Codec, value: &Codec, settings: Settings) -> Result<Operation> {
-        let wanted = Wanted::keyed(key, value, |key, value| {
-            CollectionType::queue(&shape::<i64>(), key, value)
-        })?;
+    fn open(
+        node: &Node,
+        key: &Codec,
+        value: &Codec,
+        settings: Settings,
+        migration: Option<PyRef<'_, Migration>>,
+    ) -> Result<Operation> {
+        let source = migration.as_deref().map(Migration::source);
+        let wanted = Wanted::keyed(key, value, queue_type)?;
         let owner = node.clone();
         Ok(node.read(
             "a server",
-            in_background(async move {
-                let (node, client, (of, key_form)) = wanted.connect(&owner, &settings).await?;
+            started(async move {
+                let (node, client, (of, key_form)) =
+                    wanted.connect(&owner, &settings, source).await?;
                 Ok((
                     Self {
                         node,
@@ -144,7 +156,7 @@ impl Queue {
                     },
                     key_form,
                 ))
-            }),
+            })?,
         ))
     }
 

@@ -9,6 +9,7 @@ use {
         collection::{
             Collection, CollectionArgs, Node, Role, TypeArgs, forward_to_handle,
             keeper::{self, DeleteArgs, KeepArgs, LeaveArgs, fail_on_signal, or_unread},
+            migrate::{self, MigrateArgs},
             values::FormatArgs,
         },
         failure::Failure,
@@ -145,6 +146,14 @@ pub(crate) enum MapCommand {
         #[arg(long, value_name = "TEXT")]
         prefix: Option<String>,
     },
+    /// Give a map on servers other types, rules, another secret or a higher version, and keep its content.
+    #[command(after_help = migrate::HELP)]
+    Migrate {
+        #[command(flatten)]
+        map: MapArgs,
+        #[command(flatten)]
+        change: MigrateArgs,
+    },
     /// Retire a stopped keeper: remove it from the voters and erase its copy of the map. The
     /// other keepers must be running.
     Leave {
@@ -274,6 +283,9 @@ impl MapArgs {
 pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     match &command {
         MapCommand::Keep { map, keep } => keeper::keep(&map.args, &map.types, keep).await,
+        MapCommand::Migrate { map, change } => {
+            Box::pin(migrate::run(&map.args, &map.types, change)).await
+        }
         MapCommand::Leave { map, leave } => keeper::leave(&map.args, &map.types, leave).await,
         MapCommand::Delete { map, delete } => {
             keeper::delete(&map.args, &map.types, delete, DynamicMap::delete).await

@@ -86,6 +86,12 @@ macro_rules! keyed {
     (values) => {
         keyed!();
 
+        /// Returns whether a migration has changed the meaning of the values, which is known once the handle is online.
+        #[doc(hidden)]
+        pub fn has_new_meaning(&self) -> bool {
+            self.remote.has_new_meaning()
+        }
+
         /// Checks that `value` fits the value type, which is known once the handle is online.
         pub fn check_value(&self, value: &Value) -> Result<(), Error<()>> {
             self.codec.encode_values(&self.remote, &[value]).map(drop)

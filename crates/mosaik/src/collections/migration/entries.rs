@@ -1,22 +1,21 @@
 //! Converts the entries of each kind of collection, and packs them into operations.
 
 use {
-    super::{Conversion, Migratable},
+    super::Migratable,
     crate::collections::{
-        self, Cell, Error, Key, Lock, Locks, Map, Once, OrderedKey, PriorityQueue, Set, Unreadable,
-        Value,
+        self, Cell, Key, Lock, Locks, Map, Once, OrderedKey, PriorityQueue, Set, Unreadable, Value,
         error::Refusal,
         reading::{Access, try_key, unreadable::Place},
         replicated::Typed,
         state::{
             Entry, Failures, Item, KeyedOperation, ListOperation, Pushed, QueueOperation, Queued,
-            Raw, SingleOperation, State,
+            Raw, Schema, SingleOperation, State,
         },
         value::Encoded,
     },
     core::panic::AssertUnwindSafe,
     mosaik_primitives::Digest,
-    std::{collections::HashMap, panic::catch_unwind},
+    std::{collections::HashMap, panic::catch_unwind, sync::Arc},
 };
 
 /// A converted entry.
@@ -28,7 +27,7 @@ pub(in crate::collections) struct Moved {
 }
 
 impl Moved {
-    pub(super) fn new(priority: &[u8], key: &[u8], value: &[u8]) -> Self {
+    pub(in crate::collections) fn new(priority: &[u8], key: &[u8], value: &[u8]) -> Self {
         Self {
             item: Item::new(0, key, value),
             priority: priority.into(),
@@ -82,54 +81,61 @@ pub(in crate::collections) trait Entries<E>: Typed {
     fn operations(batch: &[Moved]) -> Operations<'_, Self>;
 }
 
-impl<Old: Migratable, New: Migratable> Conversion<Old, New> {
-    /// Converts all entries of `state`. Blocks.
-    pub(super) fn convert_all(
-        &self,
-        access: &Access<Old::State>,
-        state: &Old::State,
-    ) -> Result<Vec<Moved>, String> {
-        let items = Old::in_order(state);
-        if items.len() as u64 > New::CAPACITY {
-            return Err(format!(
-                "there are {} entries, but the new capacity is {}",
-                items.len(),
-                New::CAPACITY
-            ));
-        }
-        let subject = |at: usize| Old::place(at).subject(items[at].key());
-        let convert = |at: usize| {
-            let (item, key) = (items[at], items[at].key());
-            let entry = Old::read(access, Old::place(at), item).map_err(|why| why.to_string())?;
-            let entry = (self.convert)(entry)
-                .map_err(|why| format!("cannot convert {}: {why}", subject(at)))?;
-            let moved = New::write(&entry)
-                .map_err(|why| format!("cannot store {}: {}", subject(at), Error::from(why)))?;
-            Ok(Moved {
-                ttl: state.timers().and_then(|timers| timers.left(key)),
-                failures: Old::failures(state, key),
-                ..moved
-            })
-        };
-        let moved = (0..items.len()).map(|at| {
-            catch_unwind(AssertUnwindSafe(|| convert(at)))
-                .unwrap_or_else(|_| Err(format!("the conversion panicked on {}", subject(at))))
-        });
-        let moved = moved.collect::<Result<Vec<_>, String>>()?;
-        if !New::State::IS_ORDERED {
-            let mut keys = HashMap::with_capacity(moved.len());
-            for (at, one) in moved.iter().enumerate() {
-                if let Some(first) = keys.insert(one.item.key(), at) {
-                    return Err(format!(
-                        "the conversion gives the same key to {} and {}",
-                        subject(first),
-                        subject(at)
-                    ));
-                }
+type ConvertItem<S> = dyn Fn(&Access<S>, Place, &Item) -> Result<Moved, String> + Send + Sync;
+
+/// Turns the items of an old collection, whose state is `S`, into those of its successor.
+pub(in crate::collections) struct Converter<S> {
+    pub(in crate::collections) capacity: u64,
+    /// The type of the converted values. `None` keeps the old collection's types, and means the latest of them.
+    pub(in crate::collections) schema: Option<Arc<Schema>>,
+    /// How messages name an entry, if the handle's type does not tell.
+    pub(in crate::collections) place: Option<Place>,
+    pub(in crate::collections) convert: Box<ConvertItem<S>>,
+}
+
+/// Converts all entries of `state`. Blocks.
+pub(super) fn convert_all<Old: Migratable>(
+    converter: &Converter<Old::State>,
+    access: &Access<Old::State>,
+    state: &Old::State,
+) -> Result<Vec<Moved>, String> {
+    let items = Old::in_order(state);
+    if items.len() as u64 > converter.capacity {
+        return Err(format!(
+            "there are {} entries, but the new capacity is {}",
+            items.len(),
+            converter.capacity
+        ));
+    }
+    let place = |at: usize| converter.place.unwrap_or_else(|| Old::place(at));
+    let subject = |at: usize| place(at).subject(items[at].key());
+    let convert = |at: usize| {
+        let (item, key) = (items[at], items[at].key());
+        let moved = (converter.convert)(access, place(at), item)?;
+        Ok(Moved {
+            ttl: state.timers().and_then(|timers| timers.left(key)),
+            failures: Old::failures(state, key),
+            ..moved
+        })
+    };
+    let moved = (0..items.len()).map(|at| {
+        catch_unwind(AssertUnwindSafe(|| convert(at)))
+            .unwrap_or_else(|_| Err(format!("the conversion panicked on {}", subject(at))))
+    });
+    let moved = moved.collect::<Result<Vec<_>, String>>()?;
+    if !Old::State::IS_ORDERED {
+        let mut keys = HashMap::with_capacity(moved.len());
+        for (at, one) in moved.iter().enumerate() {
+            if let Some(first) = keys.insert(one.item.key(), at) {
+                return Err(format!(
+                    "the conversion gives the same key to {} and {}",
+                    subject(first),
+                    subject(at)
+                ));
             }
         }
-        Ok(moved)
     }
+    Ok(moved)
 }
 
 fn keyed(batch: &[Moved]) -> Vec<KeyedOperation<'_>> {

@@ -2,8 +2,8 @@
 
 use {
     super::{
-        Conversion, Migratable,
-        entries::Moved,
+        Migratable,
+        entries::{Converter, Moved, convert_all},
         plan::{self, Step},
     },
     crate::{
@@ -13,17 +13,14 @@ use {
             service::Served,
             site::Site,
             state::{
-                State,
+                Schema, State,
                 snapshot::{Content, SUCCESSION_REVISION},
-                succession::{Attempt, Phase, Seal, Transition},
+                succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
             },
         },
         util::GroupId,
     },
-    core::{
-        any::{Any, type_name},
-        time::Duration,
-    },
+    core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt},
     std::sync::Arc,
     tokio::time::{Instant, sleep},
@@ -52,7 +49,8 @@ impl From<Error<()>> for Setback {
 }
 
 struct Migrator<Old: Migratable, New: Migratable> {
-    conversion: Arc<Conversion<Old, New>>,
+    converter: Arc<Converter<Old::State>>,
+    changes_meaning: bool,
     site: Arc<Site>,
     new: Replicated<New::State>,
     blueprint: Blueprint<Old::State>,
@@ -65,25 +63,14 @@ struct Migrator<Old: Migratable, New: Migratable> {
     failure: Option<String>,
 }
 
-pub(super) async fn run<Old: Migratable, New: Migratable>(
-    conversion: Arc<Conversion<Old, New>>,
+/// Migrates from `blueprint` into `new`, which was opened with `opening`.
+pub(in crate::collections) async fn run<Old: Migratable, New: Migratable>(
+    converter: Converter<Old::State>,
     site: Arc<Site>,
     opening: Opening,
-    new: Box<dyn Any + Send>,
+    mut blueprint: Blueprint<Old::State>,
+    new: Replicated<New::State>,
 ) -> Result<(), String> {
-    let expected = New::blueprint(opening.store, opening.config.clone());
-    let new = new.downcast::<Replicated<New::State>>().ok();
-    let new = new.filter(|new| {
-        new.reader.description == expected.description
-            && new.schema() == expected.schema.fingerprint
-    });
-    let new = *new.ok_or_else(|| {
-        format!(
-            "it leads to a {}, which is not the handle's type",
-            type_name::<New>()
-        )
-    })?;
-    let mut blueprint = Old::blueprint(opening.store, conversion.old.clone());
     let from = *blueprint.group_config().group_id();
     if Old::State::KIND != New::State::KIND {
         return Err(format!(
@@ -94,7 +81,7 @@ pub(super) async fn run<Old: Migratable, New: Migratable>(
     }
     if from == *new.id() {
         return Err(
-            "the old and the new collection are the same; give the new one a higher `with_version`"
+            "the old and the new collection are the same; give the new one a higher version (`with_version`, or `version=` in Python)"
                 .to_owned(),
         );
     }
@@ -107,8 +94,9 @@ pub(super) async fn run<Old: Migratable, New: Migratable>(
         opening.config.is_without_vote || !may_vote && old.config.migration.is_none();
     old.config.may_lack_predecessor |= may_lack;
     (old.is_internal, old.name) = (true, opening.name);
-    let mut migrator = Migrator {
-        conversion,
+    let mut migrator = Migrator::<Old, New> {
+        converter: Arc::new(converter),
+        changes_meaning: opening.config.changes_meaning,
         site,
         new: new.clone(),
         blueprint,
@@ -205,9 +193,9 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
     }
 
     async fn convert(&mut self, state: Old::State) -> Result<Vec<Moved>, String> {
-        let (conversion, access) = (Arc::clone(&self.conversion), self.old().access);
+        let (converter, access) = (Arc::clone(&self.converter), self.old().access);
         let converted =
-            crate::util::spawn_blocking(move || conversion.convert_all(&access, &state));
+            crate::util::spawn_blocking(move || convert_all::<Old>(&converter, &access, &state));
         converted.await.map_err(|why| why.to_string())?
     }
 
@@ -266,19 +254,38 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             has_room
         };
         let batch = &rest[..rest.iter().take_while(fits).count()];
+        if offset == 0 && self.converter.schema.is_none() {
+            for schema in old.schemas.iter() {
+                let declared = self.new.transition(Transition::Copy {
+                    attempt,
+                    offset,
+                    count: 0,
+                    schema: schema.declared(),
+                    operations: Vec::new(),
+                });
+                declared.await?;
+            }
+        }
         if !batch.is_empty() {
+            let latest = old.schemas.iter().next_back();
+            let schema = self.converter.schema.as_ref().or(latest).cloned();
+            let schema = schema.unwrap_or_else(|| Arc::new(Schema::none()));
             let copied = self.new.transition(Transition::Copy {
                 attempt,
                 offset,
                 count: batch.len() as u64,
-                schema: self.new.reader.schema.declared(),
+                schema: schema.declared(),
                 operations: New::operations(batch),
             });
             return copied.await;
         }
         let entries = moved.len() as u64;
+        let mut legacy = old.legacy(self.from, entries);
+        if self.changes_meaning {
+            note_new_meaning(&mut legacy.ancestors);
+        }
         self.new
-            .transition(Transition::Open(attempt, old.legacy(self.from, entries)))
+            .transition(Transition::Open(attempt, legacy))
             .await?;
         if self.new.store.read().succession.has_arrived() {
             tracing::info!(collection = %self.new.group, entries, "the migration is complete");
@@ -289,5 +296,28 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             "the copy is incomplete, because another node has a different conversion".to_owned(),
         )
         .await
+    }
+}
+
+/// The mark comes second, because tokens name the first ancestor, and a full list loses its late ones.
+fn note_new_meaning(ancestors: &mut Vec<GroupId>) {
+    if !ancestors.contains(&NEW_MEANING) {
+        if ancestors.len() == MAX_ANCESTORS {
+            ancestors.remove(MAX_ANCESTORS - 2);
+        }
+        ancestors.insert(1, NEW_MEANING);
+    }
+}
+
+#[test]
+fn a_new_meaning_displaces_neither_the_first_ancestor_nor_the_predecessor() {
+    for len in [1, 2, MAX_ANCESTORS] {
+        let before: Vec<_> = (0..len).map(|_| Digest::random()).collect();
+        let mut after = before.clone();
+        note_new_meaning(&mut after);
+        note_new_meaning(&mut after);
+        assert_eq!(after[..2], [before[0], NEW_MEANING]);
+        assert_eq!(after.len(), MAX_ANCESTORS.min(len + 1));
+        assert!(after.contains(&before[len - 1]));
     }
 }

@@ -11,12 +11,21 @@ mod plan;
 mod simulation;
 
 use {
-    super::{CollectionConfig, StoreId, replicated::Opening, site::Site},
+    super::{
+        CollectionConfig, Error, StoreId,
+        replicated::{Opening, Replicated},
+        site::Site,
+    },
     crate::util::GroupId,
-    core::any::Any,
+    core::any::{Any, type_name},
     entries::Entries,
     futures::future::BoxFuture,
     std::sync::Arc,
+};
+
+pub(super) use {
+    entries::{Converter, Moved},
+    migrator::run,
 };
 
 /// A collection whose content can be [migrated](CollectionConfig::migrating_from). Every kind implements this.
@@ -35,7 +44,7 @@ pub(super) struct Conversion<Old: Migratable, New: Migratable> {
     pub(super) convert: Box<Convert<Old::Entry, New::Entry>>,
 }
 
-/// A [`Conversion`] without its types.
+/// A [`Conversion`] without its types, or a migration between dynamic types.
 pub(super) trait Migration: Send + Sync {
     /// Returns the ids of the old collection, and of those that it migrates from in turn.
     fn predecessors(&self, store: StoreId) -> Vec<GroupId>;
@@ -63,6 +72,32 @@ impl<Old: Migratable, New: Migratable> Migration for Conversion<Old, New> {
         opening: Opening,
         new: Box<dyn Any + Send>,
     ) -> BoxFuture<'static, Result<(), String>> {
-        Box::pin(migrator::run(self, site, opening, new))
+        let expected = New::blueprint(opening.store, opening.config.clone());
+        let new = new.downcast::<Replicated<New::State>>().ok();
+        let new = new.filter(|new| {
+            new.reader.description == expected.description
+                && new.schema() == expected.schema.fingerprint
+        });
+        let Some(new) = new else {
+            return Box::pin(core::future::ready(Err(format!(
+                "it leads to a {}, which is not the handle's type",
+                type_name::<New>()
+            ))));
+        };
+        let old = Old::blueprint(opening.store, self.old.clone());
+        let converter = Converter::<Old::State> {
+            capacity: New::CAPACITY,
+            schema: Some(Arc::new(new.reader.schema.clone())),
+            place: None,
+            convert: Box::new(move |access, place, item| {
+                let subject = || place.subject(item.key());
+                let entry = Old::read(access, place, item).map_err(|why| why.to_string())?;
+                let entry = (self.convert)(entry)
+                    .map_err(|why| format!("cannot convert {}: {why}", subject()))?;
+                New::write(&entry)
+                    .map_err(|why| format!("cannot store {}: {}", subject(), Error::from(why)))
+            }),
+        };
+        Box::pin(run::<Old, New>(converter, site, opening, old, *new))
     }
 }

@@ -98,7 +98,7 @@ pub(crate) fn migrated(to: &GroupId) -> Finding {
             "this program uses a collection that is sealed by a migration to group {}",
             to.short()
         ),
-        "Run the version of the program that has the migration.",
+        "Restart the program with the new types, version and settings, which `mosaik ls` shows.",
     )
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn failed_migration() -> Finding {
         problem_kind::FAILED_MIGRATION,
         "the collection has not received its predecessor's content; this node's log has the reason"
             .to_owned(),
-        "Correct the conversion or the entry, and restart the program. The old collection is unchanged.",
+        "Correct the conversion or the entry, and run the program or command again. The old collection is unchanged.",
     )
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn other_type(mismatch: &impl ToString) -> Finding {
     (
         problem_kind::INCOMPATIBLE_VALUES,
         mismatch.to_string(),
-        "Give new fields a default, or migrate with `with_version` and `migrating_from`.",
+        "Give new fields a default, or migrate to a higher version: with `migrating_from` in Rust or Python, or with `mosaik map migrate` or `mosaik queue migrate`.",
     )
 }
 
@@ -191,7 +191,7 @@ impl<S: Served> Steward<S> {
                     format!(
                         "the collection is sealed, but its migration to group {successor} has not ended"
                     ),
-                    "Unless the migration is only slow, start the program that has it, which continues it.",
+                    "Unless the migration is only slow, start the program that has it, or repeat the tool's `migrate`. Either continues it.",
                 )),
                 _ => None,
             };

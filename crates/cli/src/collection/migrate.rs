@@ -1,0 +1,243 @@
+//! `mosaik map migrate` and `mosaik queue migrate`: migrations whose entries need no conversion.
+
+use {
+    super::{
+        CollectionArgs, Remote, TypeArgs, choice::Choice, keeper::fail_on_signal, read_secret,
+        shapes,
+    },
+    crate::{
+        admission::{CollectionTickets, Rule},
+        failure::Failure,
+        io::confirm::confirm,
+        session::{meanwhile, say, start},
+        terminal::text::safe,
+    },
+    clap::{Args, ValueHint},
+    mosaik::{
+        Network,
+        collections::{
+            CollectionConfig, Error,
+            dynamic::{Kind, Search},
+        },
+        dynamic::Shape,
+        keepers::Role,
+    },
+    std::path::PathBuf,
+};
+
+pub(crate) const HELP: &str = "\
+The usual options describe the result. Types and the version stay unless you give them. Rules and the
+secret do not: give the present ones with the --old options, and repeat those that are to stay.
+  mosaik map migrate -n shop --role client prices --type u64
+  mosaik queue migrate -n shop --role client jobs --collection-secret-file jobs.secret
+Every entry must fit as it is, or else the content stays where it is. Keys and values of the type text
+may hold JSON. To convert entries, use `migrating_from` in Rust or Python.
+
+If the command is interrupted, writes may fail until you repeat it.";
+
+const HEADING: &str = "Migration";
+
+#[derive(Debug, Args)]
+pub(crate) struct MigrateArgs {
+    /// The new version, which programs then state. A change inside a struct or enum needs a higher one
+    /// [default: the present version]
+    #[arg(long, value_name = "N", help_heading = HEADING, value_parser = clap::value_parser!(u32).range(1..))]
+    to_version: Option<u32>,
+    /// The present --require-ticket. Repeatable.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    old_require_ticket: Vec<Rule>,
+    /// The present --require-writer-ticket. Repeatable.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    old_require_writer_ticket: Vec<Rule>,
+    /// The present --collection-secret-file.
+    #[arg(long, value_name = "FILE", help_heading = HEADING, value_hint = ValueHint::FilePath)]
+    old_collection_secret_file: Option<PathBuf>,
+    /// The present type of the keys. Needed only if the command says that it is unknown.
+    #[arg(long, value_name = "TYPE", help_heading = HEADING)]
+    old_key_type: Option<Shape>,
+    /// What to migrate if the name stands for several, such as `map of text to u32`.
+    #[arg(long, value_name = "DESCRIPTION", help_heading = HEADING)]
+    from: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl MigrateArgs {
+    fn old_tickets(&self) -> CollectionTickets {
+        CollectionTickets::new(&self.old_require_ticket, &self.old_require_writer_ticket)
+    }
+}
+
+struct Migration<'a, C: Remote> {
+    args: &'a CollectionArgs<C>,
+    types: &'a TypeArgs,
+    change: &'a MigrateArgs,
+    old_config: CollectionConfig,
+    new_config: CollectionConfig,
+}
+
+pub(crate) async fn run<C: Remote>(
+    args: &CollectionArgs<C>,
+    types: &TypeArgs,
+    change: &MigrateArgs,
+) -> Result<(), Failure> {
+    if args.role.role()? != Some(Role::Client) {
+        return Err(Failure::usage(
+            "this command needs `mosaik server` and --role client; without servers, use `migrating_from` in Rust or Python",
+        ));
+    }
+    let mut old_config = change.old_tickets().apply(CollectionConfig::default());
+    if let Some(file) = &change.old_collection_secret_file
+        && let Some(secret) = read_secret(Some(file.clone()))?
+    {
+        old_config = old_config.with_secret(secret.as_str());
+    }
+    let migration = Migration {
+        args,
+        types,
+        change,
+        old_config,
+        new_config: args.read_config()?,
+    };
+    let builder = args.role.apply(args.network.builder(Vec::new())?)?;
+    let network = start(builder).await?;
+    let outcome = tokio::select! {
+        outcome = Box::pin(migration.run(&network)) => outcome,
+        outcome = fail_on_signal() => outcome,
+    };
+    network.close().await;
+    outcome
+}
+
+impl<C: Remote> Migration<'_, C> {
+    fn successor(&self, old: &Choice) -> Choice {
+        let of = old
+            .of
+            .retyped(self.types.key_type.as_ref(), self.types.value_type.as_ref());
+        Choice {
+            of: of.with_version(self.change.to_version.unwrap_or(old.of.version())),
+            min_voters: self.args.min_voters.unwrap_or(old.min_voters),
+            max_voters: old.max_voters,
+        }
+    }
+
+    fn changes(&self, old: &Choice) -> bool {
+        let id = |it: &Choice, config: &CollectionConfig| {
+            it.of
+                .group_id(self.args.name.as_str(), &it.apply(config.clone()))
+        };
+        id(old, &self.old_config) != id(&self.successor(old), &self.new_config)
+    }
+
+    async fn find(&self, network: &Network) -> Result<Choice, Failure> {
+        let (noun, name) = (C::NOUN, self.args.name.as_str());
+        let search = Search::new(network, name, self.old_config.clone());
+        search.settled().await;
+        if !search.sees_servers() {
+            return Err(Failure::new(
+                "no server was found; start `mosaik server`, or see `mosaik doctor`",
+            ));
+        }
+        let (found, from) = (search.results(), self.change.from.as_deref());
+        let mut all: Vec<_> = found
+            .iter()
+            .filter(|it| !it.voters.is_empty())
+            .filter_map(Choice::of)
+            .filter(|it| it.of.kind() == Some(C::KIND))
+            .filter(|it| from.is_none_or(|from| it.to_string() == from.trim()))
+            .collect();
+        // After an interruption, the successor is among them.
+        if all.iter().any(|it| self.changes(it)) {
+            all.retain(|it| self.changes(it));
+        }
+        if all.len() > 1 {
+            let all: Vec<_> = all
+                .iter()
+                .map(|it| format!("--from {:?}", it.to_string()))
+                .collect();
+            return Err(Failure::usage(format!(
+                "the name {name:?} stands for several; choose with {}",
+                all.join(" or ")
+            )));
+        }
+        all.pop().ok_or_else(|| {
+            Failure::new(format!(
+                "found no such {noun} {name:?}; see `mosaik ls`. Give its present secret and rules with \
+                 --old-collection-secret-file, --old-require-ticket and --old-require-writer-ticket"
+            ))
+        })
+    }
+
+    async fn ask(&self, old: &Choice, new: &Choice) -> Result<(), Failure> {
+        let (name, change) = (&self.args.name, self.change);
+        let before = change
+            .old_tickets()
+            .protection(change.old_collection_secret_file.is_some());
+        let plan = format!(
+            "{name:?} is a {old}, with {before}. It becomes a {new}, with {}",
+            self.args.protection()
+        );
+        say!("{}", safe(&plan));
+        say!("programs with the old types or settings will get errors");
+        if C::KIND == Kind::Queue {
+            say!(
+                "running jobs will run again, and the lowest priority will be first; migrate `Reverse` priorities in Rust"
+            );
+        }
+        if !change.yes {
+            confirm(&format!("migrate {name:?}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn run(&self, network: &Network) -> Result<(), Failure> {
+        let name = self.args.name.as_str();
+        let mut old = self.find(network).await?;
+        old.of = shapes::with(old.of, self.change.old_key_type.clone(), None);
+        let (new, version) = (self.successor(&old), old.of.version());
+        if new.of.version() < version {
+            return Err(Failure::usage(format!(
+                "{name:?} has version {version}, and --to-version cannot lower it"
+            )));
+        }
+        if !self.changes(&old) {
+            return Err(Failure::usage(format!(
+                "{name:?} is already a {} with these settings; a change inside a struct or enum needs --to-version {}",
+                safe(&old.to_string()),
+                version.saturating_add(1)
+            )));
+        }
+        let old_config = old.apply(self.old_config.clone());
+        // The migration itself would wait for a missing ticket. An interrupted one has left a seal.
+        match self
+            .online(&C::client(network, name, &old.of, old_config.clone())?)
+            .await?
+        {
+            Err(error @ Error::NotAllowed(())) => return Err(error.into()),
+            _ => self.ask(&old, &new).await?,
+        }
+        let config = new
+            .apply(self.new_config.clone())
+            .migrating_dynamically(&old.of, old_config, &new.of, None);
+        let client = C::client(network, name, &new.of, config)?;
+        self.online(&client).await?.map_err(|error| match error {
+            Error::Migrated(..) => Failure::new(format!(
+                "{name:?} has had these types and settings before; give it a higher --to-version"
+            )),
+            error => Failure::new(safe(&error.to_string()).into_owned()),
+        })?;
+        say!("migrated {name:?}");
+        Ok(())
+    }
+
+    async fn online(&self, client: &C::Client) -> Result<Result<(), Error<()>>, Failure> {
+        let online = Box::pin(meanwhile(
+            C::online(client),
+            "working; if you interrupt this, repeat the command",
+        ));
+        let unfinished =
+            || "the migration, which continues if you repeat the command, did not end".to_owned();
+        self.args.timeout.bound(online, || 0, unfinished).await
+    }
+}
