@@ -6,6 +6,7 @@ use mosaik::{
     collections,
     functions::CallError,
     groups::{CommandError, Halted, Index, ManageError, NoOp},
+    keepers,
     primitives::encoding::EncodeError,
     streams::producer,
     topics,
@@ -28,6 +29,7 @@ fn every_error_tells_whether_its_operation_has_run() {
     type Write = collections::Error<()>;
     type Stream = producer::Error<()>;
     type Topic = topics::Error;
+    type Admin = keepers::Error;
     let why = String::new;
 
     check!(YES, Call::Application(()), Call::Decode(why().into()));
@@ -96,6 +98,16 @@ fn every_error_tells_whether_its_operation_has_run() {
         Stream::Full(()),
         Stream::Offline(()),
         Stream::Encoding((), EncodeError::SerdeSerCustom)
+    );
+    check!(MAYBE, Admin::Unknown(why()));
+    check!(
+        NO,
+        Admin::Unavailable(why()),
+        Admin::NotFound(why()),
+        Admin::NotAllowed(why()),
+        Admin::InUse(why()),
+        Admin::Invalid(why()),
+        Admin::File(why())
     );
     check!(MAYBE, ChannelError::Closed);
     check!(NO, ChannelError::TooLarge { len: 2, max: 1 });

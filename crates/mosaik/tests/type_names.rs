@@ -28,6 +28,10 @@ fn serializable_types_keep_their_names() {
     pin::<mosaik::groups::LogReplaySyncMessage<u8>>(
         "mosaik::groups::sync::replay::message::LogReplaySyncMessage<u8>",
     );
+    pin::<mosaik::keepers::Object>("mosaik::keepers::admin::object::Object");
+    pin::<mosaik::keepers::ObjectState>("mosaik::keepers::admin::object::ObjectState");
+    pin::<mosaik::keepers::Erasure>("mosaik::keepers::admin::object::Erasure");
+    pin::<mosaik::keepers::Error>("mosaik::keepers::admin::object::Error");
     pin::<mosaik::network::control::BackUp>("mosaik::network::control::backup::BackUp");
     pin::<mosaik::network::control::Kept>("mosaik::network::control::kept::Kept");
     pin::<mosaik::network::control::NodeOverview>(

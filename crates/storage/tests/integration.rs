@@ -11,6 +11,7 @@ mod integration {
     mod faults;
     mod observed;
     mod power_cut;
+    mod scrub;
     mod sealed;
     mod unsynced;
 }

@@ -1,5 +1,7 @@
 //! Tests `mosaik server` and `mosaik keeper`.
 
+mod objects;
+
 use {
     crate::{
         map::{Shell, says},

@@ -3,11 +3,17 @@
 mod aliases;
 mod backups;
 mod clients;
+mod clusters;
+mod drops;
 mod embedded;
+mod exports;
+mod kinds;
 mod migrations;
+mod names;
 mod problems;
 mod refusals;
 mod servers;
+mod shares;
 mod topics;
 mod workers;
 
