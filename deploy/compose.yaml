@@ -26,6 +26,8 @@ x-server-environment: &server-environment
   MOSAIK_PEERS: servers:4433
   MOSAIK_PORT: "4433"
   MOSAIK_ROLE: keeper:3
+  # After the first start, pin the cluster with the id that `mosaik ls -n shop` prints.
+  # MOSAIK_CLUSTER: "ID"
   MOSAIK_DATA_DIR: /data/node
 
 # No service depends on another's health: at the first start, no server is ready before all three run.
@@ -57,6 +59,8 @@ services:
     environment:
       MOSAIK_PEERS: servers:4433
       MOSAIK_ROLE: client
+      # Pin the same cluster as the servers.
+      # MOSAIK_CLUSTER: "ID"
     healthcheck:
       test: [CMD, mosaik, inspect, --check]
       interval: 15s

@@ -55,6 +55,8 @@ spec:
             - { name: MOSAIK_PORT, value: "4433" }
             - { name: MOSAIK_ROLE, value: "keeper:3" }
             - { name: MOSAIK_DATA_DIR, value: /data/node }
+            # After the first start, pin the cluster with the id that `mosaik ls -n shop` prints.
+            # - { name: MOSAIK_CLUSTER, value: "ID" }
             # A server that loses its volume stays the same keeper, and catches up by itself.
             - { name: MOSAIK_IDENTITY_FILE, value: /identities/$(POD) }
           ports:
@@ -130,6 +132,8 @@ spec:
           env:
             - { name: MOSAIK_PEERS, value: "servers:4433" }
             - { name: MOSAIK_ROLE, value: client }
+            # Pin the same cluster as the servers.
+            # - { name: MOSAIK_CLUSTER, value: "ID" }
           # Not a liveness probe, because it also fails while the servers are away.
           readinessProbe:
             exec:
