@@ -19,6 +19,8 @@ mod raw;
 #[cfg(target_os = "linux")]
 mod regions;
 mod report;
+#[cfg(target_os = "linux")]
+mod servers;
 mod streams;
 mod suite;
 mod tickets;
@@ -36,6 +38,7 @@ const USAGE: &str = "\
 mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
 mosaik-bench end ROLE …   one process of `cargo xtask compare`
 mosaik-bench regions …    groups, calls and bulk data across a long link
+mosaik-bench servers …    what dropped objects and greedy clients cost servers
 mosaik-bench links        a stream on awkward links, beside the kernel's TCP
 mosaik-bench idle [N]…    how soon N processes meet, and what they then cost (20 and 100)
 
@@ -138,6 +141,10 @@ fn main() -> ExitCode {
             let words: Vec<_> = std::env::args().skip(2).collect();
             let outcome = run(&words).inspect_err(|error| eprintln!("{error}"));
             return outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+        }
+        #[cfg(target_os = "linux")]
+        (Some(servers::COMMAND), _) => {
+            return servers::main(&std::env::args().skip(2).collect::<Vec<_>>());
         }
         (Some(nodes::CHILD), what) => return print_memory(&what.unwrap_or_default()),
         (Some(groups::LEADER), peer) => {

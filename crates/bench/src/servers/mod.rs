@@ -1,0 +1,175 @@
+//! `mosaik-bench servers`: what dropped objects and greedy clients cost servers, which are processes of their own.
+
+mod cycles;
+mod shares;
+
+use {
+    crate::{end::job::Result, nodes},
+    iroh::EndpointAddr,
+    mosaik::{
+        Network,
+        keepers::{Role, Server},
+        network::NetworkBuilder,
+    },
+    std::{
+        env,
+        process::{Command, ExitCode},
+        time::Duration,
+    },
+    testkit::{Process, piped},
+};
+
+pub(crate) const COMMAND: &str = "servers";
+const SERVER: &str = "server";
+const GREEDY: &str = "greedy";
+const READY_TIMEOUT: Duration = Duration::from_mins(2);
+
+const USAGE: &str = "\
+mosaik-bench servers cycles [--servers N] [--cycles N] [--at-once N] [--every N]
+mosaik-bench servers shares [--servers N] [--seconds N]
+
+  --servers N   servers, with their data in TMPDIR (1)
+  --cycles N    how often a map and a topic are created, written and dropped (20000)
+  --at-once N   concurrent cycles (32)
+  --every N     cycles for each line of the report (1000)
+  --seconds N   how long reads are measured in each state (10)";
+
+struct Options {
+    servers: usize,
+    cycles: usize,
+    at_once: usize,
+    every: usize,
+    seconds: usize,
+}
+
+impl Options {
+    fn parse(words: &[&str]) -> Result<Self> {
+        let mut options = Self {
+            servers: 1,
+            cycles: 20_000,
+            at_once: 32,
+            every: 1_000,
+            seconds: 10,
+        };
+        for pair in words.chunks(2) {
+            let (option, max) = match pair[0] {
+                "--servers" => (&mut options.servers, 5),
+                "--cycles" => (&mut options.cycles, 100_000_000),
+                "--at-once" => (&mut options.at_once, 256),
+                "--every" => (&mut options.every, 100_000_000),
+                "--seconds" => (&mut options.seconds, 600),
+                other => return Err(format!("unknown argument {other}").into()),
+            };
+            *option = pair
+                .get(1)
+                .and_then(|text| text.parse::<usize>().ok())
+                .filter(|number| (1..=max).contains(number))
+                .ok_or_else(|| format!("{} must be between 1 and {max}", pair[0]))?;
+        }
+        Ok(options)
+    }
+}
+
+pub(crate) fn main(words: &[String]) -> ExitCode {
+    let refuse = |why: &str| {
+        eprintln!("{why}\n\n{USAGE}");
+        ExitCode::from(2)
+    };
+    let words: Vec<_> = words.iter().map(String::as_str).collect();
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime starts");
+    let outcome = match words[..] {
+        [SERVER, count, directory, seed] => runtime.block_on(serve(count, directory, seed)),
+        [GREEDY, seed] => runtime.block_on(shares::take_all(seed)),
+        [name @ ("cycles" | "shares"), ..] => match Options::parse(&words[1..]) {
+            Ok(options) => runtime.block_on(measure(name, &options)),
+            Err(error) => return refuse(&error.to_string()),
+        },
+        _ => return refuse("expected cycles or shares"),
+    };
+    let outcome = outcome.inspect_err(|error| eprintln!("{error}"));
+    outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+async fn measure(name: &str, options: &Options) -> Result<()> {
+    let network = client().build().await?;
+    let (directory, count) = (tempfile::tempdir()?, options.servers.to_string());
+    let mut servers = Vec::new();
+    for number in 0..options.servers {
+        let data = format!("{}/{number}", directory.path().display());
+        servers.push(start(&network, &[SERVER, &count, &data])?);
+    }
+    for server in &servers {
+        first_line(server)?;
+    }
+    let outcome = if name == "cycles" {
+        Box::pin(cycles::run(&network, options, &servers, directory.path())).await
+    } else {
+        Box::pin(shares::run(&network, options)).await
+    };
+    for line in servers.iter().flat_map(Process::said) {
+        eprintln!("server: {line}");
+    }
+    outcome
+}
+
+fn client() -> NetworkBuilder {
+    nodes::builder(None).with_role(Role::Client)
+}
+
+/// Starts a child process, whose last argument lets it [`join`] the network.
+fn start(network: &Network, words: &[&str]) -> Result<Process> {
+    let address = *network
+        .local()
+        .addr()
+        .ip_addrs()
+        .next()
+        .ok_or("no address")?;
+    let mut command = Command::new(env::current_exe()?);
+    command
+        .arg(COMMAND)
+        .args(words)
+        .arg(format!("{}@{address}", network.local().id()));
+    Ok(Process::start(piped(&mut command)))
+}
+
+fn first_line(child: &Process) -> Result<String> {
+    let line = child.written_within(READY_TIMEOUT, |lines| lines.first().cloned());
+    line.ok_or_else(|| format!("a child process is not ready: {:?}", child.said()).into())
+}
+
+async fn join(network: &Network, seed: &str) -> Result<()> {
+    let (id, address) = seed.split_once('@').ok_or("expected ID@ADDRESS")?;
+    let peer = EndpointAddr::new(id.parse()?).with_ip_addr(address.parse()?);
+    network.discovery().dial(peer).await;
+    Ok(())
+}
+
+async fn serve(count: &str, directory: &str, seed: &str) -> Result<()> {
+    let builder = nodes::builder(None).with_role(Role::Keeper { of: count.parse()? });
+    let network = builder.with_data_dir(directory).build().await?;
+    join(&network, seed).await?;
+    let announce = async {
+        while Server::check_ready(&network).is_err() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        println!("ready");
+        Ok(())
+    };
+    match tokio::try_join!(Server::new().run(&network), announce)?.0 {}
+}
+
+#[test]
+fn invalid_options_are_refused() {
+    for line in [
+        "--cycles",
+        "--every 0",
+        "--at-once x",
+        "--servers 6",
+        "--nonsense 1",
+    ] {
+        assert!(
+            Options::parse(&line.split(' ').collect::<Vec<_>>()).is_err(),
+            "{line}"
+        );
+    }
+}
