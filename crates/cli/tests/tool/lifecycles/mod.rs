@@ -18,6 +18,7 @@ mod oracle;
 mod plan;
 mod program;
 mod released;
+mod released_objects;
 mod runner;
 mod servers;
 mod topics;
