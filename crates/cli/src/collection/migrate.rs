@@ -181,9 +181,7 @@ impl<C: Remote> Migration<'_, C> {
         say!("{}", safe(&plan));
         say!("programs with the old types or settings will get errors");
         if C::KIND == Kind::Queue {
-            say!(
-                "running jobs will run again, and the lowest priority will be first; migrate `Reverse` priorities in Rust"
-            );
+            say!("running jobs will run again");
         }
         if !change.yes {
             confirm(&format!("migrate {name:?}")).await?;

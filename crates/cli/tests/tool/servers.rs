@@ -70,7 +70,11 @@ pub(crate) fn wait_kept(shell: &Shell, servers: &[Process], count: usize) {
 #[test]
 fn three_servers_keep_a_map_a_queue_and_a_lock_while_any_one_is_killed_or_wiped() {
     let shell = Shell(Place::new());
-    shell.fails("server -n shop --data-dir a", 2, "--role keeper:N");
+    shell.fails(
+        "server -n shop --data-dir a --role client",
+        2,
+        "--role keeper:N",
+    );
     shell.fails("map keep MAP --role keeper:3", 2, "needs a data directory");
     let mut servers = vec![server(&shell, "a", 3)];
     assert!(get(&servers[0], "/livez").starts_with("HTTP/1.1 200"));
@@ -287,9 +291,10 @@ fn a_server_applies_its_rules_and_its_limit() {
     }
     shell.output(&format!("{set} 1 --keeper-id {id}"));
     shell.output(&format!("{set} {} {by_ticket}", "x".repeat(100)));
-    until("the server is full", || {
-        get(&server, "/readyz").contains("the limit of 100 bytes")
+    server.wait_said("the server is full", |line| {
+        line.contains("the limit of 100 bytes").then_some(())
     });
+    assert!(get(&server, "/readyz").starts_with("HTTP/1.1 200"));
 }
 
 #[test]

@@ -27,6 +27,7 @@ use {
 
 /// Leaves room for the longest key and value types that reports show.
 const MAX_BYTES: usize = 20 << 10;
+pub(crate) const OTHER_ORDER: &str = "the servers keep this queue with another order of priorities";
 const EMBED: &str =
     "Open the collection in every keeper's own program, or exempt it with `without_keepers`.";
 

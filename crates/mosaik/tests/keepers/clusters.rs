@@ -103,11 +103,13 @@ async fn pinned_nodes_neither_use_nor_found_another_cluster() {
 
 // Guarantees: R1, R4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_younger_of_two_clusters_refuses_clients() {
+async fn only_the_younger_of_two_clusters_refuses_new_clients() {
     let (site, server, client) = one_server().await;
     Kinds::all(&client).write("tea").await;
     server.stop().await;
     let younger = Running::start(site.keeper("b", 1), Server::new()).await;
+    let loyal = site.client().await;
+    Kinds::all(&loyal).write("milk").await;
     let older = Running::start(site.keeper("a", 1), Server::new()).await;
     for server in [&older, &younger] {
         begins(&server.node, "second cluster").await;
@@ -116,6 +118,7 @@ async fn only_the_younger_of_two_clusters_refuses_clients() {
     ready(&older.node).await;
     let newcomer = site.client().await;
     Kinds::all(&newcomer).have(Some("tea")).await;
+    Kinds::all(&loyal).have(Some("milk")).await;
     younger.stop().await;
     ends(&older.node, "second cluster").await;
 }

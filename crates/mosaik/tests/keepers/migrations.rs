@@ -299,7 +299,7 @@ struct PaidOrder {
 
 // Guarantees: K5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn incompatible_values_and_split_names_are_errors_until_a_collection_is_emptied() {
+async fn incompatible_values_and_other_types_are_errors_until_a_collection_is_emptied() {
     let site = Site::new().await;
     let (server, client) = (
         Running::start(site.keeper("a", 1), Server::new()).await,
@@ -335,10 +335,10 @@ async fn incompatible_values_and_split_names_are_errors_until_a_collection_is_em
     succeeds("online", wide.online()).await;
     narrow.insert(1, 1).await.unwrap();
     assert!(problem(&client, "stranded data").await.is_error);
-    wide.insert(1, 1).await.unwrap();
-    assert!(problem(&server.node, "both have content").await.is_error);
-    assert!(Server::check_ready(&server.node).is_err());
+    assert!(matches!(wide.insert(1, 1).await, Err(Error::NotKept(..))));
     narrow.clear().await.unwrap();
+    wide.insert(1, 1).await.unwrap();
+    assert!(matches!(narrow.get(&1).await, Err(Error::NotKept(..))));
     super::ready(&server.node).await;
 }
 

@@ -83,6 +83,7 @@ async fn a_server_neither_hides_content_nor_exceeds_its_limits() {
     succeeds("emptied", old.clear()).await;
     within("online", new.when().online()).await;
     crate::support::ends(&client, "not kept").await;
+    succeeds("a write", new.insert(1, 2)).await;
     is_refused(
         Map::<u64, u64>::writer(&client, "third").when(),
         "limit of 2",

@@ -219,7 +219,7 @@ impl Identity {
 }
 
 impl Relation {
-    /// Returns whether a server refuses its clients while such servers have a majority, and are in contact.
+    /// Returns whether a server refuses new clients while such servers have a majority, and are in contact.
     pub fn suspends(self) -> bool {
         match self {
             Self::Same => false,

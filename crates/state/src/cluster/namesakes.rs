@@ -65,8 +65,9 @@ impl Summary {
     }
 
     /// Counts earlier use as content. A lock is empty whenever it is free, but its users may return.
-    pub const fn of_lock(mut self) -> Self {
-        self.has_content = self.version > self.succession.transitions;
+    pub fn of_lock(mut self) -> Self {
+        self.has_content =
+            self.version > self.succession.transitions || self.succession.has_arrived();
         self
     }
 

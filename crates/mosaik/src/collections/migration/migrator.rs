@@ -18,7 +18,7 @@ use {
                 succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
             },
         },
-        util::GroupId,
+        util::{GroupId, inspection::problem_kind},
     },
     core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -144,7 +144,18 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             old.reader.description,
             self.from.short()
         );
-        match old.refreshed().await {
+        let read = old.refreshed().await;
+        // A queue that is opened with another order works, but the copy would keep that order.
+        if let Some(refusal) = old.status().problems.iter().find(|it| {
+            it.kind == problem_kind::NOT_KEPT
+                && it.detail == crate::collections::description::OTHER_ORDER
+        }) {
+            return Err(Setback::Final(format!(
+                "{subject}: {}; migrate it with its Rust types",
+                refusal.detail
+            )));
+        }
+        match read {
             Ok(_) | Err(Error::Migrated(..)) => Ok(old.store.read().clone()),
             Err(Error::Offline(())) => Err(Setback::Passing(format!(
                 "{subject}, is unavailable. Start its nodes, and check the old types and settings. If there has never been one, \

@@ -38,11 +38,11 @@ pub(super) fn begin(new: &Succession, is_empty: bool, old: &GroupId) -> Option<S
             Some(Step::Wait("the servers are reopening the new collection"))
         }
         _ if new.seal.is_some() => Some(Step::Fail(
-            "the new collection has itself been migrated; use a higher `with_version`",
+            "the new collection has itself been migrated; use a higher version (`with_version`, `version=`, --to-version)",
         )),
         _ if is_empty => Some(Step::Prepare),
         _ => Some(Step::Fail(
-            "the new collection already has content of its own; empty it, or use a higher `with_version`",
+            "the new collection already has content of its own; empty it, or use a higher version (`with_version`, `version=`, --to-version)",
         )),
     }
 }

@@ -48,6 +48,13 @@ pub(crate) fn outcome<S: State>(content: &Content<S>, index: Index) -> Result<Ve
     }
 }
 
+/// A replica that `is_kept` asks the keepers instead, who know whether the other collection has content.
+fn lost_name<S: State>(store: &Store<S>, is_kept: bool) -> Option<Error<()>> {
+    let why = "the servers have given this name to a collection with other types or settings; see `mosaik ls`";
+    (!is_kept && store.read().succession.handover().is_some())
+        .then(|| Error::NotKept((), why.to_owned()))
+}
+
 impl<S: State> Store<S> {
     fn is_waiting(&self, expects_migration: bool) -> bool {
         let succession = &self.read().succession;
@@ -110,7 +117,8 @@ impl<S: State> Gate<S> {
     }
 
     pub(crate) fn objection(&self) -> Option<Error<()>> {
-        self.store.objection(self.expects_migration)
+        lost_name(&self.store, self.group.is_founded_once())
+            .or_else(|| self.store.objection(self.expects_migration))
     }
 
     pub(crate) async fn arrived(&self) -> Result<(), Error<()>> {
@@ -150,8 +158,10 @@ impl<S: State> Gate<S> {
             Arc::clone(&self.store),
             self.expects_migration,
         );
+        let is_kept = self.group.is_founded_once();
         async move {
             barrier.await?;
+            lost_name(&store, is_kept).map_or(Ok(()), Err)?;
             store.arrived(expects_migration).await?;
             Ok(Version::new(Index::from(store.read().version), true))
         }

@@ -457,6 +457,18 @@ impl Admin {
 
     async fn begin(&self, head: Head, asker: &Asker) -> Result<Generation, Error> {
         self.check(&head, asker).await?;
+        let id = head.id;
+        self.create(head, asker).await.map_err(|why| {
+            match self.keeper.state.borrow().directory.objects.get(&id) {
+                Some(object) if object.standing > Standing::Unwritten => Error::Unknown(format!(
+                    "{why}. If `mosaik ls` shows it as empty, drop it and import it again"
+                )),
+                _ => why,
+            }
+        })
+    }
+
+    async fn create(&self, head: Head, asker: &Asker) -> Result<Generation, Error> {
         let ((object, description), deadline) = (
             Object::described(head.id, &head.description)?,
             Instant::now() + BEGIN_TIMEOUT,

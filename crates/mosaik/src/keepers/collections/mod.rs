@@ -185,11 +185,11 @@ impl Hosting {
         if let Some(recorded) = self.recorded(&group) {
             if recorded.order != asked.order {
                 return Err(Obstacle::refusal(
-                    "the servers keep this queue with another order of priorities",
+                    crate::collections::description::OTHER_ORDER,
                     "Use the same type of priorities in all programs, or another name.",
                 ));
             }
-            self.check_open(&group, &asked).await?;
+            self.check_open(&group, &asked, client).await?;
             return self.keeper.adopt(&brought).await;
         }
         drop(self.opener(&group, &asked).await?);

@@ -272,6 +272,7 @@ impl Hosting {
         &self,
         group: &GroupId,
         asked: &Description,
+        client: &PeerInfo,
     ) -> Result<(), Obstacle> {
         if self.keeper.state.borrow().directory.is_sole_holder(group) {
             return Ok(());
@@ -289,6 +290,7 @@ impl Hosting {
                 .holders(*group)
                 .any(|it| asked.predecessors.contains(&it.id))
             {
+                self.check_right(group, None, client).await?;
                 self.keeper
                     .execute(Command::Drop {
                         groups: vec![*group],
@@ -362,7 +364,7 @@ impl Hosting {
                 }
                 Step::Bind { group, released } => {
                     let floor = self.keeper.state.borrow().directory.token_floor;
-                    if !own.is_bound && replica(group)?.token().is_some_and(|token| token < floor) {
+                    if replica(group)?.token().is_some_and(|token| token < floor) {
                         replica(group)?
                             .commit(snapshot::Command::RaiseTokens(floor))
                             .await?;
@@ -427,7 +429,7 @@ impl Hosting {
             *group.config.group_id(),
             self.discovery.entry(&peer).ok_or_else(changing)?,
         );
-        self.keeper.stamp(Some(&id), None, true)?;
+        self.keeper.serving()?;
         match self.allow(id, &client, intent).await {
             // A seal tells the replica that its write has had no effect.
             Err(refusal) if refusal.is_refusal && intent == Intent::Write => {

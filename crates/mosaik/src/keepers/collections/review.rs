@@ -17,7 +17,7 @@ use {
     futures::future::join_all,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
-        Generation,
+        Generation, names,
         namesakes::{Conflict, Summary},
         registry::{Command, Standing},
     },
@@ -124,6 +124,24 @@ impl Hosting {
             .iter()
             .filter(|it| it.id != group && self.is_bound(&it.id))
             .collect();
+        // Replicas that never ask the servers would read an empty collection beside the one in use.
+        let is_hiding = object.standing == Standing::Kept
+            && object.needs_tombstone
+            && !own.has_content
+            && !succession.is_closed()
+            && holders.iter().any(|it| {
+                !it.succession.is_closed()
+                    && it.is_stranded_by(&group, None, &description.predecessors)
+            });
+        if is_hiding && let Some((_, replica)) = self.get(&group) {
+            let seal = names::seal(self.view(&group, description).await?.revision);
+            replica
+                .transition(Transition::Seal {
+                    after: succession.transitions,
+                    seal,
+                })
+                .await?;
+        }
         let is_source = |holder: &&Summary| {
             holder.succession.is_arriving()
                 && holder

@@ -62,7 +62,7 @@ impl Replica {
     async fn fetch_part(&self, peer: PeerId, segment: u64, from: u64, len: usize) -> Option<Bytes> {
         let types = self.store.state.read().types_version;
         let call = Call {
-            history: None,
+            history: self.node.keeper.identity().map(|it| it.stamp(None)),
             topic: self.name.clone(),
             types,
             request: Request::Fetch {

@@ -137,7 +137,7 @@ impl Keeper {
     }
 
     /// Succeeds if this node may answer clients. Without a registry, it serves the groups that are being adopted.
-    pub(super) fn serving(&self) -> Result<Option<Identity>, Obstacle> {
+    pub(crate) fn serving(&self) -> Result<Option<Identity>, Obstacle> {
         self.check_undisputed()?;
         match self.identity() {
             None if self.pinned.is_none() => Ok(None),
@@ -165,6 +165,9 @@ impl Keeper {
                 Ok(None)
             };
         };
+        if expected.is_none() {
+            self.check_oldest()?;
+        }
         let mut own = identity.stamp(group.map(|group| self.copies.generation(group)));
         if let Some(expected) = &expected {
             own.follows(expected)?;

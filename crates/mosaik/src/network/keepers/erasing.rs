@@ -142,11 +142,21 @@ impl Keeper {
         let mut notes: BTreeMap<_, _> = {
             let state = self.state.borrow();
             dropped = self.dropped(&state, &joined);
+            // Until it is adopted, a copy that the registry has lost could be taken for an earlier one with a tombstone.
+            let mut unknown = self.copies.notes.lock().groups.clone();
+            unknown.retain(|id, _| {
+                !dropped.contains(id)
+                    && !state.origins.contains_key(id)
+                    && !state.descriptions.contains_key(id)
+                    && (self.copies.stored.lock().contains(id)
+                        || joined.iter().any(|it| it.config.group_id() == id))
+            });
             state
                 .directory
                 .objects
                 .iter()
                 .map(|(id, it)| (*id, (own.cluster, it.generation)))
+                .chain(unknown)
                 .collect()
         };
         // A backup needs the store, the files and the notes to agree.
@@ -261,7 +271,7 @@ impl Keeper {
                 );
                 // Frequent drops get at most half of the disk's time.
                 sleep(if failure.is_some() {
-                    RETRY_DELAY
+                    RETRY_DELAY.max(10 * started.elapsed())
                 } else {
                     started.elapsed()
                 })
@@ -273,9 +283,8 @@ impl Keeper {
     }
 
     async fn scrub(&self, upto: u64, is_purge: bool) -> io::Result<()> {
-        if is_purge {
-            self.shed().await?;
-        }
+        // One group that cannot be purged must not keep the values of the others.
+        let shed = if is_purge { self.shed().await } else { Ok(()) };
         if !self.reconcile().await? {
             return Ok(());
         }
@@ -293,6 +302,7 @@ impl Keeper {
         self.copies
             .edit(groups, |it| it.needs_scrub = false)
             .await?;
+        shed?;
         if let Err(obstacle) = self
             .execute(Command::Erased(self.id, Erased { upto, set_aside }))
             .await

@@ -105,7 +105,7 @@ impl Keeper {
         let listed = self
             .check_rule()
             .and_then(|()| self.check_registry())
-            .and_then(|()| self.serving().map(drop))
+            .and_then(|()| self.serving().and(self.check_oldest()))
             .and_then(|()| self.check_listed(&self.keepers()));
         let own = listed.err().into_iter().chain(self.host_failure());
         let groups = self.node.groups.overview().into_iter();

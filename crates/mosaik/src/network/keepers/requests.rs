@@ -90,6 +90,25 @@ impl Keeper {
         if fate().is_some_and(|fate| fate != Fate::Listed) {
             self.refresh().await?;
         }
+        let listed = self
+            .state
+            .borrow()
+            .directory
+            .objects
+            .get(&id)
+            .map(|it| it.generation);
+        if fate() == Some(Fate::Unknown)
+            && request.existing.contains(&id)
+            && [used, listed]
+                .iter()
+                .all(|it| it.is_some_and(|it| it != Generation::ADOPTED))
+        {
+            reply.obstacle = Some(Obstacle::exclusion(
+                "this node's copy is of a collection that a recovery or restore has lost, and that has been created again",
+                "Copy what you need from it, and restart the node with an empty data directory.",
+            ));
+            return Ok(reply);
+        }
         let is_dropped = fate() == Some(Fate::Dropped);
         // The copy is no reason to adopt a group that is dropped meanwhile.
         if is_dropped || used.is_some() && fate() == Some(Fate::Listed) {

@@ -122,8 +122,8 @@ impl Keeper {
         Some(seen.max(directory.superseded_by)).filter(|time| *time > directory.epoch.time)
     }
 
-    /// Describes the other servers that are in contact, and says whether this one refuses clients because of them.
-    pub(super) fn rivalry(&self) -> Option<(bool, Obstacle)> {
+    /// Describes the other servers that are in contact.
+    pub(super) fn rivalry(&self) -> Option<(Relation, Obstacle)> {
         let (_, peer, theirs) = self.rivals.lock().found?;
         let own = self.identity()?;
         let (relation, peer) = (own.relation(&theirs), peer.fmt_short());
@@ -131,7 +131,7 @@ impl Keeper {
         let clusters = |younger| {
             Obstacle::waiting(
                 format!(
-                    "this server is in cluster {ours}, but server {peer} is in cluster {other}; {younger} was founded later, and refuses clients"
+                    "this server is in cluster {ours}, but server {peer} is in cluster {other}; {younger} was founded later, and gets only the clients that have chosen it"
                 ),
                 "Stop the servers that do not belong in this network. Give clients and servers --cluster.",
             )
@@ -145,7 +145,7 @@ impl Keeper {
             )
         };
         Some((
-            relation.suspends(),
+            relation,
             match relation {
                 Relation::Same => return None,
                 Relation::YoungerCluster => clusters(other),
@@ -158,7 +158,11 @@ impl Keeper {
 
     pub(super) fn check_undisputed(&self) -> Result<(), Obstacle> {
         match self.rivalry() {
-            Some((true, obstacle)) => Err(obstacle),
+            Some((relation, obstacle))
+                if relation.suspends() && relation != Relation::OlderCluster =>
+            {
+                Err(obstacle)
+            }
             _ if self.superseded_by().is_some() => Err(Obstacle::waiting(
                 "this server is superseded: other servers have continued the cluster after a recovery or restore",
                 "Start those servers, and give this one an empty data directory. To give up their writes instead, run `mosaik keeper recover`.",
@@ -167,9 +171,16 @@ impl Keeper {
         }
     }
 
+    /// Fails if clients that have no cluster yet belong to another one. A pinned server is where its operator wants it.
+    pub(super) fn check_oldest(&self) -> Result<(), Obstacle> {
+        self.rivalry()
+            .filter(|(relation, _)| relation.suspends() && self.pinned.is_none())
+            .map_or(Ok(()), |(_, obstacle)| Err(obstacle))
+    }
+
     /// Begins an epoch after the one that has superseded this one.
     pub(crate) async fn resume(&self) -> Result<(), Obstacle> {
-        if let Some((true, obstacle)) = self.rivalry() {
+        if let Some((Relation::EarlierEpoch | Relation::LaterEpoch, obstacle)) = self.rivalry() {
             return Err(obstacle);
         }
         let Some((own, after)) = self.identity().zip(self.superseded_by()) else {

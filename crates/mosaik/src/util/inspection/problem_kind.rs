@@ -295,7 +295,7 @@ kinds! {
         SECOND_CLUSTER = "second cluster" {
             severity: "error",
             meaning: "Servers of another cluster are in the network, and the younger cluster refuses \
-                clients. Or this cluster runs from both before and after a recovery or restore, and \
+                new clients. Or this cluster runs from both before and after a recovery or restore, and \
                 both sides refuse. The earlier side stays superseded.",
             remedy: "Stop the servers that do not belong; see [one cluster](keepers.md#one-cluster).",
         }

@@ -103,13 +103,13 @@ impl Member {
             .map(|(.., bytes)| bytes)
             .sum();
         let bond = self.membership.bonds.get_mut(&key)?;
-        if bond.side.is_some_and(|side| side.is_keeper) {
+        let states_role = bond.side.is_some_and(|side| side.is_keeper);
+        if states_role && self.shared.kept.as_ref()?.lists(&peer) {
             return Some(message);
         }
+        let has_tombstone = terms.has_tombstone && !states_role;
         let screening = &mut bond.up.as_mut()?.screening;
-        if terms.has_tombstone
-            && let Body::Hello(hello) = &message.body
-        {
+        if has_tombstone && let Body::Hello(hello) = &message.body {
             let root = hello
                 .profile
                 .as_ref()
@@ -123,7 +123,7 @@ impl Member {
                 return None;
             }
         }
-        if terms.has_tombstone && !screening.has_passed {
+        if has_tombstone && !screening.has_passed {
             return None;
         }
         let (Body::Forward(forward), Some(carrier)) = (&message.body, self.machine.carrier())
