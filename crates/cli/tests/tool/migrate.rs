@@ -1,23 +1,24 @@
 //! Tests `mosaik map migrate` and `mosaik queue migrate`.
 
 use {
-    crate::{
-        map::Shell,
-        servers::{server, wait_kept},
-        tool::Place,
-    },
+    crate::{map::Shell, tool::Place},
     std::fs,
 };
 
 #[test]
 fn untyped_content_gains_types_and_a_secret_only_if_all_of_it_fits() {
     let shell = Shell(Place::new());
-    let servers = [server(&shell, "a", 1)];
-    wait_kept(&shell, &servers, 1);
+    let rule = format!(
+        "--keeper-id {}",
+        shell.output("id --create --data-dir a")[0]
+    );
+    let server = shell.start(&format!("server -n shop --data-dir a {rule}"));
+    server.wait_said("ready", |line| line.contains("is ready").then_some(()));
     fs::write(shell.0.file("secret"), "a long and random secret").unwrap();
     for (kind, add, key) in [("map", "set", ""), ("queue", "push", "--key ")] {
-        let line =
-            |verb: &str, rest: &str| format!("{kind} {verb} -n shop --role client {kind}s {rest}");
+        let line = |verb: &str, rest: &str| {
+            format!("{kind} {verb} -n shop --role client {rule} {kind}s {rest}")
+        };
         let holds_entry = |options: &str| {
             let lines = shell.output(&line("ls", options));
             assert!(

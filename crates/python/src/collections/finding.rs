@@ -147,8 +147,9 @@ impl Wanted {
 
     fn with_version(mut self, version: Option<u32>) -> Self {
         let versioned = |of: CollectionType| of.with_version(version.unwrap_or(1));
-        self.new = versioned(self.new);
+
         self.nested = self.nested.into_iter().map(versioned).collect();
+        self.new = versioned(self.new);
         Self { version, ..self }
     }
 

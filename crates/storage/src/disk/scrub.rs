@@ -110,7 +110,13 @@ fn copy(
 ) -> Result<(Database, Arc<dyn Medium>), StoreError> {
     let from = shared.database()?;
     let reader = from.read()?;
-    let mut media = media(shared.directory(), SCRUBBED, Access::Create)?;
+    let path = shared.directory().join(SCRUBBED);
+    // `Access::Create` would empty the journal too.
+    super::private::options()
+        .create_new(true)
+        .open(&path)
+        .map_err(|error| failed(&path, "create", &error))?;
+    let mut media = media(shared.directory(), SCRUBBED, Access::Use)?;
     if let Some(observer) = shared.observer.get() {
         media = media.observed(&observer.0);
     }

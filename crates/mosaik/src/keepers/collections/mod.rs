@@ -190,6 +190,7 @@ impl Hosting {
                 ));
             }
             self.check_open(&group, &asked, client).await?;
+            self.learn_types(&group, &asked, client).await;
             return self.keeper.adopt(&brought).await;
         }
         drop(self.opener(&group, &asked).await?);
@@ -204,6 +205,22 @@ impl Hosting {
                 self.settings.max_collections,
             )
             .await
+    }
+
+    /// Lets lookups show a running program's types, which the collection's first client may not have known.
+    async fn learn_types(&self, group: &GroupId, asked: &Description, client: &PeerInfo) {
+        let is_news = self
+            .get(group)
+            .is_some_and(|(known, _)| !asked.types[1].is_empty() && known.types != asked.types);
+        if is_news
+            && self
+                .check_rules(&asked.writer_rules(), client)
+                .await
+                .is_ok()
+            && let Some(Ok((known, _))) = self.held.lock().get_mut(group)
+        {
+            Arc::make_mut(known).types.clone_from(&asked.types);
+        }
     }
 
     /// Succeeds if `peer` meets the validators with these signatures, or is a keeper, which has the files anyway.

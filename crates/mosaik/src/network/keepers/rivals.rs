@@ -11,7 +11,7 @@ use {
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Identity, Relation},
     std::sync::Arc,
-    tokio::time::timeout,
+    tokio::time::{Instant, sleep, timeout},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -186,6 +186,11 @@ impl Keeper {
         let Some((own, after)) = self.identity().zip(self.superseded_by()) else {
             return Ok(());
         };
+        // After a restore, the registry refuses writes until it has stopped hearing from the other side.
+        let deadline = Instant::now() + 5 * TIMEOUT;
+        while self.registry.status().stall.is_some() && Instant::now() < deadline {
+            sleep(INTERVAL).await;
+        }
         self.execute(Command::Begin {
             id: own.epoch.id,
             after,
