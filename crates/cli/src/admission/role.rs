@@ -43,6 +43,14 @@ impl RoleArgs {
             .map_or_else(environment::role, |role| Ok(Some(role)))
     }
 
+    /// Like [`Self::apply`], for a command that needs no role, except to have a rule for keepers.
+    pub(crate) fn apply_as_client(&self, mut node: Joining) -> Result<Joining, Failure> {
+        if !self.keeper_id.is_empty() || !self.require_keeper_ticket.is_empty() {
+            node = node.with(|it| it.with_role(Role::Client));
+        }
+        self.apply(node)
+    }
+
     pub(crate) fn apply(&self, node: Joining) -> Result<Joining, Failure> {
         let role = self.role()?;
         let cluster = self

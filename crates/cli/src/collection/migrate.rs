@@ -226,6 +226,9 @@ impl<C: Remote> Migration<'_, C> {
             error => Failure::new(safe(&error.to_string()).into_owned()),
         })?;
         say!("migrated {name:?}");
+        say!(
+            "the old entries stay readable under the old rules, until you drop the `migrated` object in `mosaik ls` with --id"
+        );
         Ok(())
     }
 

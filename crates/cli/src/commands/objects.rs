@@ -135,7 +135,11 @@ impl Client {
         work: impl AsyncFnOnce(Cluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let secret = read_secret(self.collection_secret_file.clone())?;
-        let network = session::start(self.role.apply(self.network.builder(Vec::new())?)?).await?;
+        let network = session::start(
+            self.role
+                .apply_as_client(self.network.builder(Vec::new())?)?,
+        )
+        .await?;
         let cluster = self
             .timeout
             .into_iter()

@@ -91,7 +91,7 @@ pub enum Error<T> {
     NotKept(T, String),
     /// The collection is sealed, because its content [moves](super::CollectionConfig::migrating_from)
     /// or has moved to the group with this id.
-    #[error("The collection is sealed by a migration to group {}: open it with the new types, version and settings, which `mosaik ls` shows", .1.short())]
+    #[error("The collection is sealed by a migration to group {}: open it with the new types, version, settings and ticket rules, which `mosaik ls` shows", .1.short())]
     Migrated(T, GroupId),
     /// The [migration](super::CollectionConfig::migrating_from) into this collection has failed. The text
     /// has the reason.

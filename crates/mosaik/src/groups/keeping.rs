@@ -151,4 +151,9 @@ impl Shared {
                 || status.log_entries > 1
                 || status.last.as_u64() > 0)
     }
+
+    /// Returns the first lineage of the group, if it has a history.
+    pub(crate) fn root(&self) -> Option<mosaik_primitives::Digest> {
+        self.has_history().then(|| self.status.lock().root)
+    }
 }

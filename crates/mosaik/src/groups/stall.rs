@@ -76,6 +76,13 @@ impl fmt::Display for Stall {
         } else {
             format!("run `mosaik group recover {group} -n {network}`")
         };
+        if let Some(process) = self.silent_process.filter(|_| self.is_kept) {
+            return write!(
+                f,
+                "process {process} on this machine holds its state, but does not answer or has not admitted this node. \
+                 `mosaik inspect -n {network}` shows the problems of both"
+            );
+        }
         if let Some(process) = self.silent_process {
             return write!(
                 f,

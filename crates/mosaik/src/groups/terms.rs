@@ -33,8 +33,8 @@ pub(crate) struct Terms {
     pub(crate) allowed: Intent,
     /// Whether peers that state no [`Side`] may bond.
     pub(crate) admits_any: bool,
-    /// Whether a peer may have the log of a dropped generation without knowing it.
-    pub(crate) has_tombstone: bool,
+    /// Whether logs of another founding are refused. They may be of a dropped generation, or a seal would discard their content.
+    pub(crate) refuses_merges: bool,
     /// Whether this member refuses commands and strong reads.
     pub(crate) is_suspended: bool,
     /// For the registry, the only cluster that this keeper joins.
@@ -54,7 +54,7 @@ impl Terms {
             side,
             allowed: Intent::Write,
             admits_any: true,
-            has_tombstone: false,
+            refuses_merges: false,
             is_suspended: false,
             pinned: None,
         }

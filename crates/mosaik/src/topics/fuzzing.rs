@@ -2,6 +2,7 @@
 
 use {
     super::{
+        envelope::Envelope,
         state::{Command, Operation, Settings, State},
         wire::{Call, Reply},
     },
@@ -29,8 +30,8 @@ pub(crate) fn topic(bytes: &[u8]) -> bool {
     [
         !appended.is_empty(),
         verify(bytes).0 > 0,
-        Call::decode(bytes).is_ok(),
-        Reply::decode(bytes).is_ok(),
+        Envelope::<Call>::decode(bytes).is_ok(),
+        Envelope::<Reply>::decode(bytes).is_ok(),
     ]
     .contains(&true)
 }

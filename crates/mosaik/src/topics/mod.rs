@@ -24,6 +24,7 @@
 
 mod client;
 mod config;
+pub(crate) mod envelope;
 mod error;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;

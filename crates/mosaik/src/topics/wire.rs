@@ -3,13 +3,15 @@
 use {
     super::{
         Error, Start,
+        envelope::Envelope,
         state::{Claim, Operation, Outcome, Place, Refusal, Settings, Turn, Type},
     },
     crate::{
         discovery::Discovery,
-        functions::{Caller, Functions},
+        functions::{CallError, Caller, Functions},
         groups::naming::TOPICS,
         tickets::{Denial, Policy},
+        transport::close::ProtocolViolation,
         util::{
             PeerId,
             inspection::{millis, report::TopicReport},
@@ -25,7 +27,7 @@ use {
 /// How long a keeper waits for items before it answers that there are none.
 pub(crate) const POLL: Duration = Duration::from_secs(2);
 
-pub(crate) type Calls = Caller<Call, Reply, Fault>;
+pub(crate) type Calls = Caller<Envelope<Call>, Envelope<Reply>, Fault>;
 
 pub(crate) fn caller(functions: &Functions) -> Calls {
     let caller = functions
@@ -38,15 +40,37 @@ pub(crate) fn caller(functions: &Functions) -> Calls {
         .build()
 }
 
+/// Sends a call that expects the data with this stamp. Returns the reply with its stamp.
+pub(crate) async fn call(
+    calls: &Calls,
+    server: &PeerId,
+    stamp: Option<Stamp>,
+    call: Call,
+) -> Result<(Option<Stamp>, Reply), CallError<Fault>> {
+    // A cluster that has an epoch has no server of 0.6.0.
+    let bare = stamp
+        .is_none_or(|it| it.epoch.time == 0)
+        .then(|| Envelope::Bare(call.clone()));
+    match (
+        calls
+            .call_peer(server, Envelope::Stamped(stamp, call))
+            .await,
+        bare,
+    ) {
+        (Err(CallError::Rejected(why)), Some(bare)) if ProtocolViolation == why => {
+            Box::pin(calls.call_peer(server, bare)).await
+        }
+        (reply, _) => reply,
+    }
+    .map(Envelope::open)
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Call {
     pub(crate) topic: String,
     /// The version of the topic's types that the caller has.
     pub(crate) types: u64,
     pub(crate) request: Request,
-    /// The data that the caller expects.
-    #[serde(default)]
-    pub(crate) history: Option<Stamp>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -103,8 +127,6 @@ pub(crate) struct Reply {
     /// The topic's types with their version, unless the caller has them.
     pub(crate) types: Option<(u64, Vec<Type>)>,
     pub(crate) answer: Answer,
-    #[serde(default)]
-    pub(crate) history: Option<Stamp>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -82,6 +82,8 @@ async fn pinned_nodes_neither_use_nor_found_another_cluster() {
         .refuse(Action::Write("milk"), "wrong cluster")
         .await;
     fails("wrong cluster", Cluster::new(&theirs).drop("map")).await;
+    let unbounded = Topic::<String>::new(&theirs, "topic").with_timeout(Duration::MAX);
+    fails("wrong cluster", unbounded.status()).await;
     server.stop().await;
 
     let mistaken = start_node(site.keeper("a", 1).with_cluster(wrong)).await;
@@ -166,6 +168,38 @@ async fn servers_that_return_after_a_recovery_are_superseded_until_they_resume()
     assert!(!succeeds("resuming", target.resume()).await.is_superseded);
     kinds.have(Some("before")).await;
     kinds.write("resumed").await;
+}
+
+// Guarantees: R1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn servers_that_return_to_a_running_recovery_never_serve_their_old_copies() {
+    let site = Site::new().await;
+    let (servers, client) = (three(&site).await, site.client().await);
+    let kinds =
+        Kinds::all(&client).only(|name| ["remote-map", "remote-cell", "topic"].contains(&name));
+    kinds.write("before").await;
+    for server in &servers {
+        ready(&server.node).await;
+    }
+    for server in servers {
+        server.stop().await;
+    }
+    control::order_recovery(&site.directory.file("c")).unwrap();
+    let later = Running::start(site.keeper("c", 3), Server::new()).await;
+    kinds.write("after").await;
+    let _earlier = [
+        launch(site.keeper("a", 3)).await,
+        launch(site.keeper("b", 3)).await,
+    ];
+    // The race decides whether they rejoin or refuse clients, so only a wrong result fails.
+    let _ = timeout(seconds(3), async {
+        loop {
+            kinds.have(Some("after")).await;
+        }
+    })
+    .await;
+    later.stop().await;
+    let _ = timeout(seconds(6), kinds.have(Some("after"))).await;
 }
 
 // Guarantees: R1

@@ -131,6 +131,83 @@ async fn a_private_copy_that_was_migrated_does_not_seal_the_servers_map() {
     ready(&server.node).await;
 }
 
+// Guarantees: R2, R3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_private_copy_outlasts_the_drop_of_its_namesake() {
+    let (site, _server, client) = one_server().await;
+    // The servers' map of version 1 is a predecessor, has lost its name, or was never written.
+    let names = ["migrated", "emptied", "opened"];
+    for name in names {
+        let old = Texts::client_with_config(&client, name, version(1));
+        succeeds("online", old.online()).await;
+        if name != "opened" {
+            succeeds("a write", old.insert(0, String::new())).await;
+            succeeds("emptied", old.clear()).await;
+        }
+        let new = Texts::client_with_config(
+            &client,
+            name,
+            if name == "migrated" {
+                migrating(1, 2)
+            } else {
+                version(2)
+            },
+        );
+        succeeds("online", new.online()).await;
+        succeeds("a write", new.insert(0, "real".to_owned())).await;
+    }
+    let open = |node: &mosaik::Network| {
+        names.map(|name| Texts::writer_with_config(node, name, version(1)))
+    };
+    let laptop =
+        start_node(isolated(*client.network_id()).with_data_dir(site.directory.file("laptop")))
+            .await;
+    let maps = open(&laptop);
+    for map in &maps {
+        within("online", map.when().online()).await;
+        succeeds("a write", map.insert(1, "private".to_owned())).await;
+    }
+    laptop.close().await;
+    drop(maps);
+
+    let laptop = start_node(site.durable("laptop").with_role(Role::Client)).await;
+    let maps = open(&laptop);
+    for map in &maps {
+        let error = within("a refusal", map.when().unusable()).await;
+        assert!(matches!(error, Error::NotKept(..)), "{error}");
+    }
+    laptop.close().await;
+    drop(maps);
+    for name in names {
+        succeeds("a drop", mosaik::keepers::Cluster::new(&client).drop(name)).await;
+    }
+
+    let laptop = start_node(site.durable("laptop").with_role(Role::Client)).await;
+    let _maps = open(&laptop);
+    let cluster = mosaik::keepers::Cluster::new(&client);
+    within("the servers adopt the copies", async {
+        loop {
+            let listing =
+                succeeds("a listing", cluster.list(mosaik::keepers::Selection::all())).await;
+            if listing
+                .objects
+                .iter()
+                .filter(|it| it.entries == Some(1))
+                .count()
+                == names.len()
+            {
+                break;
+            }
+            tokio::time::sleep(testkit::seconds(1) / 10).await;
+        }
+    })
+    .await;
+    for name in names {
+        let map = Texts::client_with_config(&client, name, version(1));
+        assert_eq!(succeeds("a read", map.get(&1)).await.unwrap(), "private");
+    }
+}
+
 // Guarantees: R2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_migration_fills_an_id_that_had_lost_the_name() {

@@ -86,6 +86,12 @@ pub enum Command {
     /// Asks every keeper to erase the values that were deleted or have expired.
     Purge,
     Erased(Digest, Erased),
+    /// Records that a keeper has a group in a lineage with this many recoveries.
+    Recovered {
+        group: GroupId,
+        keeper: Digest,
+        count: u64,
+    },
 }
 
 /// How far a keeper has erased its files.
@@ -147,6 +153,8 @@ pub struct Directory {
     pub objects: BTreeMap<GroupId, Object>,
     pub names: BTreeMap<Digest, Name>,
     pub tombstones: BTreeSet<GroupId>,
+    /// How often each group has been recovered, and which keeper says so.
+    pub recoveries: BTreeMap<GroupId, (Digest, u64)>,
     pub token_floor: u64,
     /// The indices of the latest drop or purge, and of the latest purge.
     pub erase_upto: u64,
@@ -314,6 +322,15 @@ impl State {
         self.nodes.iter().any(|(id, _)| id == node)
     }
 
+    /// Returns how many recoveries a copy of `group` must have had. Retiring the keeper that has recovered it gives its writes up.
+    pub fn recoveries(&self, group: &GroupId) -> u64 {
+        self.directory
+            .recoveries
+            .get(group)
+            .filter(|(keeper, _)| self.keepers.contains(keeper))
+            .map_or(0, |(_, count)| *count)
+    }
+
     pub fn fate(&self, group: &GroupId, generation: Generation) -> Fate {
         let directory = &self.directory;
         let listed = directory.objects.get(group).map(|it| it.generation);
@@ -432,6 +449,14 @@ impl State {
                         .and_modify(|it| it.used_at = now);
                 }
             }
+            Command::Recovered {
+                group,
+                keeper,
+                count,
+            } => {
+                self.origins.get(&group)?;
+                directory.recoveries.insert(group, (keeper, count));
+            }
             Command::Purge => {
                 (directory.erase_upto, directory.purge_upto) = (directory.index, directory.index);
             }
@@ -486,6 +511,7 @@ impl State {
     fn remove(&mut self, group: &GroupId) {
         self.origins.remove(group);
         self.descriptions.remove(group);
+        self.directory.recoveries.remove(group);
         let directory = &mut self.directory;
         let Some(object) = directory.objects.remove(group) else {
             return;

@@ -75,7 +75,11 @@ impl Client {
         &self,
         work: impl AsyncFnOnce(&Network) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let network = session::start(self.role.apply(self.network.builder(Vec::new())?)?).await?;
+        let network = session::start(
+            self.role
+                .apply_as_client(self.network.builder(Vec::new())?)?,
+        )
+        .await?;
         let outcome = Box::pin(work(&network)).await;
         network.close().await;
         outcome

@@ -133,7 +133,7 @@ impl Connection {
             return Ok(None);
         };
         let used = self.history.lock().stamp;
-        let reply = Box::pin(keepers.request(&self.config, false, used)).await;
+        let reply = Box::pin(keepers.request(&self.config, false, used, None)).await;
         match reply.obstacle {
             Some(it) if it.is_refusal => Err((Fault::NotKept(it.to_string()), it.to_string())),
             Some(it) if !reply.exists => Err((Fault::Offline, it.to_string())),

@@ -176,8 +176,12 @@ impl Hosting {
         };
         Obstacle::exclusion(
             detail,
-            "Open it with its own types and settings, which `mosaik ls` shows. To change those, migrate it (`migrating_from`, or \
-            `mosaik map migrate`), or remove it with `mosaik drop`.",
+            if asked.is_lock() {
+                "Open it with its own settings, which `mosaik ls` shows, or remove it with `mosaik drop`."
+            } else {
+                "Open it with its own types and settings, which `mosaik ls` shows. To change those, migrate it (`migrating_from`, \
+                 `mosaik map migrate` or `mosaik queue migrate`), or remove it with `mosaik drop`."
+            },
         )
     }
 

@@ -35,6 +35,7 @@ use {
         tickets::{Policy, TicketValidator},
         topics::{
             Error,
+            envelope::Envelope,
             wire::{self, Call, Calls, Fault},
         },
         util::inspection::report::Subject,
@@ -161,15 +162,16 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
         Arc::downgrade(host),
         network.functions().handler().with_function_id(TOPICS),
     );
-    let handler = handler
-        .with_max_concurrent(MAX_CALLS)
-        .serve(move |call: Call, context| {
-            let host = weak.upgrade();
-            async move {
-                let host = host.ok_or_else(stopping)?;
-                Box::pin(host.reply(call, context.caller().id())).await
-            }
-        });
+    let handler =
+        handler
+            .with_max_concurrent(MAX_CALLS)
+            .serve(move |call: Envelope<Call>, context| {
+                let host = weak.upgrade();
+                async move {
+                    let host = host.ok_or_else(stopping)?;
+                    Box::pin(host.reply(call, context.caller().id())).await
+                }
+            });
     let weak = Arc::downgrade(host);
     let disks =
         network

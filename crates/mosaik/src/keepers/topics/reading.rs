@@ -6,7 +6,7 @@ use {
         topics::{
             Error,
             state::{Grant, Place, Segment},
-            wire::{Answer, Call, Request, Seek},
+            wire::{self, Answer, Call, Request, Seek},
         },
         util::PeerId,
     },
@@ -61,8 +61,8 @@ impl Replica {
 
     async fn fetch_part(&self, peer: PeerId, segment: u64, from: u64, len: usize) -> Option<Bytes> {
         let types = self.store.state.read().types_version;
+        let stamp = self.node.keeper.identity().map(|it| it.stamp(None));
         let call = Call {
-            history: self.node.keeper.identity().map(|it| it.stamp(None)),
             topic: self.name.clone(),
             types,
             request: Request::Fetch {
@@ -71,15 +71,9 @@ impl Replica {
                 len: len as u32,
             },
         };
-        match timeout(
-            FETCH_TIMEOUT,
-            Box::pin(self.node.calls.call_peer(&peer, call)),
-        )
-        .await
-        .ok()?
-        .ok()?
-        .answer
-        {
+        let reply = Box::pin(wire::call(&self.node.calls, &peer, stamp, call));
+        let (_, reply) = timeout(FETCH_TIMEOUT, reply).await.ok()?.ok()?;
+        match reply.answer {
             Answer::Part(part) if part.len() == len => Some(part),
             _ => None,
         }

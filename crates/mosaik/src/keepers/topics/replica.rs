@@ -71,6 +71,13 @@ fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicRep
     }
 }
 
+impl Drop for Replica {
+    fn drop(&mut self) {
+        // Dropping a topic may be what has freed the disk.
+        self.node.disks.note(&self.name, None);
+    }
+}
+
 impl Replica {
     pub(super) fn open(local: &Arc<Node>, name: &str) -> Self {
         let store = Arc::new(Store::new(local.directory.join(group_id(name).to_string())));

@@ -6,6 +6,7 @@ use {
         tickets::Policy,
         topics::{
             Error, MAX_ITEM_BYTES,
+            envelope::Envelope,
             state::{MAX_BATCH, Operation, Outcome, Rules, Settings, check_name, root},
             wire::{self, Answer, Call, Fault, Reply, Request, admit},
         },
@@ -137,25 +138,38 @@ impl Host {
 
     pub(super) async fn reply(
         &self,
-        Call {
-            topic,
-            types,
-            request,
-            history,
-        }: Call,
+        call: Envelope<Call>,
         peer: &PeerId,
-    ) -> Result<Reply, Fault> {
+    ) -> Result<Envelope<Reply>, Fault> {
+        let is_bare = matches!(call, Envelope::Bare(_));
+        let wrap = |stamp, reply| {
+            if is_bare {
+                Envelope::Bare(reply)
+            } else {
+                Envelope::Stamped(stamp, reply)
+            }
+        };
+        let (
+            history,
+            Call {
+                topic,
+                types,
+                request,
+            },
+        ) = call.open();
         let (keeper, is_greeting) = (&self.node.keeper, matches!(request, Request::Hello { .. }));
         let cluster = keeper
             .stamp(None, history, true)
             .map_err(|it| super::fault(&it))?;
         if matches!(request, Request::List) {
-            return Ok(Reply {
-                history: cluster,
-                answer: Box::pin(self.list(peer)).await?,
-                is_preferred: true,
-                ..Reply::default()
-            });
+            return Ok(wrap(
+                cluster,
+                Reply {
+                    answer: Box::pin(self.list(peer)).await?,
+                    is_preferred: true,
+                    ..Reply::default()
+                },
+            ));
         }
         check_name(&topic)?;
         let replica = match (&request, self.find(&topic).await?) {
@@ -192,14 +206,17 @@ impl Host {
             .stamp(Some(group), before, false)
             .map_err(|it| Fault::Unknown(it.to_string()))?;
         let state = replica.store.state.read();
-        Ok(Reply {
-            is_preferred: replica.group.is_leader() && replica.store.files.trouble.lock().is_none(),
-            version: state.version,
+        Ok(wrap(
             history,
-            types: (types != state.types_version)
-                .then(|| (state.types_version, state.types.clone())),
-            answer,
-        })
+            Reply {
+                is_preferred: replica.group.is_leader()
+                    && replica.store.files.trouble.lock().is_none(),
+                version: state.version,
+                types: (types != state.types_version)
+                    .then(|| (state.types_version, state.types.clone())),
+                answer,
+            },
+        ))
     }
 
     async fn answer(

@@ -2,7 +2,9 @@
 
 use {
     super::{
-        ClusterId, Copies, INTERVAL, Locator, Obstacle, kept,
+        ClusterId, Copies, INTERVAL, Locator, Obstacle,
+        copies::Note,
+        kept,
         problems::show,
         role::MAX_KEEPERS,
         wire::{MAX_BATCH, Reply, Request},
@@ -18,9 +20,11 @@ use {
     },
     core::{sync::atomic::Ordering, time::Duration},
     futures::{StreamExt, stream},
+    mosaik_primitives::Digest,
     mosaik_protocol::consensus::Founding,
     mosaik_state::cluster::Stamp,
-    std::{io, sync::Arc},
+    parking_lot::Mutex,
+    std::{collections::BTreeMap, io, sync::Arc},
     tokio::time::{Instant, sleep},
 };
 
@@ -32,6 +36,8 @@ pub(crate) struct Client {
     locator: Arc<Locator>,
     groups: Groups,
     copies: Copies,
+    /// The generations that private copies may join. Until the keepers have their history, no drop applies to them.
+    invited: Mutex<BTreeMap<GroupId, Note>>,
 }
 
 impl_debug! { Client { .. } }
@@ -42,6 +48,7 @@ pub(super) fn start(node: &Inspector, locator: &Arc<Locator>, copies: Copies) ->
         locator: Arc::clone(locator),
         groups: node.groups.clone(),
         copies,
+        invited: Mutex::default(),
     });
     let this = Arc::clone(&client);
     node.discovery.tasks().spawn(async move {
@@ -52,18 +59,23 @@ pub(super) fn start(node: &Inspector, locator: &Arc<Locator>, copies: Copies) ->
 
 impl Client {
     fn terms(&self, group: &GroupId) -> Terms {
-        let stamp = self.copies.note(group).map(|(cluster, generation)| {
-            let epoch = self
-                .locator
-                .greeting(None)
-                .map(|it| it.epoch)
-                .unwrap_or_default();
-            Stamp {
-                cluster,
-                epoch,
-                generation: Some(generation),
-            }
-        });
+        let invited = || self.invited.lock().get(group).copied();
+        let stamp = self
+            .copies
+            .note(group)
+            .or_else(invited)
+            .map(|(cluster, generation)| {
+                let epoch = self
+                    .locator
+                    .greeting(None)
+                    .map(|it| it.epoch)
+                    .unwrap_or_default();
+                Stamp {
+                    cluster,
+                    epoch,
+                    generation: Some(generation),
+                }
+            });
         Terms::of(Side {
             is_keeper: false,
             stamp,
@@ -109,6 +121,9 @@ impl Client {
                 }
             }
             self.copies.forget_closed(&self.groups);
+            self.invited
+                .lock()
+                .retain(|id, _| self.groups.has_joined(id));
             stream::iter(kept(&self.groups))
                 .for_each_concurrent(CONCURRENT, |group| self.review(group))
                 .await;
@@ -126,7 +141,12 @@ impl Client {
         let listed = reply
             .stamp
             .and_then(|it| Some((it.cluster, it.generation?)));
+        if reply.is_private {
+            self.invited.lock().extend(listed.map(|note| (id, note)));
+            return Ok(());
+        }
         if reply.is_dropped {
+            self.invited.lock().remove(&id);
             // A running program does not create a dropped collection again, but one that starts later does.
             if kept.was_listed.load(Ordering::Acquire) && !group.shared.status.lock().last.is_zero()
             {
@@ -162,7 +182,7 @@ impl Client {
 
     async fn ask_about(&self, group: &Overview, kept: &Kept, exists: bool) -> Reply {
         let id = group.config.group_id();
-        let stamp = self.terms(id).side.stamp;
+        let stamp = self.copies.note(id).and(self.terms(id).side.stamp);
         if let Some((own, seen)) = stamp
             .zip(self.locator.greeting(None))
             .filter(|(own, seen)| own.cluster != seen.cluster)
@@ -180,7 +200,9 @@ impl Client {
                 ..Reply::default()
             };
         }
-        let mut reply = self.request(&group.config, exists, stamp).await;
+        let mut reply = self
+            .request(&group.config, exists, stamp, group.shared.root())
+            .await;
         if let Err(error) = self.follow(group, kept, &reply).await {
             reply.obstacle = Some(Obstacle::waiting(
                 format!("the data directory cannot be written: {error}"),
@@ -229,6 +251,7 @@ impl Client {
                     "the keepers have not admitted this node yet",
                 )),
             ),
+            None if reply.is_private => (None, None),
             None => {
                 *kept.ask_at.lock() = Instant::now()
                     + if reply.lacks_name {
@@ -275,6 +298,7 @@ impl Client {
         config: &GroupConfig,
         exists: bool,
         used: Option<Stamp>,
+        root: Option<Digest>,
     ) -> Reply {
         let (description, is_withheld) = match &config.custody {
             Custody::Described(_)
@@ -299,6 +323,7 @@ impl Client {
             description,
             stamp,
             lookup: None,
+            root,
         };
         let mut reply = self.locator.ask(&request).await;
         if let Some(refusal) = reply

@@ -18,7 +18,8 @@ use {
         collections::{BTreeMap, BTreeSet},
         fs, io,
         path::Path,
-        sync::Arc,
+        sync::{Arc, mpsc},
+        thread,
     },
     tokio::time::{Instant, sleep, timeout},
 };
@@ -60,6 +61,17 @@ fn set_aside(directory: &Path) -> io::Result<Vec<String>> {
     }
     found.truncate(MAX_SET_ASIDE);
     Ok(found)
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Starts the thread that rewrites the store. In a pool, the allocator would keep the memory of one rewrite for each thread.
+fn scrubber() -> io::Result<mpsc::Sender<Job>> {
+    let (sender, jobs) = mpsc::channel::<Job>();
+    thread::Builder::new()
+        .name("mosaik-scrub".to_owned())
+        .spawn(move || jobs.into_iter().for_each(|job| job()))?;
+    Ok(sender)
 }
 
 impl Keeper {
@@ -250,7 +262,7 @@ impl Keeper {
     }
 
     pub(super) async fn follow_erasures(&self) {
-        let mut state = self.state.clone();
+        let (mut state, mut thread) = (self.state.clone(), None);
         loop {
             let (done, erase_upto, purge_upto) = {
                 let directory = &state.borrow_and_update().directory;
@@ -262,7 +274,10 @@ impl Keeper {
             };
             if self.is_caught_up() && (done < erase_upto || self.copies.notes.lock().needs_scrub) {
                 let started = Instant::now();
-                let failure = self.scrub(erase_upto, done < purge_upto).await.err();
+                let failure = self
+                    .scrub(&mut thread, erase_upto, done < purge_upto)
+                    .await
+                    .err();
                 self.show_failure(
                     problem_kind::NOT_ERASED,
                     failure.as_ref().map(|why| {
@@ -282,7 +297,12 @@ impl Keeper {
         }
     }
 
-    async fn scrub(&self, upto: u64, is_purge: bool) -> io::Result<()> {
+    async fn scrub(
+        &self,
+        thread: &mut Option<mpsc::Sender<Job>>,
+        upto: u64,
+        is_purge: bool,
+    ) -> io::Result<()> {
         // One group that cannot be purged must not keep the values of the others.
         let shed = if is_purge { self.shed().await } else { Ok(()) };
         if !self.reconcile().await? {
@@ -290,14 +310,25 @@ impl Keeper {
         }
         let (groups, running) = (&self.node.groups, Arc::new(()));
         let wanted = Arc::downgrade(&running);
+        let jobs = thread.take().map_or_else(scrubber, Ok)?;
+        let sender = jobs.clone();
         let set_aside = groups
             .with_store(move |store| {
-                store
-                    .scrub(&|| wanted.strong_count() > 0)
+                let (handle, (done, result)) = (store.clone(), mpsc::channel());
+                // If the thread has ended, receiving fails.
+                drop(sender.send(Box::new(move || {
+                    let outcome = handle.scrub(&|| wanted.strong_count() > 0);
+                    drop(handle);
+                    drop(done.send(outcome));
+                })));
+                result
+                    .recv()
+                    .map_err(io::Error::other)?
                     .map_err(io::Error::other)?;
                 set_aside(store.directory())
             })
             .await?;
+        *thread = Some(jobs);
         // An object that was dropped meanwhile has raised the registry's index, which causes another round.
         self.copies
             .edit(groups, |it| it.needs_scrub = false)

@@ -192,7 +192,7 @@ impl Keeper {
             self.advertise();
             let (groups, keepers) = (kept(&self.node.groups), self.keepers());
             for group in &groups {
-                group.set_terms(self.terms(group.config.group_id()));
+                group.set_terms(self.terms(group));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
             }
             self.report(&groups, &keepers);
@@ -299,6 +299,7 @@ impl Keeper {
             .await?;
             self.is_current.store(true, Ordering::Release);
         }
+        self.record_recoveries().await?;
         self.record_use().await
     }
 }

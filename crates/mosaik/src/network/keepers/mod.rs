@@ -14,6 +14,7 @@ mod objects;
 mod operator;
 mod problems;
 mod readiness;
+mod recoveries;
 mod registry;
 mod requests;
 mod rivals;

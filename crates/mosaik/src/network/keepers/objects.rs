@@ -3,7 +3,10 @@
 use {
     super::{Host, Keeper, Obstacle, Role, registry::Command},
     crate::{
-        groups::terms::{Intent, Side, Terms},
+        groups::{
+            Overview,
+            terms::{Intent, Side, Terms},
+        },
         peer::PeerInfo,
         util::{GroupId, inspection::millis},
     },
@@ -21,7 +24,8 @@ pub(super) fn wall_clock() -> u64 {
 }
 
 impl Keeper {
-    pub(super) fn terms(&self, group: &GroupId) -> Terms {
+    pub(super) fn terms(&self, member: &Overview) -> Terms {
+        let group = member.config.group_id();
         let (identity, generation) = (self.identity(), self.copies.generation(group));
         let terms = Terms::of(Side {
             is_keeper: true,
@@ -33,7 +37,13 @@ impl Keeper {
                 ..terms
             };
         }
-        let (is_suspended, is_serving) = (self.check_undisputed().is_err(), self.serving().is_ok());
+        let (is_suspended, is_serving) = (
+            self.check_undisputed()
+                .and(self.check_recovered(member))
+                .is_err(),
+            self.serving().is_ok(),
+        );
+        let is_closed = self.has_lost_name(group) && member.shared.has_history();
         let state = self.state.borrow();
         let directory = &state.directory;
         let object = directory
@@ -51,7 +61,8 @@ impl Keeper {
                 _ => Intent::Read,
             },
             admits_any: object.map_or(is_adopted, |it| it.needs_tombstone),
-            has_tombstone: directory.tombstones.contains(group),
+            refuses_merges: is_closed && state.is_upgraded()
+                || directory.tombstones.contains(group),
             is_suspended,
             ..terms
         }

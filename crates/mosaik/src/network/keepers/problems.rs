@@ -115,7 +115,7 @@ impl Keeper {
                     group,
                     problem_kind::WAITING_FOR_KEEPERS,
                     true,
-                    wait.flatten(),
+                    wait.flatten().or_else(|| self.check_recovered(group).err()),
                 );
                 show(
                     group,

@@ -172,6 +172,7 @@ impl Keeper {
         {
             causes.push("this node does not have all items of the topic yet".to_owned());
         }
+        causes.extend(self.check_recovered(group).err().map(|it| it.to_string()));
         let place = || match &topic {
             Some(topic) => format!("group {} (topic {:?}): ", id.short(), topic.name),
             None => format!("group {}: ", id.short()),

@@ -9,7 +9,7 @@ use {
     crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId},
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Fate, Generation},
+    mosaik_state::cluster::{Fate, Generation, registry::Standing},
     std::sync::Arc,
 };
 
@@ -110,6 +110,9 @@ impl Keeper {
             return Ok(reply);
         }
         let is_dropped = fate() == Some(Fate::Dropped);
+        reply.is_private = used.is_none()
+            && request.existing.contains(&id)
+            && self.is_private(&id, request.root).unwrap_or(true);
         // The copy is no reason to adopt a group that is dropped meanwhile.
         if is_dropped || used.is_some() && fate() == Some(Fate::Listed) {
             request.existing.clear();
@@ -117,6 +120,14 @@ impl Keeper {
         reply.is_dropped = is_dropped && used.is_some();
         reply.obstacle = if is_dropped && !self.state.borrow().descriptions.contains_key(&id) {
             Some(dropped(used.is_some()))
+        } else if reply.is_private
+            && self.is_private(&id, request.root) == Some(true)
+            && self.has_lost_name(&id)
+        {
+            Some(Obstacle::exclusion(
+                "this node has a copy of its own, but the servers keep this name with other types, settings or rules",
+                "Copy what you need from it, and restart the node with an empty data directory.",
+            ))
         } else {
             self.answer(&request, client).await.err()
         };
@@ -134,6 +145,25 @@ impl Keeper {
             has_tombstone: directory.tombstones.contains(&id),
             lacks_name: object.is_some() && !directory.is_sole_holder(&id),
             ..reply
+        })
+    }
+
+    /// Returns whether a copy with this `root` began apart from this node's, or `None` unless both have a history.
+    fn is_private(&self, id: &GroupId, root: Option<Digest>) -> Option<bool> {
+        let own = kept(&self.node.groups)
+            .into_iter()
+            .find(|it| it.config.group_id() == id)?;
+        Some(own.shared.root()? != root?)
+    }
+
+    /// Returns whether a collection that was written does not have its name, so that it cannot take another copy's content.
+    pub(super) fn has_lost_name(&self, id: &GroupId) -> bool {
+        let directory = &self.state.borrow().directory;
+        directory.objects.get(id).is_some_and(|own| {
+            own.standing == Standing::Kept
+                && directory
+                    .named(&own.name)
+                    .any(|(_, it)| it.standing == Standing::Bound)
         })
     }
 

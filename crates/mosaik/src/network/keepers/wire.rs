@@ -28,6 +28,9 @@ pub(super) struct Request {
     /// Asks for the collections that have this name.
     #[serde(default)]
     pub(super) lookup: Option<Digest>,
+    /// The first lineage of the client's copy of the group.
+    #[serde(default)]
+    pub(super) root: Option<Digest>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -50,6 +53,9 @@ pub(crate) struct Reply {
     pub(crate) lacks_name: bool,
     #[serde(default)]
     pub(crate) named: Vec<Named>,
+    /// Whether the client's copy has a history that the keepers lack.
+    #[serde(default)]
+    pub(crate) is_private: bool,
 }
 
 /// A collection that a lookup has found.

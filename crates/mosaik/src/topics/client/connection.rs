@@ -175,14 +175,14 @@ impl Connection {
                 self.types().version
             },
             request,
-            history: locator
-                .expectation(&known, is_greeting)
-                .map_err(|why| Fault::Offline(why.to_string()))?,
         };
-        let reply = timeout(limit, Box::pin(calls.call_peer(&server, call)))
+        let expected = locator
+            .expectation(&known, is_greeting)
+            .map_err(|why| Fault::Offline(why.to_string()))?;
+        let reply = timeout(limit, Box::pin(wire::call(calls, &server, expected, call)))
             .await
             .unwrap_or(Err(CallError::Timeout));
-        let mut reply = reply.map_err(|error| match error {
+        let (stamp, mut reply) = reply.map_err(|error| match error {
             CallError::Application(fault) => fault,
             error if error.has_run() == Some(false) => {
                 Fault::Offline(format!("{SILENT} ({error})"))
@@ -190,12 +190,12 @@ impl Connection {
             error => Fault::Unknown(format!("{SILENT} ({error})")),
         })?;
         locator
-            .accept(reply.history)
+            .accept(stamp)
             .map_err(|why| Fault::Unknown(why.to_string()))?;
         let mut history = self.history.lock();
         if is_greeting {
-            history.greeted(reply.history);
-        } else if !history.answered(reply.history) {
+            history.greeted(stamp);
+        } else if !history.answered(stamp) {
             return Err(Fault::Unknown(
                 "the topic has been restored or replaced".to_owned(),
             ));
@@ -241,6 +241,10 @@ impl Connection {
             });
         let Located { answers, foreign } = located.await;
         match (foreign, answers.into_iter().next()) {
+            // A handle that has been served waits for its cluster's return.
+            (Some(obstacle), _) if obstacle.is_refusal && !self.has_greeted() => {
+                Err(Error::Unavailable(obstacle.to_string()).into())
+            }
             (Some(obstacle), _) => Err(Fault::Offline(obstacle.to_string())),
             (_, None) => Err(Fault::Offline(ABSENT.to_owned())),
             (_, Some((_, Err(Fault::Unknown(why))))) => Err(Fault::Offline(why)),

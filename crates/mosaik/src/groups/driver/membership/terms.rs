@@ -70,7 +70,10 @@ impl Member {
 
     /// Returns whether the peer may hear from this member. With a dropped log, it would begin to merge.
     pub(super) fn is_screened(&self, key: &PeerKey) -> bool {
-        !self.shared.terms().is_some_and(|terms| terms.has_tombstone)
+        !self
+            .shared
+            .terms()
+            .is_some_and(|terms| terms.refuses_merges)
             || self.membership.bonds.get(key).is_some_and(|bond| {
                 bond.side.is_some_and(|side| side.is_keeper)
                     || bond.up.as_ref().is_some_and(|up| up.screening.has_passed)
@@ -85,10 +88,21 @@ impl Member {
         bytes: usize,
         io: &mut Io,
     ) -> Option<Message> {
+        // A peer that is admitted now stays so when the terms change.
+        if matches!(message.body, Body::Hello(_))
+            && self.is_screened(&message.from.peer)
+            && let Some(up) = self
+                .membership
+                .bonds
+                .get_mut(&message.from.peer)
+                .and_then(|bond| bond.up.as_mut())
+        {
+            up.screening.has_passed = true;
+        }
         let Some(terms) = self
             .shared
             .terms()
-            .filter(|it| it.has_tombstone || it.allowed < Intent::Write)
+            .filter(|it| it.refuses_merges || it.allowed < Intent::Write)
         else {
             return Some(message);
         };
@@ -107,9 +121,9 @@ impl Member {
         if states_role && self.shared.kept.as_ref()?.lists(&peer) {
             return Some(message);
         }
-        let has_tombstone = terms.has_tombstone && !states_role;
+        let refuses_merges = terms.refuses_merges && !states_role;
         let screening = &mut bond.up.as_mut()?.screening;
-        if has_tombstone && let Body::Hello(hello) = &message.body {
+        if refuses_merges && let Body::Hello(hello) = &message.body {
             let root = hello
                 .profile
                 .as_ref()
@@ -123,7 +137,7 @@ impl Member {
                 return None;
             }
         }
-        if has_tombstone && !screening.has_passed {
+        if refuses_merges && !screening.has_passed {
             return None;
         }
         let (Body::Forward(forward), Some(carrier)) = (&message.body, self.machine.carrier())
