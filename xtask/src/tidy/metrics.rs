@@ -20,11 +20,14 @@ const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 10] = [
+const NOT_METRICS: [&str; 13] = [
     "mosaik.clients.call",
     "mosaik.clients.scan",
     "mosaik.clients.topics",
+    "mosaik.servers.admin",
+    "mosaik.servers.cluster",
     "mosaik.servers.disks",
+    "mosaik.servers.export",
     "mosaik.collections.places",
     "mosaik.derived",
     "mosaik.group.bond.id",

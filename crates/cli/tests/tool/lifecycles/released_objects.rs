@@ -199,7 +199,7 @@ fn end_split(new: Tool<'_>) {
 
     let untyped = sides
         .iter()
-        .find(|it| !it.to_string().contains("i64"))
+        .find(|it| it["type"] == "text to anything")
         .expect("an untyped side");
     new.run(&format!(
         "drop * stock --yes --id {}",

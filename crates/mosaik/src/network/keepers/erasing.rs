@@ -66,8 +66,8 @@ fn set_aside(directory: &Path) -> io::Result<Vec<String>> {
 type Job = Box<dyn FnOnce() + Send>;
 
 /// Starts the thread that rewrites the store. In a pool, the allocator would keep the memory of one rewrite for each thread.
-fn scrubber() -> io::Result<mpsc::Sender<Job>> {
-    let (sender, jobs) = mpsc::channel::<Job>();
+fn scrubber() -> io::Result<mpsc::SyncSender<Job>> {
+    let (sender, jobs) = mpsc::sync_channel::<Job>(1);
     thread::Builder::new()
         .name("mosaik-scrub".to_owned())
         .spawn(move || jobs.into_iter().for_each(|job| job()))?;
@@ -299,7 +299,7 @@ impl Keeper {
 
     async fn scrub(
         &self,
-        thread: &mut Option<mpsc::Sender<Job>>,
+        thread: &mut Option<mpsc::SyncSender<Job>>,
         upto: u64,
         is_purge: bool,
     ) -> io::Result<()> {
@@ -314,7 +314,7 @@ impl Keeper {
         let sender = jobs.clone();
         let set_aside = groups
             .with_store(move |store| {
-                let (handle, (done, result)) = (store.clone(), mpsc::channel());
+                let (handle, (done, result)) = (store.clone(), mpsc::sync_channel(1));
                 // If the thread has ended, receiving fails.
                 drop(sender.send(Box::new(move || {
                     let outcome = handle.scrub(&|| wanted.strong_count() > 0);

@@ -54,9 +54,8 @@ pub(in crate::collections) struct Source {
     wanted: Wanted,
     settings: Settings,
     options: Options,
-    /// Each migrator waits for its answer, so it has at most one entry here.
-    sender: mpsc::UnboundedSender<Request>,
-    requests: Mutex<mpsc::UnboundedReceiver<Request>>,
+    sender: mpsc::Sender<Request>,
+    requests: Mutex<mpsc::Receiver<Request>>,
     has_progressed: AtomicBool,
     /// Cancelled when the handle is open, or has failed to open.
     pub(super) ended: CancellationToken,
@@ -80,7 +79,7 @@ impl Migration {
         } else {
             CollectionType::map
         };
-        let (sender, requests) = mpsc::unbounded_channel();
+        let (sender, requests) = mpsc::channel(1);
         Ok(Self(Owned::new(Arc::new(Source {
             wanted: Wanted::keyed(key, value, of)?.with_version(settings.version),
             settings,
@@ -133,8 +132,11 @@ impl Source {
             source.has_progressed.store(true, Ordering::Relaxed);
             let (reply, answer) = oneshot::channel();
             let request = (key_form, Data(key), Data(value), OldEntry(Some(reply)));
-            // The source owns the receiver.
-            let _ = source.sender.send(request);
+            let answer = async {
+                // The source owns the receiver.
+                let _ = source.sender.send(request).await;
+                answer.await
+            };
             match runtime.block_on(source.ended.run_until_cancelled(answer)) {
                 Some(Ok(converted)) => converted,
                 _ => Err("the program has stopped waiting for the migration".to_owned()),
