@@ -129,6 +129,13 @@ impl<T> From<collections::Error<T>> for Failure {
             E::Offline(_) => {
                 return Kind::Unavailable.of(OFFLINE);
             }
+            E::NotKept(_, why) if why.starts_with(mosaik::inspect::problem_kind::STRANDED_DATA) => {
+                return Kind::WrongType
+                    .of(format_args!(
+                        "{error} If this handle did not state its types, open it again"
+                    ))
+                    .having_run(Some(false));
+            }
             E::NetworkDown => Kind::Closed,
             E::Unknown(_) => Kind::UnknownOutcome,
             E::Encoding(..) | E::TooLarge { .. } | E::Invalid(..) => Kind::InvalidValue,

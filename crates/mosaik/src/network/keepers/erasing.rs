@@ -105,18 +105,14 @@ impl Keeper {
                     failure.map(|why| format!("objects cannot be created or erased: {why}")),
                 );
             }
-            // The copies are reviewed in either case.
-            drop(
-                timeout(
-                    if self.is_caught_up() {
-                        INTERVAL
-                    } else {
-                        INTERVAL / 10
-                    },
-                    state.changed(),
-                )
-                .await,
-            );
+            let interval = if self.is_caught_up() {
+                INTERVAL
+            } else {
+                INTERVAL / 10
+            };
+            if let Ok(Err(_stopped)) = timeout(interval, state.changed()).await {
+                return;
+            }
         }
     }
 
@@ -292,8 +288,9 @@ impl Keeper {
                 })
                 .await;
             }
-            // The registry is read again in either case.
-            drop(timeout(INTERVAL, state.changed()).await);
+            if let Ok(Err(_stopped)) = timeout(INTERVAL, state.changed()).await {
+                return;
+            }
         }
     }
 

@@ -10,14 +10,17 @@ use {
     },
     crate::{
         groups::{
-            Consistency, Group, Overview,
+            Consistency, Group, Halted, Overview,
             keeping::{Custody, Signals},
         },
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
         util::{GroupId, impl_debug, inspection::node},
     },
-    core::sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    core::{
+        sync::atomic::{AtomicBool, AtomicU64, Ordering},
+        time::Duration,
+    },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Founding,
     mosaik_state::cluster::{Fate, Generation},
@@ -33,6 +36,8 @@ use {
 };
 
 const MAX_NAME_CHARS: usize = 64;
+/// How long a server whose store has failed stays up, so that probes and reports show the cause.
+const REPORTING_TIME: Duration = Duration::from_mins(1);
 
 pub(crate) struct Keeper {
     pub(super) node: Arc<Inspector>,
@@ -145,7 +150,11 @@ impl Keeper {
                 return why;
             }
         }
-        let why = self.registry.status().halted.map(|why| why.to_string());
+        let halted = self.registry.status().halted;
+        if matches!(halted, Some(Halted::Storage(_))) && self.is_current.load(Ordering::Acquire) {
+            sleep(REPORTING_TIME).await;
+        }
+        let why = halted.map(|why| why.to_string());
         let why = why.as_deref().unwrap_or("see the log");
         format!("the keepers' registry has stopped on this node: {why}")
     }
@@ -199,7 +208,8 @@ impl Keeper {
             drop(groups);
             tokio::select! {
                 Ok(()) = state.changed() => {}
-                Ok(()) = joins.changed() => {} Ok(()) = changed.changed() => {}
+                Ok(()) = joins.changed() => {}
+                Ok(()) = changed.changed() => {}
                 () = sleep(if keepers.is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
             }
         }
@@ -232,7 +242,8 @@ impl Keeper {
                 tracing::debug!("{}", obstacle.detail);
             }
             tokio::select! {
-                () = self.signals.proposed.notified() => {} () = sleep(if self.keepers().is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
+                () = self.signals.proposed.notified() => {}
+                () = sleep(if self.keepers().is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
             }
         }
     }

@@ -7,6 +7,7 @@ pub(super) mod item;
 pub(super) mod job;
 pub(super) mod publisher;
 pub(super) mod reader;
+mod trail;
 mod types;
 pub(super) mod worker;
 

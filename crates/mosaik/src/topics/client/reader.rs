@@ -4,6 +4,7 @@ use {
     super::{
         connection::{Connection, unexpected},
         item::Item,
+        trail::Trail,
         types::{Decoder, Types},
     },
     crate::{
@@ -173,6 +174,7 @@ async fn fetch(
     pages: mpsc::Sender<Page>,
 ) {
     let (mut resets, mut read_until) = (connection.resets(), SystemTime::now());
+    let mut trail = Trail::new(next.offset);
     while next.offset < end
         && let Ok(slot) = pages.reserve().await
     {
@@ -181,24 +183,33 @@ async fn fetch(
             .await
         {
             Ok(Answer::Records { at, records }) if at.offset == next.offset => {
+                let mut last = None;
                 next = Record::all(&records)
                     .take_while(|it| it.offset < end)
-                    .inspect(|record| {
-                        read_until = SystemTime::UNIX_EPOCH
-                            + Duration::from_millis(record.time.min(MAX_TIME_MS) + 1);
-                    })
+                    .inspect(|record| last = Some((record.offset, record.time)))
                     .fold(at, |at, record| at.after(record.size()));
+                if let Some((offset, time)) = last {
+                    trail.note(offset, time);
+                    read_until =
+                        SystemTime::UNIX_EPOCH + Duration::from_millis(time.min(MAX_TIME_MS) + 1);
+                }
                 slot.send(Ok((
                     records.slice(..(next.position - at.position) as usize),
                     connection.types(),
                 )));
             }
-            // Items that have taken the offsets of lost ones are later than any that this reader has seen.
             Err(Error::Stale) => {
                 let now = connection.resets();
-                let found = connection.seek(Start::Time(read_until)).await;
-                slot.send(found.and_then(|(at, last)| {
-                    (resets, next.offset) = (now, next.offset.min(at.offset));
+                let found = async {
+                    let (at, last) = connection.seek(Start::Time(read_until)).await?;
+                    let time_of = |offset| time_of(&connection, now, Place { offset, ..at });
+                    Ok((
+                        trail.rewind(next.offset.min(at.offset), time_of).await?,
+                        last,
+                    ))
+                };
+                slot.send(Box::pin(found).await.and_then(|(first, last)| {
+                    (resets, next.offset) = (now, first);
                     if end < u64::MAX {
                         end = end.min(last);
                     }
@@ -219,5 +230,18 @@ async fn fetch(
                 sleep(ABSENT_INTERVAL).await;
             }
         }
+    }
+}
+
+async fn time_of(connection: &Connection, resets: u64, place: Place) -> Result<Option<u64>, Error> {
+    match connection
+        .request_after(Some(resets), Request::Read(place))
+        .await
+    {
+        Ok(Answer::Records { records, .. }) => Record::decode(&records)
+            .map(|it| Some(it.time))
+            .ok_or_else(unexpected),
+        Err(Error::Gap { .. }) => Ok(None),
+        failed => Err(failed.err().unwrap_or_else(unexpected)),
     }
 }
