@@ -47,9 +47,10 @@ async fn a_client_that_fills_a_server_and_leaves_listings_unread_stops_no_other_
     ready(&server.node).await;
 
     let mut listings: Vec<_> = (0..70).map(|_| large.entries()).collect();
+    succeeds("a listing", listings[0].try_next()).await;
     let firsts: FuturesUnordered<_> = listings.iter_mut().map(StreamExt::next).collect();
     // Flow control may stop the client before it has all 64 that it can get.
-    assert!(firsts.take(64).take_until(sleep(seconds(5))).count().await > 0);
+    firsts.take(64).take_until(sleep(seconds(5))).count().await;
     let entry = timeout(seconds(10), small.entries().try_next()).await;
     assert!(matches!(entry, Ok(Ok(Some(_)))), "{entry:?}");
 }

@@ -388,7 +388,7 @@ impl From<Obstacle> for Fault {
     }
 }
 
-#[cfg(fuzzing)]
+#[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(bytes: &[u8]) -> bool {
     use mosaik_primitives::Datum;
     [

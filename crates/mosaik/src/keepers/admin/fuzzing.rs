@@ -53,3 +53,48 @@ pub(crate) fn export(bytes: &[u8]) -> bool {
     );
     list.version > 0
 }
+
+#[test]
+fn random_messages_and_exports_cause_no_panic() {
+    use {
+        crate::{collections::service, network::keepers},
+        mosaik_primitives::prng::Prng,
+    };
+    // Small numbers select variants and give lengths that fit.
+    fn message(random: &mut Prng) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for _ in 0..random.next() % 160 {
+            let number = match random.next() % 16 {
+                0 => u64::MAX - random.next() % 2,
+                1 => random.next() >> (random.next() % 64),
+                2..=4 => random.next() % 20,
+                5..=8 => 1,
+                _ => 0,
+            };
+            bytes = postcard::to_extend(&number, bytes).unwrap();
+        }
+        bytes
+    }
+    let mut accepted = [0; 4];
+    for seed in 0..100_000 {
+        let mut random = Prng::new(seed);
+        let (bytes, mut file) = (message(&mut random), Vec::new());
+        for _ in 0..4 {
+            let piece =
+                postcard::to_allocvec(&Piece::Command(message(&mut random).into())).unwrap();
+            file.extend((piece.len() as u32).to_le_bytes());
+            file.extend(piece);
+        }
+        file.extend(&bytes);
+        let outcomes = [
+            service::wire::fuzz(&bytes),
+            keepers::fuzz(&bytes),
+            wire(&bytes),
+            export(&file),
+        ];
+        for (count, is_accepted) in accepted.iter_mut().zip(outcomes) {
+            *count += u32::from(is_accepted);
+        }
+    }
+    assert!(!accepted.contains(&0), "{accepted:?}");
+}

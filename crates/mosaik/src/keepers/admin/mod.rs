@@ -2,7 +2,7 @@
 
 mod answers;
 mod file;
-#[cfg(fuzzing)]
+#[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod object;
 mod transfer;

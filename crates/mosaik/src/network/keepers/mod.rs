@@ -43,7 +43,7 @@ pub use {
 };
 pub(super) use {copies::Copies, role::Settings, wire::function};
 
-#[cfg(fuzzing)]
+#[cfg(any(test, fuzzing))]
 pub(crate) use wire::fuzz;
 
 /// How often groups are reviewed, and failed requests repeated.

@@ -143,7 +143,7 @@ impl From<Distrust> for Obstacle {
     }
 }
 
-#[cfg(fuzzing)]
+#[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(bytes: &[u8]) -> bool {
     use {super::registry::State, mosaik_primitives::Datum};
     let (mut state, mut rest) = (State::default(), bytes);
