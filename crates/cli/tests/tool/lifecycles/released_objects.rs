@@ -208,5 +208,6 @@ fn end_split(new: Tool<'_>) {
     let rest = new.objects("stock");
     assert!(rest.len() == 1 && rest[0]["state"] == "in use", "{rest:?}");
     assert_eq!(new.run("map ls * stock"), typed);
-    new.run(r#"map set * stock tea {"left":9}"#);
+    // Only programs declare a struct's fields, so the tool still needs them for a write.
+    new.run(&format!(r#"map set * stock tea {{"left":9}} {TYPED}"#));
 }
