@@ -3,6 +3,7 @@
 //! `identity` says which servers are the same cluster, and `locator` chooses one of them. The `registry` lists the objects,
 //! `names` decides which of them has a name, and `shares` divides a server among its clients.
 
+pub mod grants;
 mod identity;
 mod locator;
 pub mod names;

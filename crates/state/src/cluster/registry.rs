@@ -1,7 +1,10 @@
 //! The keepers' registry: names the keepers, records how each group began, and lists the objects with their names.
 
 use {
-    super::{Epoch, Generation},
+    super::{
+        Epoch, Generation,
+        grants::{Change, Grants, Target},
+    },
     crate::collections::planted::planted,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
@@ -92,6 +95,7 @@ pub enum Command {
         keeper: Digest,
         count: u64,
     },
+    Grants(Change),
 }
 
 /// How far a keeper has erased its files.
@@ -173,6 +177,8 @@ pub struct State {
     pub descriptions: BTreeMap<GroupId, Vec<u8>>,
     #[serde(skip)]
     pub directory: Directory,
+    #[serde(skip)]
+    pub grants: Grants,
 }
 
 /// Returns what stands for the kind and name in a description.
@@ -295,7 +301,7 @@ impl Directory {
 impl State {
     pub fn encode(&self) -> postcard::Result<Vec<u8>> {
         if self.is_upgraded() {
-            postcard::to_extend(&(self, &self.directory), UPGRADED.to_vec())
+            postcard::to_extend(&(self, &self.directory, &self.grants), UPGRADED.to_vec())
         } else {
             postcard::to_allocvec(self)
         }
@@ -303,8 +309,17 @@ impl State {
 
     pub fn decode(bytes: &[u8]) -> postcard::Result<Self> {
         if let Some(bytes) = bytes.strip_prefix(UPGRADED) {
-            let (state, directory): (Self, _) = postcard::from_bytes(bytes)?;
-            return Ok(Self { directory, ..state });
+            let ((state, directory), rest): ((Self, _), _) = postcard::take_from_bytes(bytes)?;
+            let grants = if rest.is_empty() {
+                Grants::default()
+            } else {
+                postcard::from_bytes(rest)?
+            };
+            return Ok(Self {
+                directory,
+                grants,
+                ..state
+            });
         }
         let mut state: Self = postcard::from_bytes(bytes)?;
         for (group, description) in &state.descriptions {
@@ -320,6 +335,24 @@ impl State {
 
     pub fn is_enrolled(&self, node: &Digest) -> bool {
         self.nodes.iter().any(|(id, _)| id == node)
+    }
+
+    pub fn target(&self, group: &GroupId) -> Option<Target> {
+        Some(Target::described(group, self.descriptions.get(group)?))
+    }
+
+    /// Returns a limit on objects that leaves no room for a `new` one, with its prefix.
+    pub fn reached_limit(&self, new: &Target) -> Option<(String, u64)> {
+        let mut limits = new.covering(&self.grants.limits).peekable();
+        limits.peek()?;
+        let usage = self.grants.usage(
+            self.descriptions
+                .iter()
+                .map(|(id, it)| (Target::described(id, it), 0)),
+        );
+        let (pattern, max) = limits
+            .find(|(pattern, max)| usage.get(*pattern).map_or(0, |it| it.objects) >= max.objects)?;
+        Some((pattern.clone(), max.objects))
     }
 
     /// Returns how many recoveries a copy of `group` must have had. Retiring the keeper that has recovered it gives its writes up.
@@ -457,6 +490,7 @@ impl State {
                 self.origins.get(&group)?;
                 directory.recoveries.insert(group, (keeper, count));
             }
+            Command::Grants(change) => self.grants.apply(change, now, directory.epoch.id)?,
             Command::Purge => {
                 (directory.erase_upto, directory.purge_upto) = (directory.index, directory.index);
             }
@@ -482,7 +516,12 @@ impl State {
 
     fn describe(&mut self, group: GroupId, description: Vec<u8>, limit: usize, now: u64) {
         let (slots, objects) = (self.directory.slots(), &self.directory.objects);
-        if slots >= MAX_GROUPS.min(limit) || objects.contains_key(&group) {
+        if slots >= MAX_GROUPS.min(limit)
+            || objects.contains_key(&group)
+            || self
+                .reached_limit(&Target::described(&group, &description))
+                .is_some()
+        {
             return;
         }
         let unwritten = objects

@@ -6,6 +6,7 @@ use {
         Waiters,
         lease::{ATTEMPT_ID_BYTES, HOLDER_ID_BYTES},
     },
+    crate::cluster::grants::Need,
     imbl::OrdMap,
 };
 
@@ -93,6 +94,14 @@ impl State for Leases {
         };
         self.waiters.note(&name, &operation, has_effect, cx);
         has_effect
+    }
+
+    fn need((_, operation): &Self::Operation<'_>) -> Need {
+        if matches!(operation, LeaseOperation::Acquire { .. }) {
+            Need::Grow
+        } else {
+            Need::Write
+        }
     }
 
     fn len(&self) -> usize {

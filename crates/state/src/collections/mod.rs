@@ -28,7 +28,10 @@ mod timed_tests;
 pub mod timers;
 pub mod waiters;
 
-use serde::{Deserialize, Serialize};
+use {
+    crate::cluster::grants::Need,
+    serde::{Deserialize, Serialize},
+};
 pub use {
     fences::{Fence, Fences, Token},
     history::{History, ItemChange, Notes, Step},
@@ -88,6 +91,11 @@ pub trait State: Clone + Send + Sync + 'static {
     /// Returns whether the operation may add data, so that full servers refuse it.
     fn grows(_operation: &Self::Operation<'_>) -> bool {
         false
+    }
+
+    /// Returns what the operation's sender must have been granted.
+    fn need(_operation: &Self::Operation<'_>) -> Need {
+        Need::Write
     }
 
     /// Prefetches the memory that the upcoming operations will modify.

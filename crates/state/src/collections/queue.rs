@@ -20,6 +20,7 @@ use {
         table::{KeyHasher, Table, Tabled},
         timers::{Timer, Timers},
     },
+    crate::cluster::grants::Need,
     claims::Progress,
     core::ops::Bound,
     eviction::Evictions,
@@ -389,6 +390,18 @@ impl<P: Priority> State for Queue<P> {
                 | QueueOperation::InsertIfAbsent(_)
                 | QueueOperation::InsertEvicting(..)
         )
+    }
+
+    fn need(operation: &QueueOperation<'_>) -> Need {
+        match operation {
+            QueueOperation::Claim(_)
+            | QueueOperation::Take { .. }
+            | QueueOperation::Renew { .. }
+            | QueueOperation::Settle { .. }
+            | QueueOperation::Fail { .. } => Need::Work,
+            QueueOperation::SetPriority { .. } => Need::Grow,
+            _ => Need::Write,
+        }
     }
 
     fn bytes(&self) -> usize {

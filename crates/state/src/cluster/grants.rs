@@ -1,0 +1,364 @@
+//! The registry's grants, limits and revocations, and the rule that decides a request by them (ADR 50).
+
+mod need;
+#[cfg(test)]
+mod tests;
+
+use {
+    core::fmt,
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+pub use need::{Kind, Need, Target};
+
+/// A listing of all grants must fit into one reply.
+pub const MAX_GRANTS: usize = 25_000;
+const MAX_LIMITS: usize = 1_024;
+/// Servers publish the revocations in their discovery entries.
+pub const MAX_REVOKED: usize = 2_048;
+const MAX_SERVICE_BYTES: usize = 64;
+const MAX_PATTERN_BYTES: usize = 256;
+const MAX_GROUP_BYTES: usize = 128;
+const DAY_MS: u64 = 86_400_000;
+
+/// What a [`Grant`] allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+#[serde(rename_all = "lowercase")]
+pub enum Right {
+    /// To read, watch, replicate and export.
+    Read,
+    /// To publish to a topic, to read and change a collection, and to take a lock.
+    Write,
+    /// To work in a topic's consumer group, and to read a queue and claim its jobs.
+    Work,
+    /// All other rights, and to configure, reset, migrate, import and drop.
+    Manage,
+}
+
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Work => "work",
+            Self::Manage => "manage",
+        })
+    }
+}
+
+/// One right of a service, on the objects with a name or prefix.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Grant {
+    /// The name in the service's credentials.
+    pub service: String,
+    /// The right.
+    pub right: Right,
+    /// A name, a prefix followed by `*`, or the id of a nameless object in hex.
+    pub objects: String,
+    /// For [`Right::Work`], the consumer group's name or prefix. Empty otherwise.
+    pub group: String,
+}
+
+impl Grant {
+    /// Creates a grant. [`Right::Work`] is for the consumer group that has the service's name.
+    pub fn new(service: &str, right: Right, objects: &str) -> Self {
+        let group = if right == Right::Work { service } else { "" };
+        let objects =
+            Digest::from_hex(objects).map_or_else(|| objects.to_owned(), |id| id.to_string());
+        Self {
+            service: service.to_owned(),
+            right,
+            objects,
+            group: group.to_owned(),
+        }
+    }
+
+    /// Names another consumer group, or a prefix followed by `*`. Has no effect on other rights than [`Right::Work`].
+    #[must_use]
+    pub fn with_group(mut self, group: &str) -> Self {
+        if self.right == Right::Work {
+            group.clone_into(&mut self.group);
+        }
+        self
+    }
+}
+
+/// Writes the arguments of `mosaik grant`, quoted for a shell.
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.service, option(self.right, &self.objects))?;
+        if self.right == Right::Work && self.group != self.service {
+            write!(f, " {}", option("group", &self.group))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a command's option with its value, quoted for a shell.
+pub fn option(name: impl fmt::Display, value: &str) -> String {
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    if value
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "-_./:".contains(it))
+    {
+        return format!("--{name}{separator}{value}");
+    }
+    format!(
+        "--{name}{separator}'{}'",
+        value.replace(char::is_control, "?").replace('\'', r"'\''")
+    )
+}
+
+/// A number of objects, and their size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Amount {
+    pub objects: u64,
+    pub bytes: u64,
+}
+
+impl Amount {
+    pub const UNLIMITED: Self = Self {
+        objects: u64::MAX,
+        bytes: u64::MAX,
+    };
+}
+
+/// Identifies credentials by 48 bits of their key. The other bits are the day after they expire, when a revocation can be forgotten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Serial(pub [u8; 8]);
+
+impl Serial {
+    pub fn new(key: &[u8; 32], expires_ms: u64) -> Self {
+        let mut id = *key.first_chunk().expect("32 bytes");
+        let day = u16::try_from(expires_ms / DAY_MS + 1).unwrap_or(u16::MAX);
+        id[6..].copy_from_slice(&day.to_be_bytes());
+        Self(id)
+    }
+
+    pub fn has_expired(self, now: u64) -> bool {
+        u64::from(u16::from_be_bytes([self.0[6], self.0[7]])) < now / DAY_MS
+    }
+}
+
+impl fmt::Display for Serial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", u64::from_be_bytes(self.0))
+    }
+}
+
+/// Add variants last, because the registry's log stores them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Change {
+    Grant(Vec<Grant>),
+    Revoke(Vec<Grant>),
+    Limit(String, Amount),
+    RevokeCredentials(Serial),
+}
+
+pub fn check_service(name: &str) -> Result<(), String> {
+    let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit();
+    if name.len() <= MAX_SERVICE_BYTES
+        && name.starts_with(is_plain)
+        && name.chars().all(|it| is_plain(it) || "-_.@".contains(it))
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "{:?} is not a valid name: use 1 to {MAX_SERVICE_BYTES} lower-case letters, digits and the characters -_.@, and start with a letter or digit",
+        excerpt(name)
+    ))
+}
+
+fn excerpt(text: &str) -> &str {
+    &text[..text.floor_char_boundary(80)]
+}
+
+fn check_pattern(pattern: &str, max: usize) -> Result<(), String> {
+    let why = if !(1..=max).contains(&pattern.len()) {
+        &format!("must have 1 to {max} bytes")
+    } else if pattern.strip_suffix('*').unwrap_or(pattern).contains('*') {
+        "may have * only at its end"
+    } else if pattern.trim() != pattern
+        || pattern.contains(|it: char| it.is_control() || it == '\u{feff}')
+    {
+        "has a control character, a byte-order mark, or a space at one end"
+    } else {
+        return Ok(());
+    };
+    Err(format!("the name or prefix {:?} {why}", excerpt(pattern)))
+}
+
+/// Rights with their consumer groups.
+type Rights = BTreeSet<(Right, String)>;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Grants {
+    /// The time of the latest change, which differs for each.
+    pub revision: u64,
+    /// The id of the epoch in which that change was made.
+    pub epoch: u64,
+    /// By service, and then by name or prefix.
+    services: BTreeMap<String, BTreeMap<String, Rights>>,
+    pub limits: BTreeMap<String, Amount>,
+    pub revoked: BTreeSet<Serial>,
+}
+
+impl Grants {
+    /// Returns whether servers without credentials would ignore a grant or a limit.
+    pub fn are_in_use(&self) -> bool {
+        !self.services.is_empty() || !self.limits.is_empty()
+    }
+
+    /// Returns the grants of one service, or all.
+    pub fn list(&self, only: Option<&str>) -> Vec<Grant> {
+        let mut all = Vec::new();
+        for (service, patterns) in self
+            .services
+            .iter()
+            .filter(|(name, _)| only.is_none_or(|only| only == *name))
+        {
+            for (objects, rights) in patterns {
+                all.extend(rights.iter().map(|(right, group)| Grant {
+                    service: service.clone(),
+                    right: *right,
+                    objects: objects.clone(),
+                    group: group.clone(),
+                }));
+            }
+        }
+        all
+    }
+
+    pub fn allows(&self, service: &str, need: Need, target: &Target) -> bool {
+        let (Some(patterns), sufficient) = (self.services.get(service), need.rights(target.kind))
+        else {
+            return false;
+        };
+        target
+            .covering(patterns)
+            .flat_map(|(_, rights)| rights)
+            .any(|(right, group)| {
+                sufficient.contains(right) && (*right != Right::Work || target.is_in_group(group))
+            })
+    }
+
+    fn has(&self, grant: &Grant) -> bool {
+        let rights = self
+            .services
+            .get(&grant.service)
+            .and_then(|it| it.get(&grant.objects));
+        rights.is_some_and(|it| it.contains(&(grant.right, grant.group.clone())))
+    }
+
+    /// Says why `change` would have no effect.
+    pub fn check(&self, change: &Change, now: u64) -> Result<(), String> {
+        let at_most = |count: usize, max: usize, what: &str| {
+            (count <= max)
+                .then_some(())
+                .ok_or_else(|| format!("a cluster has at most {max} {what}"))
+        };
+        match change {
+            Change::Grant(grants) | Change::Revoke(grants) => {
+                at_most(grants.len(), MAX_GRANTS, "grants")?;
+                for grant in grants {
+                    check_service(&grant.service)?;
+                    check_pattern(&grant.objects, MAX_PATTERN_BYTES)?;
+                    if grant.right == Right::Work || !grant.group.is_empty() {
+                        check_pattern(&grant.group, MAX_GROUP_BYTES)?;
+                    }
+                }
+                let known: usize = self
+                    .services
+                    .values()
+                    .flat_map(BTreeMap::values)
+                    .map(BTreeSet::len)
+                    .sum();
+                let new = grants
+                    .iter()
+                    .filter(|it| matches!(change, Change::Grant(_)) && !self.has(it));
+                at_most(known + new.count(), MAX_GRANTS, "grants; use prefixes")
+            }
+            Change::Limit(pattern, max) => {
+                check_pattern(pattern, MAX_PATTERN_BYTES)?;
+                let is_new = *max != Amount::UNLIMITED && !self.limits.contains_key(pattern);
+                at_most(
+                    self.limits.len() + usize::from(is_new),
+                    MAX_LIMITS,
+                    "limits",
+                )
+            }
+            Change::RevokeCredentials(id) if id.has_expired(now) => Err(format!(
+                "the credentials {id} have expired already, or the id is mistyped"
+            )),
+            Change::RevokeCredentials(id) => {
+                let others = self
+                    .revoked
+                    .iter()
+                    .filter(|it| *it != id && !it.has_expired(now));
+                at_most(
+                    others.count() + 1,
+                    MAX_REVOKED,
+                    "revoked credentials that have not expired; rotate the root instead",
+                )
+            }
+        }
+    }
+
+    pub(super) fn apply(&mut self, change: Change, now: u64, epoch: u64) -> Option<()> {
+        self.check(&change, now).ok()?;
+        (self.revision, self.epoch) = (now.max(self.revision.saturating_add(1)), epoch);
+        match change {
+            Change::Grant(grants) => {
+                for it in grants {
+                    self.services
+                        .entry(it.service)
+                        .or_default()
+                        .entry(it.objects)
+                        .or_default()
+                        .insert((it.right, it.group));
+                }
+            }
+            Change::Revoke(grants) => {
+                for it in grants {
+                    if let Some(rights) = self
+                        .services
+                        .get_mut(&it.service)
+                        .and_then(|all| all.get_mut(&it.objects))
+                    {
+                        rights.remove(&(it.right, it.group));
+                    }
+                }
+                self.services.retain(|_, patterns| {
+                    patterns.retain(|_, rights| !rights.is_empty());
+                    !patterns.is_empty()
+                });
+            }
+            Change::Limit(pattern, Amount::UNLIMITED) => drop(self.limits.remove(&pattern)),
+            Change::Limit(pattern, max) => drop(self.limits.insert(pattern, max)),
+            Change::RevokeCredentials(id) => {
+                // Only lack of room forgets revocations, so that a clock that is briefly ahead does not.
+                if self.revoked.len() == MAX_REVOKED {
+                    self.revoked.retain(|it| !it.has_expired(now));
+                }
+                self.revoked.insert(id);
+            }
+        }
+        Some(())
+    }
+
+    /// Adds up these objects, with their sizes, for each limit that covers them.
+    pub fn usage(&self, objects: impl Iterator<Item = (Target, u64)>) -> BTreeMap<String, Amount> {
+        let mut usage = BTreeMap::<_, Amount>::new();
+        for (target, bytes) in objects.take_while(|_| !self.limits.is_empty()) {
+            for (pattern, _) in target.covering(&self.limits) {
+                let used = usage.entry(pattern.clone()).or_default();
+                (used.objects, used.bytes) = (used.objects + 1, used.bytes + bytes);
+            }
+        }
+        usage
+    }
+}
