@@ -128,3 +128,8 @@ pub fn servers(bytes: &[u8]) -> bool {
 pub fn export(bytes: &[u8]) -> bool {
     crate::keepers::admin::fuzzing::export(bytes)
 }
+
+/// Credentials files, their tickets, and the notices of servers.
+pub fn credentials(bytes: &[u8]) -> bool {
+    crate::credentials::fuzz(bytes)
+}

@@ -15,6 +15,7 @@ const LAYERS: &[&[&str]] = &[
     &["transport"],
     &["peer"],
     &["tickets"],
+    &["credentials"],
     &["discovery"],
     &["streams", "functions", "groups", "channels"],
     &["network"],

@@ -98,8 +98,13 @@ pub enum Error<T> {
     #[error("The migration has failed: {1}")]
     MigrationFailed(T, String),
     /// The servers have reached their [limit](crate::keepers::Server::with_max_bytes) on data.
-    #[error("The servers are full: remove entries, or raise their --max-bytes")]
+    #[error(
+        "The servers are full: remove entries, or raise their --max-bytes or the prefix's `mosaik limit`"
+    )]
     Full(T),
+    /// This node's [credentials](crate::credentials) lack a grant, have expired or have been revoked. The text has the reason and the remedy.
+    #[error("{1}")]
+    Denied(T, String),
 }
 
 impl<T> fmt::Debug for Error<T> {
@@ -123,6 +128,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::Migrated(..) => "Migrated",
             Self::MigrationFailed(..) => "MigrationFailed",
             Self::Full(_) => "Full",
+            Self::Denied(..) => "Denied",
         };
         write!(f, "{name}({self})")
     }
@@ -148,6 +154,7 @@ impl<T> Error<T> {
             | Self::Migrated(item, _)
             | Self::MigrationFailed(item, _)
             | Self::Full(item)
+            | Self::Denied(item, _)
             | Self::Halted(item, _) => Some(item),
             Self::NetworkDown => None,
         }
@@ -179,6 +186,7 @@ impl<T> Error<T> {
             Self::Migrated(item, to) => Error::Migrated(of(item), to),
             Self::MigrationFailed(item, reason) => Error::MigrationFailed(of(item), reason),
             Self::Full(item) => Error::Full(of(item)),
+            Self::Denied(item, reason) => Error::Denied(of(item), reason),
             Self::Invalid(item, reason) => Error::Invalid(of(item), reason),
         }
     }
@@ -205,7 +213,8 @@ impl<T> Error<T> {
             | Self::NotKept(..)
             | Self::Migrated(..)
             | Self::MigrationFailed(..)
-            | Self::Full(..) => Some(false),
+            | Self::Full(..)
+            | Self::Denied(..) => Some(false),
         }
     }
 
@@ -219,6 +228,14 @@ impl<T> Error<T> {
             self,
             Self::Offline(_) | Self::Unknown(_) | Self::Overloaded(_)
         )
+    }
+
+    pub(super) fn of_keepers(item: T, why: String) -> Self {
+        if why.starts_with(crate::credentials::DENIED) {
+            Self::Denied(item, why)
+        } else {
+            Self::NotKept(item, why)
+        }
     }
 
     pub(crate) fn of_command<M: StateMachine>(error: CommandError<M>, item: T) -> Self {

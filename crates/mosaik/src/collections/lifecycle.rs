@@ -143,7 +143,7 @@ impl<S: Delete> Replicated<S> {
 
 const fn manage_error(error: &Error<()>) -> ManageError {
     match error {
-        Error::NotAllowed(()) => ManageError::NotAllowed,
+        Error::NotAllowed(()) | Error::Denied(..) => ManageError::NotAllowed,
         Error::OtherType(..) => ManageError::OtherType,
         Error::NetworkDown | Error::Halted(..) => ManageError::Ended,
         Error::Unknown(()) => ManageError::Unknown,

@@ -74,12 +74,12 @@ impl When {
     }
 
     /// Resolves with the error when a program or a setting must change before the collection comes
-    /// [`online`](Self::online): [`Error::NotKept`], [`Error::Migrated`] or [`Error::MigrationFailed`].
+    /// [`online`](Self::online): [`Error::NotKept`], [`Error::Denied`], [`Error::Migrated`] or [`Error::MigrationFailed`].
     pub fn unusable(&self) -> impl Future<Output = Error<()>> + Send + Sync + 'static + use<> {
         let (not_kept, migration) = (self.not_kept(), Arc::clone(&self.content).unusable());
         async move {
             tokio::select! {
-                why = not_kept => Error::NotKept((), why),
+                why = not_kept => Error::of_keepers((), why),
                 error = migration => error,
             }
         }

@@ -22,6 +22,7 @@ use {
         state::{SeekGuard, State},
     },
     crate::{
+        credentials::Access,
         peer::{Membership, PeerEntry, PeerInfo, SignedPeerEntry, Ticket, TicketClass},
         primitives::IntoIterOrSingle,
         tickets::TicketValidator,
@@ -69,6 +70,7 @@ struct Inner {
     dht: Arc<watch::Sender<DhtStatus>>,
     /// Set if the whole network requires tickets.
     own_ticket: OnceLock<Arc<OwnTicket>>,
+    access: OnceLock<Arc<Access>>,
     holders: OnceLock<Weak<Holders>>,
     held: HeldCounts,
     ticket_version: TicketVersion,
@@ -188,6 +190,7 @@ impl Discovery {
             rendezvous,
             dht,
             own_ticket: OnceLock::new(),
+            access: OnceLock::new(),
             holders: OnceLock::new(),
             held: HeldCounts::default(),
             ticket_version: TicketVersion::default(),
@@ -267,6 +270,24 @@ impl Discovery {
     /// Returns the verdict of this node's network-wide ticket requirement on the node itself.
     pub(crate) fn own_admission(&self) -> Option<crate::tickets::Verdict> {
         self.0.own_ticket.get()?.verdict()
+    }
+
+    pub(crate) fn set_access(&self, access: &Arc<Access>) {
+        self.0.access.get_or_init(|| Arc::clone(access));
+    }
+
+    /// Returns the node's credentials, if it has any.
+    pub(crate) fn access(&self) -> Option<&Arc<Access>> {
+        self.0.access.get()
+    }
+
+    /// Like [`entry`](Self::entry), but `peer` may be this node.
+    pub(crate) fn any_entry(&self, peer: &PeerId) -> Option<PeerInfo> {
+        if *peer == self.links().local_id() {
+            Some(self.my_info())
+        } else {
+            self.entry(peer)
+        }
     }
 
     /// Freezes the local entry and sends the leave message, waiting for at most

@@ -2,10 +2,12 @@
 
 use {
     super::{
+        GroupConfig,
         driver::{peer_key, setup::Shared},
+        grants::Grants,
         terms::{Intent, Terms},
     },
-    crate::util::PeerId,
+    crate::{credentials::Access, util::PeerId},
     bytes::Bytes,
     core::sync::atomic::AtomicBool,
     mosaik_protocol::consensus::Keeping,
@@ -35,6 +37,7 @@ pub(crate) enum Custody {
 /// A node's role, as far as its groups need to know it.
 pub(super) struct NodeRole {
     pub(super) is_client: bool,
+    pub(super) access: Option<Arc<Access>>,
     pub(super) signals: Arc<Signals>,
 }
 
@@ -51,6 +54,8 @@ const MAX_REQUESTS: usize = 64;
 /// The state of a group under keepers.
 pub(crate) struct Kept {
     pub(crate) is_client: bool,
+    /// Set if the node has credentials.
+    pub(crate) grants: Option<Grants>,
     /// What the core is to know.
     pub(crate) keeping: Mutex<Keeping>,
     /// The latest genesis that the core wants recorded.
@@ -70,20 +75,23 @@ pub(crate) struct Kept {
     pub(crate) close_files: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Removes those of the files that the state no longer lists. May block.
     pub(crate) sweep_files: OnceLock<Box<dyn Fn() -> io::Result<()> + Send + Sync>>,
+    /// Says who may use a topic.
+    pub(crate) describe_access: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
     signals: Arc<Signals>,
 }
 
 impl Kept {
-    pub(super) fn new(role: &NodeRole, custody: &Custody) -> Option<Self> {
+    pub(super) fn new(role: &NodeRole, config: &GroupConfig) -> Option<Self> {
         let mut keeping = Keeping::default();
         keeping.is_client = role.is_client;
-        match custody {
+        match &config.custody {
             Custody::Exempt => return None,
             Custody::Registry(of) => keeping.registry_of = Some(*of),
             Custody::Embedded | Custody::Described(_) => {}
         }
         Some(Self {
             is_client: role.is_client,
+            grants: Grants::new(role, config),
             keeping: Mutex::new(keeping),
             genesis: Mutex::default(),
             ask_at: Mutex::new(Instant::now()),
@@ -94,6 +102,7 @@ impl Kept {
             was_listed: false.into(),
             close_files: OnceLock::new(),
             sweep_files: OnceLock::new(),
+            describe_access: OnceLock::new(),
             signals: Arc::clone(&role.signals),
         })
     }
@@ -120,6 +129,10 @@ impl Kept {
 impl Shared {
     pub(crate) fn terms(&self) -> Option<Terms> {
         *self.kept.as_ref()?.terms.lock()
+    }
+
+    pub(crate) fn grants(&self) -> Option<&Grants> {
+        self.kept.as_ref()?.grants.as_ref()
     }
 
     pub(crate) fn is_dropped(&self) -> bool {

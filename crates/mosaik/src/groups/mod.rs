@@ -24,6 +24,7 @@ mod error;
 mod event;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
+pub(crate) mod grants;
 mod handle;
 mod index;
 pub(crate) mod keeping;

@@ -337,13 +337,18 @@ impl Groups {
     }
 
     /// Puts all groups under keepers.
-    pub(crate) fn take_role(&self, is_client: bool) -> Arc<Signals> {
+    pub(crate) fn take_role(
+        &self,
+        is_client: bool,
+        access: Option<Arc<crate::credentials::Access>>,
+    ) -> Arc<Signals> {
         Arc::clone(
             &self
                 .0
                 .role
                 .get_or_init(|| NodeRole {
                     is_client,
+                    access,
                     signals: Arc::default(),
                 })
                 .signals,
@@ -507,11 +512,7 @@ impl Groups {
             label("network", &network),
             label("group", &id),
         ]));
-        shared.kept = self
-            .0
-            .role
-            .get()
-            .and_then(|role| Kept::new(role, &config.custody));
+        shared.kept = self.0.role.get().and_then(|role| Kept::new(role, &config));
         shared.predecessors = Mutex::new(config.naming.predecessors.clone());
         let shared = Arc::new(shared);
         let applier = Arc::new(

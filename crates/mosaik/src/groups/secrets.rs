@@ -125,7 +125,14 @@ fn review(
     for group in joined {
         let id = group.config.group_id();
         let has_secret = group.config.has_secret();
-        let voter = voters[common_half(id)];
+        let is_trusted = |peer: &PeerId| {
+            group.shared.grants().is_none_or(|it| {
+                discovery
+                    .entry(peer)
+                    .is_some_and(|peer| it.access.trusts(&peer))
+            })
+        };
+        let voter = voters[common_half(id)].filter(is_trusted);
         let holder = match (voter, on_disk.get(common_half(id))) {
             (Some(peer), _) => format!("node {}", peer.fmt_short()),
             (None, Some(other)) => format!("group {} in the data directory", other.short()),

@@ -39,6 +39,8 @@ pub(crate) struct Terms {
     pub(crate) is_suspended: bool,
     /// For the registry, the only cluster that this keeper joins.
     pub(crate) pinned: Option<u64>,
+    /// Makes a member with credentials review its bonds when the grants have changed.
+    pub(crate) grants: Option<crate::credentials::Version>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,7 @@ impl Terms {
             refuses_merges: false,
             is_suspended: false,
             pinned: None,
+            grants: None,
         }
     }
 

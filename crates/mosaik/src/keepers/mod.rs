@@ -31,7 +31,11 @@ use {
 };
 pub use {
     crate::network::keepers::{ClusterId, Role, RoleError},
-    admin::{Cluster, Erasure, Error, Listing, Object, ObjectState, Selection, export_backup},
+    admin::{
+        Cluster, Erasure, Error, Grants, Limit, Listing, Object, ObjectState, Selection,
+        export_backup,
+    },
+    mosaik_state::cluster::grants::{Grant, Right},
     server::Server,
 };
 

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        credentials::CredentialsFile,
         environment::{self, Admission},
         error::Error,
         handle::Network,
@@ -12,6 +13,7 @@ use {
         ticket_file::TicketFile,
     },
     crate::{
+        credentials::Required,
         discovery::{self, Location, Seed, Validators},
         functions,
         groups::{self, NodeStore, Warden},
@@ -72,6 +74,7 @@ pub struct NetworkConfig {
     /// The tickets in the node's first entry.
     pub(super) tickets: Vec<Ticket>,
     pub(super) ticket_files: Vec<TicketFile>,
+    pub(super) credentials: Option<Arc<CredentialsFile>>,
     /// Whether `secret_key` was generated at this start, and is stored nowhere.
     pub(super) is_key_ephemeral: bool,
     /// Set for the network of a zone.
@@ -105,6 +108,7 @@ pub struct NetworkBuilder {
     external: BTreeSet<SocketAddr>,
     seeds: Vec<Seed>,
     from_env: Admission,
+    credentials: Option<PathBuf>,
     secret_key: Option<SecretKey>,
     discovery: discovery::ConfigBuilder,
     streams: streams::ConfigBuilder,
@@ -137,6 +141,7 @@ impl NetworkBuilder {
     /// | `MOSAIK_ROLE` | the [role](Self::with_role) |
     /// | `MOSAIK_CLUSTER` | the [cluster](Self::with_cluster) |
     /// | `MOSAIK_IDENTITY`, `MOSAIK_IDENTITY_FILE` | a secret as `mosaik id --create` writes it, unless the data directory has one |
+    /// | `MOSAIK_CREDENTIALS_FILE` | the [credentials](Self::with_credentials_file); an empty value is an error |
     /// | `MOSAIK_TICKET_FILE` | files with a JWT each, separated as in `PATH`, which are reloaded when they change |
     ///
     /// No other constructor reads them, and derived networks do not inherit them. Do not call this in a
@@ -152,6 +157,7 @@ impl NetworkBuilder {
             external: environment::external_addresses()?.into_iter().collect(),
             data_dir: environment::path(environment::DATA_DIR),
             from_env: Admission::read()?,
+            credentials: environment::credentials_file()?,
             ..Self::default()
         };
         builder.keepers.role = environment::role()?;
@@ -321,6 +327,30 @@ impl NetworkBuilder {
         Ok(self)
     }
 
+    /// Secures the node with a file of [credentials](crate::credentials), which is reloaded when it changes.
+    ///
+    /// The node then admits only peers with credentials from the same root, accepts only servers as keepers, and lets admins inspect it.
+    /// Its [role](Self::with_role) defaults to a client's. Other rules apply in addition, and no id changes. Derived networks do not inherit the file.
+    ///
+    /// Starting fails with [`Error::Credentials`] if the file is damaged or has expired.
+    pub fn with_credentials_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.credentials = Some(path.into());
+        self
+    }
+
+    fn open_credentials(&mut self) -> Result<Option<Arc<CredentialsFile>>, Error> {
+        let Some((path, network)) = self.credentials.take().zip(self.network_id) else {
+            return Ok(None);
+        };
+        let file = CredentialsFile::open(
+            path,
+            network,
+            *self.keepers.role.get_or_insert(keepers::Role::Client),
+        )?;
+        self.keepers.access = Some(Arc::clone(&file.access));
+        Ok(Some(Arc::new(file)))
+    }
+
     /// States where the node runs, so that [callers](functions::Preference::Nearest) and
     /// [consumers](streams::consumer::Builder::prefer_nearest) can prefer nearby peers. Derived networks
     /// inherit the location.
@@ -396,10 +426,19 @@ impl NetworkBuilder {
 
     pub(super) fn config(mut self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
+        let credentials = self.open_credentials()?;
         let is_gated = !self.validators.0.is_empty() || !self.discovery.validators().is_empty();
         self.keepers.validate(self.data_dir.is_some(), is_gated)?;
         self.from_env
             .check_requirement(!self.validators.0.is_empty())?;
+        if let Some(file) = &credentials {
+            self.validators
+                .0
+                .insert(0, file.access.validator(Required::Member));
+            self.inspectors
+                .0
+                .push(file.access.validator(Required::Operator));
+        }
         self.from_env.check_data_dir(self.data_dir.as_deref())?;
         if self.secret_key.is_none() {
             self.secret_key = self.from_env.identity(self.data_dir.as_deref())?;
@@ -428,6 +467,7 @@ impl NetworkBuilder {
             external: self.external,
             seeds: self.seeds,
             ticket_files: self.from_env.tickets,
+            credentials,
             is_key_ephemeral: self.secret_key.is_none() && self.data_dir.is_none(),
             guard: None,
             secret_key: match (self.secret_key, &self.data_dir) {

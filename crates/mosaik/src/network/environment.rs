@@ -32,6 +32,7 @@ pub const CLUSTER: &str = "MOSAIK_CLUSTER";
 pub const IDENTITY: &str = "MOSAIK_IDENTITY";
 pub const IDENTITY_FILE: &str = "MOSAIK_IDENTITY_FILE";
 pub const TICKET_FILE: &str = "MOSAIK_TICKET_FILE";
+pub const CREDENTIALS_FILE: &str = "MOSAIK_CREDENTIALS_FILE";
 pub const TICKET_RULE: &str = "MOSAIK_REQUIRE_NETWORK_TICKET";
 
 fn invalid(variable: &'static str, problem: impl Display) -> Error {
@@ -89,6 +90,20 @@ pub fn role() -> Result<Option<Role>, Error> {
 
 pub fn cluster() -> Result<Option<super::keepers::ClusterId>, Error> {
     parse(CLUSTER, str::parse)
+}
+
+/// A variable that is blank, or lacks its suffix, must not leave the node open.
+pub fn credentials_file() -> Result<Option<PathBuf>, Error> {
+    match path(CREDENTIALS_FILE) {
+        None if env::var_os(CREDENTIALS_FILE).is_some() => {
+            Err(invalid(CREDENTIALS_FILE, "the variable is set, but empty"))
+        }
+        None if path("MOSAIK_CREDENTIALS").is_some() => Err(invalid(
+            "MOSAIK_CREDENTIALS",
+            format_args!("the variable's name is {CREDENTIALS_FILE}"),
+        )),
+        file => Ok(file),
+    }
 }
 
 pub fn port() -> Result<Option<u16>, Error> {

@@ -75,6 +75,9 @@ pub enum Error {
     /// The node's role does not fit its other settings.
     #[error("Role error: {0}")]
     Role(#[from] super::keepers::RoleError),
+    /// The credentials file cannot be used, or a secured server lacks one.
+    #[error("Credentials error: {0}")]
+    Credentials(#[from] crate::credentials::Error),
     /// A variable that [`from_env`](super::NetworkBuilder::from_env) reads is invalid.
     #[error("{variable}: {problem}")]
     #[non_exhaustive]

@@ -180,10 +180,16 @@ impl Network {
         }
         let validators = &[config.discovery.validators(), &config.validators.0].concat();
         let dht = config.discovery.dht(config.data_dir.clone());
+        let credentials = config
+            .credentials
+            .clone()
+            .map(|file| (file.access.ticket(&endpoint.id()), file));
+        let mut tickets = config.tickets.clone();
+        tickets.extend(credentials.as_ref().map(|((ticket, _), _)| ticket.clone()));
         let starting = Discovery::start(
             &links,
             (discovery_config, &config.seeds),
-            (validators, &config.tickets),
+            (validators, &tickets),
             config.discovery_preset,
             resumes,
             dht,
@@ -200,6 +206,9 @@ impl Network {
             }
         };
         discovery.restrict_links(&config.validators.0);
+        if let Some((ticket, file)) = credentials {
+            file.start(&discovery, ticket);
+        }
         for file in config.ticket_files.iter().cloned() {
             tasks.spawn(file.follow(discovery.clone()));
         }

@@ -6,6 +6,7 @@
 mod builder;
 #[doc(hidden)]
 pub mod control;
+mod credentials;
 mod derived;
 #[doc(hidden)]
 pub mod environment;

@@ -37,6 +37,12 @@ pub trait TicketValidator: Send + Sync + 'static {
         self.validate(ticket, peer).map_err(Denial::from)
     }
 
+    /// Lets a validator decide on a peer's whole entry, even if that has no ticket. Not a stable API.
+    #[doc(hidden)]
+    fn judge_entry(&self, _peer: &PeerEntry) -> Option<Result<Expiration, Denial>> {
+        None
+    }
+
     /// Returns a notifier that fires when earlier results may be outdated, such as after a key
     /// rotation. All admitted peers are then revalidated. Called once for each producer, consumer
     /// or group that uses the validator.
@@ -66,6 +72,10 @@ macro_rules! forward {
                 T::judge(self, ticket, peer)
             }
 
+            fn judge_entry(&self, peer: &PeerEntry) -> Option<Result<Expiration, Denial>> {
+                T::judge_entry(self, peer)
+            }
+
             fn changes(&self) -> Option<Changes> {
                 T::changes(self)
             }
@@ -85,6 +95,11 @@ pub(crate) fn judge(
     validator: &dyn TicketValidator,
     peer: &PeerEntry,
 ) -> Result<Expiration, Denial> {
+    if let Some(verdict) =
+        ask("a ticket validator", || validator.judge_entry(peer)).ok_or(PANICKED)?
+    {
+        return verdict;
+    }
     let class = ask("a ticket validator", || validator.class()).ok_or(PANICKED)?;
     if peer.tickets_of(class).nth(MAX_TICKETS).is_some() {
         let why = format!("the peer has more than {MAX_TICKETS} tickets of one class");

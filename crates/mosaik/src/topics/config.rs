@@ -103,6 +103,20 @@ impl Config {
         self
     }
 
+    /// Requires a ticket for working in consumer groups, and for managing the topic. Without such a rule, every reader can acknowledge any group's items.
+    #[allow(
+        clippy::needless_pass_by_value,
+        reason = "all builders take their validators by value"
+    )]
+    pub fn require_worker_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.0
+            .rules
+            .get_or_insert_default()
+            .readers
+            .insert(Rules::for_workers(&validator.signature()));
+        self
+    }
+
     /// States that the topic requires no tickets, so that `configure` removes its access rules.
     pub fn without_tickets(mut self) -> Self {
         self.0.rules = Some(Rules::default());

@@ -26,7 +26,7 @@ pub enum Error {
     /// The consumer group has not been created, or has been deleted.
     #[error("the topic has no consumer group {0:?}")]
     NoGroup(String),
-    /// This node lacks a ticket, or declares other access rules than the topic has.
+    /// This node lacks a ticket or a grant, or declares other access rules than the topic has.
     #[error("access to the topic is refused: {0}")]
     NotAllowed(String),
     /// An argument or setting is invalid, or exceeds a limit.

@@ -192,14 +192,9 @@ pub(crate) async fn admit(
     if !policy.needs_tickets() {
         return Ok(());
     }
-    let is_local = *peer == discovery.links().local_id();
-    let info = if is_local {
-        Some(discovery.my_info())
-    } else {
-        discovery.entry(peer)
-    };
-    let info =
-        info.ok_or_else(|| Fault::Offline("a node's tickets are not known yet".to_owned()))?;
+    let info = discovery
+        .any_entry(peer)
+        .ok_or_else(|| Fault::Offline("a node's tickets are not known yet".to_owned()))?;
     match policy
         .admit_when_decided(&info, discovery.links().limits())
         .await

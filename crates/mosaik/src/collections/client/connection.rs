@@ -177,6 +177,21 @@ impl Connection {
         history: Option<Stamp>,
         body: T,
     ) -> Result<Call<T>, Fault> {
+        if let Some(access) = self
+            .site
+            .discovery
+            .access()
+            .filter(|_| !self.is_without_keepers)
+        {
+            access
+                .check_own()
+                .map_err(|why| Fault::NotKept(why.to_string()))?;
+            self.site
+                .discovery
+                .entry(server)
+                .filter(|it| access.trusts(it))
+                .ok_or(Fault::Offline)?;
+        }
         if self.servers.needs_tickets() {
             let peer = self.site.discovery.entry(server).ok_or(Fault::Offline)?;
             service::check(&self.site, &self.servers, &peer)

@@ -202,6 +202,7 @@ impl Connection {
                             _ => Rank::Preferred,
                         }
                     }
+                    Err(Fault::NotKept(_)) => Rank::Refused,
                     Err(Fault::NotAllowed | Fault::Invalid(_)) => Rank::Unavailable,
                     Err(_) => Rank::Silent,
                 };
@@ -229,6 +230,7 @@ impl Connection {
         for (server, hello) in answers {
             match hello {
                 Ok(found) => return Ok(found),
+                Err(Fault::NotKept(why)) => return Err((Fault::NotKept(why.clone()), why)),
                 Err(Fault::Invalid(why)) => drop(accounts.insert(account(server, &why))),
                 Err(fault) => is_refused |= fault == Fault::NotAllowed,
             }

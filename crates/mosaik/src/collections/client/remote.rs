@@ -180,6 +180,18 @@ impl Remote {
         self.session.connection.site.discovery.tasks()
     }
 
+    pub(in crate::collections) fn grants(&self) -> Option<watch::Receiver<bool>> {
+        Some(
+            self.session
+                .connection
+                .site
+                .discovery
+                .access()?
+                .changed
+                .subscribe(),
+        )
+    }
+
     pub(in crate::collections) fn skipped(&self) -> &Mutex<Vec<Digest>> {
         &self.session.skipped
     }

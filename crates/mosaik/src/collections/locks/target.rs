@@ -19,6 +19,7 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
+    tokio::sync::watch,
 };
 
 #[derive(Clone)]
@@ -71,6 +72,16 @@ impl Target {
             Self::Named(shared, _) => &shared.tasks,
             Self::Remote(remote, _) => remote.tasks(),
         }
+    }
+
+    /// Fires when a node with credentials may have lost its right to the lock.
+    pub(in crate::collections) fn grants(&self) -> Option<watch::Receiver<bool>> {
+        let shared = match self {
+            Self::Single(it, _) => it.group.shared(),
+            Self::Named(it, _) => it.group.shared(),
+            Self::Remote(remote, _) => return remote.grants(),
+        };
+        Some(shared.grants()?.are_known.subscribe())
     }
 
     pub(in crate::collections) async fn look(

@@ -21,6 +21,7 @@ use {
     bytes::Bytes,
     mosaik_primitives::UniqueId,
     mosaik_protocol::consensus::{EntryBody, Term},
+    mosaik_state::cluster::grants::Need,
     parking_lot::{Mutex, RwLock, RwLockReadGuard},
     std::{
         io::{self, Read, Write},
@@ -314,6 +315,10 @@ impl<S: State> Carrier for Store<S> {
             postcard::from_bytes(command),
             Ok(Command::<S::Operation<'_>>::Transition(_))
         )
+    }
+
+    fn need(&self, command: &[u8]) -> Need {
+        Need::of_command::<S>(command)
     }
 
     fn is_portable(&self, command: &[u8], revision: u8) -> bool {

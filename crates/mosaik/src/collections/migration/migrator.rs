@@ -41,7 +41,7 @@ enum Setback {
 impl From<Error<()>> for Setback {
     fn from(error: Error<()>) -> Self {
         match error {
-            Error::MigrationFailed((), why) => Self::Final(why),
+            Error::MigrationFailed((), why) | Error::Denied((), why) => Self::Final(why),
             Error::Offline(()) => Self::Passing("the collection has no leader".to_owned()),
             error => Self::Passing(error.to_string()),
         }
@@ -161,7 +161,7 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
                 "{subject}, is unavailable. Start its nodes, and check the old types and settings. If there has never been one, \
                  use `allow_missing_predecessor`"
             ))),
-            Err(error @ (Error::MigrationFailed(..) | Error::NotKept(..))) => {
+            Err(error @ (Error::MigrationFailed(..) | Error::NotKept(..) | Error::Denied(..))) => {
                 Err(Setback::Final(format!("{subject}: {error}")))
             }
             Err(error) => Err(Setback::Passing(format!("{subject}: {error}"))),

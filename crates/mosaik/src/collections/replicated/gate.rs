@@ -11,6 +11,7 @@ use {
         groups::{Consistency, Group, Index},
     },
     core::time::Duration,
+    mosaik_state::cluster::grants::Need,
     std::sync::Arc,
     tokio::{
         sync::watch,
@@ -121,6 +122,15 @@ impl<S: State> Gate<S> {
             .or_else(|| self.store.objection(self.expects_migration))
     }
 
+    /// Fails if the servers have said that they would discard such a command, whose outcome would then be unknown.
+    pub(crate) fn check_grant(&self, need: Need) -> Result<(), Error<()>> {
+        self.group
+            .shared()
+            .grants()
+            .and_then(|it| it.refusal(need))
+            .map_or(Ok(()), |why| Err(Error::Denied((), why)))
+    }
+
     pub(crate) async fn arrived(&self) -> Result<(), Error<()>> {
         self.verified().await?;
         self.store.arrived(self.expects_migration).await
@@ -130,7 +140,10 @@ impl<S: State> Gate<S> {
     pub(crate) fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
         let blocked = self.group.blocked_under_keepers();
         move |error| match (error, blocked.and_then(|it| it.borrow().not_kept.clone())) {
-            (Error::Offline(item), Some(why)) => Error::NotKept(item, why),
+            (Error::Offline(item), Some(why)) => Error::of_keepers(item, why),
+            (Error::NotAllowed(item), Some(why)) if why.starts_with(crate::credentials::DENIED) => {
+                Error::Denied(item, why)
+            }
             (error, _) => error,
         }
     }

@@ -30,6 +30,7 @@ use {
     futures::future::Either,
     gate::Gate,
     mosaik_primitives::{Digest, UniqueId},
+    mosaik_state::cluster::grants::Need,
     permit::Permit,
     std::sync::Arc,
     ticking::Ticker,
@@ -170,18 +171,23 @@ impl<S: State> Replicated<S> {
         item: T,
         operation: Result<S::Operation<'_>, &Refusal>,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
+        let need = operation.as_ref().map_or(Need::Write, S::need);
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
         let commands = operation
             .map_err(Refusal::clone)
             .and_then(|operation| self.commands(operation))
             .inspect_err(|refusal| self.group.count_failed_write(refusal.cause()));
         let done = commands.map(|commands| {
-            if !needs_salt && !self.gate.is_waiting() && self.mismatch_of_values().is_none() {
+            if !needs_salt
+                && !self.gate.is_waiting()
+                && self.gate.check_grant(need).is_ok()
+                && self.mismatch_of_values().is_none()
+            {
                 return Either::Left(self.group.execute_many(commands));
             }
             let this = self.clone();
             Either::Right(Box::pin(async move {
-                this.prepare(needs_salt).await?;
+                this.prepare(need, needs_salt).await?;
                 Ok(this.group.execute_many(commands).await)
             })
                 as Pin<Box<dyn Future<Output = Result<_, Error<()>>> + Send + Sync>>)
@@ -236,8 +242,11 @@ impl<S: State> Replicated<S> {
 
     /// Waits for a migration, replaces the types of an emptied collection, and salts tokens.
     #[mosaik_macros::precompiled]
-    async fn prepare(&self, needs_salt: bool) -> Result<(), Error<()>> {
+    async fn prepare(&self, need: Need, needs_salt: bool) -> Result<(), Error<()>> {
         self.gate.arrived().await?;
+        self.gate
+            .check_grant(need)
+            .inspect_err(|_| self.group.count_failed_write("this node lacks a grant"))?;
         if self.mismatch_of_values().is_some() {
             let retyped = self.transition(Transition::Retype(self.reader.schema.declared()));
             match (retyped.await, self.mismatch_of_values()) {

@@ -235,6 +235,12 @@ impl<S: Served> Blueprint<S> {
         });
         let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let tasks = site.discovery.tasks().clone();
+        let keepers = keepers.map(|verified| {
+            group
+                .shared()
+                .grants()
+                .map_or(verified, |it| it.are_known.subscribe())
+        });
         let gate = Arc::new(Gate {
             store: Arc::clone(&store),
             group: group.clone(),

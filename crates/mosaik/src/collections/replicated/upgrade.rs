@@ -16,6 +16,7 @@ use {
     },
     core::time::Duration,
     mosaik_primitives::EncodeError,
+    mosaik_state::cluster::grants::Need,
     tokio::time::{Instant, sleep, timeout_at},
 };
 
@@ -125,6 +126,7 @@ impl<S: State> Replicated<S> {
 
     async fn commit(&self, command: Result<Vec<u8>, EncodeError>) -> Result<(), Error<()>> {
         let command = command.map_err(|error| Error::Encoding((), error))?;
+        self.gate.check_grant(Need::of_command::<S>(&command))?;
         let committed = self.group.execute(Packed(command.into())).await;
         committed
             .map(drop)

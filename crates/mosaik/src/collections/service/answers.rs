@@ -17,13 +17,14 @@ use {
             replicated::Replicated,
             state::{Schema, merge::Rules, planted::planted, snapshot::UPGRADED_REVISION},
         },
-        groups::{GroupConfig, Role},
+        groups::{GroupConfig, Role, Shared},
         util::inspection::node,
     },
     core::time::Duration,
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
-    std::collections::BTreeSet,
+    mosaik_state::cluster::grants::Need,
+    std::{collections::BTreeSet, sync::Arc},
     tokio::time::timeout,
 };
 
@@ -52,6 +53,14 @@ impl<S: Served> Backend for Replicated<S> {
 
     fn is_handed_over(&self) -> bool {
         self.store.read().succession.handover().is_some()
+    }
+
+    fn shared(&self) -> Arc<Shared> {
+        self.group.shared()
+    }
+
+    fn need(&self, operation: &[u8]) -> Need {
+        postcard::from_bytes(operation).map_or(Need::Write, |it| S::need(&it))
     }
 
     fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Fault>> {

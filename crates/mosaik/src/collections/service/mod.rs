@@ -3,6 +3,7 @@
 //! Two functions serve all collections of a node: one `answers` requests, and one `scans`.
 
 mod answers;
+mod grants;
 mod kept;
 mod kinds;
 mod scans;
@@ -17,7 +18,7 @@ use {
     crate::{
         functions::{CallContext, Handler},
         groups::{
-            GroupConfig,
+            GroupConfig, Shared,
             naming::{CALL, SCAN},
         },
         peer::PeerInfo,
@@ -30,6 +31,7 @@ use {
         future::BoxFuture,
         stream::{self, BoxStream},
     },
+    mosaik_state::cluster::grants::Need,
     parking_lot::Mutex,
     std::{
         collections::HashMap,
@@ -67,6 +69,9 @@ trait Backend: Send + Sync {
     fn is_kept(&self) -> bool;
 
     fn is_handed_over(&self) -> bool;
+    fn shared(&self) -> Arc<Shared>;
+    /// Classifies an encoded operation.
+    fn need(&self, operation: &[u8]) -> Need;
 
     fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Fault>>;
 
@@ -169,7 +174,7 @@ fn serve(site: &Arc<Site>) -> Handlers {
             };
             let reply = tokio::select! {
                 biased;
-                reply = service.reply(&site, &client, call.stamp, call.body) => reply?,
+                reply = service.reply_as_granted(&site, &client, call.stamp, call.body) => reply?,
                 () = site.functions.closing(), if !is_write => return Err(Fault::Offline),
             };
             let local = site.discovery.links().local_id();
@@ -223,6 +228,7 @@ async fn admit<T: Sync>(
     if !wire::is_proof(&call.proof, &expected) {
         return Err(Fault::NotAllowed);
     }
+    service.permit(site, client, Need::Read).await?;
     check(site, &service.readers, client).await?;
     if is_write {
         check(site, &service.writers, client).await?;
@@ -261,6 +267,13 @@ impl Outlet<'_> {
     async fn send(&self, page: Page) -> Result<(), Fault> {
         if *self.client.peer.id() != self.site.discovery.links().local_id() {
             check(self.site, &self.service.readers, &self.client.peer).await?;
+            if self.site.discovery.access().is_some() {
+                // A watch outlasts the ticket with which it began.
+                let current = Box::pin(self.site.discovery.resolve(*self.client.peer.id()))
+                    .await
+                    .ok_or(Fault::Offline)?;
+                self.service.permit(self.site, &current, Need::Read).await?;
+            }
         }
         self.service.check_page(self.site, &self.client).await?;
         self.pages

@@ -345,7 +345,7 @@ impl From<Error<()>> for Fault {
             Error::OutdatedMember((), peer) => Self::OutdatedMember(node(&peer)),
             Error::Migrated((), to) => Self::Migrated(to),
             Error::MigrationFailed((), why) => Self::MigrationFailed(why),
-            Error::NotKept((), why) => Self::NotKept(why),
+            Error::NotKept((), why) | Error::Denied((), why) => Self::NotKept(why),
             other => Self::Invalid(other.to_string()),
         }
     }
@@ -372,7 +372,7 @@ impl From<Fault> for Error<()> {
                 .map_or(Self::Offline(()), |peer| Self::OutdatedMember((), peer)),
             Fault::Migrated(to) => Self::Migrated((), to),
             Fault::MigrationFailed(why) => Self::MigrationFailed((), why),
-            Fault::NotKept(why) => Self::NotKept((), why),
+            Fault::NotKept(why) => Self::of_keepers((), why),
             Fault::Invalid(why) => Self::Invalid((), why),
         }
     }

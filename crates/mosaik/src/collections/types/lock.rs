@@ -338,11 +338,20 @@ impl Attempt {
         held: watch::Sender<Instant>,
     ) {
         let attempt = &name.as_bytes()[..16];
-        let mut delay = None;
+        let (mut delay, mut grants) = (None, target.grants());
         loop {
             let until = *held.borrow();
             let next = Instant::now() + delay.take().unwrap_or(lease / RENEWALS_PER_LEASE);
-            tokio::time::sleep_until(next.min(until)).await;
+            let changed = async {
+                grants.as_mut()?.changed().await.ok()?;
+                // This handle's server may learn of the change after the one that has announced it.
+                tokio::time::sleep(5 * RETRY_DELAY).await;
+                Some(())
+            };
+            tokio::select! {
+                () = tokio::time::sleep_until(next.min(until)) => {}
+                Some(()) = changed => {}
+            }
             let asked = Instant::now();
             if asked >= until {
                 return;
@@ -355,6 +364,9 @@ impl Attempt {
                 }
                 // The lock was lost, or the renewal timed out.
                 Ok(Ok(_)) | Err(_) => return,
+                Ok(Err(Error::Denied((), why))) => {
+                    return tracing::warn!(lock = ?target.id(), "the lock is lost: {why}");
+                }
                 // The lease may still be valid, so retry.
                 Ok(Err(error)) => {
                     tracing::debug!(lock = ?target.id(), %error, "renewal failed");

@@ -89,7 +89,13 @@ impl Member {
             Store::Disk(log) if log.is_suspect => Core::after_damage,
             _ => Core::new,
         };
-        let mut core = match new_core(join.core.clone(), restored, io.now, &mut outputs) {
+        let mut config = join.core.clone();
+        // Servers with credentials ignore a client that asks to vote, as one with an old log would.
+        if join.shared.grants().is_some_and(|it| it.access.enforces()) && !join.shared.is_keeper() {
+            config.preference = consensus::Preference::Observer;
+        }
+        let preference = config.preference;
+        let mut core = match new_core(config, restored, io.now, &mut outputs) {
             Ok(core) => core,
             Err(error) => return Err(NotStarted { join, error }),
         };
@@ -100,8 +106,7 @@ impl Member {
                 &mut outputs,
             );
         }
-        let observes =
-            join.core.preference == consensus::Preference::Observer || core.must_observe();
+        let observes = preference == consensus::Preference::Observer || core.must_observe();
         let status = core.status();
         let mut member = Self {
             slot: join.slot,

@@ -5,6 +5,7 @@ use {
     core::any::Any,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Entry, Term},
+    mosaik_state::cluster::grants::Need,
 };
 
 /// Consecutive commands that the losing fork of a group is about to send to the winner in a merge.
@@ -44,6 +45,9 @@ pub(crate) trait Carrier: Any + Send + Sync {
 
     /// Returns whether `command` is a step of a migration.
     fn is_transition(&self, command: &[u8]) -> bool;
+
+    /// Returns what the sender of `command` must have been granted.
+    fn need(&self, command: &[u8]) -> Need;
 
     /// Returns whether the state is a free lock or an empty queue, whose loss needs no warning.
     fn is_idle(&self) -> bool;

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Erasure, Error, Object, ObjectState, RETRY_DELAY,
+        Erasure, Error, Object, ObjectState, RETRY_DELAY, granting,
         wire::{Answer, Call, Head, Piece, Reply, Request, Target, proof},
     },
     crate::{
@@ -10,6 +10,7 @@ use {
             description::Description,
             service::wire::{MAX_BATCH, is_proof},
         },
+        discovery::Discovery,
         groups::naming::{ADMIN, EXPORT},
         keepers::{collections::Hosting, topics},
         network::{
@@ -25,6 +26,7 @@ use {
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
         Generation,
+        grants::Need,
         registry::{Command, Standing, State, name_of},
     },
     std::sync::Arc,
@@ -74,6 +76,7 @@ impl Outlet {
 
 struct Admin {
     keeper: Arc<Keeper>,
+    discovery: Discovery,
     collections: Arc<Hosting>,
     topics: Arc<topics::Host>,
     turns: Slots,
@@ -89,6 +92,7 @@ pub(in crate::keepers) fn serve(
 ) -> Result<impl Send + Sync + use<>, RoleError> {
     let admin = Arc::new(Admin {
         keeper: Arc::clone(keeper),
+        discovery: network.discovery().clone(),
         collections: Arc::clone(collections),
         topics: Arc::clone(topics),
         turns: Slots::new(16, 2),
@@ -134,7 +138,7 @@ pub(in crate::keepers) fn serve(
                 let done = async {
                     admin
                         .ok_or_else(stopping)?
-                        .export(&call, &asker, &out)
+                        .export_while_granted(&call, &asker, &out)
                         .await
                 }
                 .await;
@@ -153,7 +157,7 @@ pub(in crate::keepers) fn serve(
     Ok((handlers, admin))
 }
 
-fn unknown(obstacle: &Obstacle) -> Error {
+pub(super) fn unknown(obstacle: &Obstacle) -> Error {
     Error::Unknown(format!("{}; the change may still happen", obstacle.detail))
 }
 
@@ -172,9 +176,14 @@ impl Admin {
                     .to_owned(),
             ));
         }
+        granting::permit(&self.keeper, &asker.peer, &call.body).await?;
         Ok((
             stamp,
             match call.body {
+                Request::Grants => Answer::Grants(granting::list(&self.keeper, &asker.peer)?),
+                Request::Change(change) => granting::change(&self.keeper, &asker.peer, change)
+                    .await
+                    .map(|()| Answer::Done)?,
                 Request::Hello => Answer::Done,
                 Request::List(name, after) => self.list(name.as_deref(), after, asker).await,
                 Request::Drop(targets) => {
@@ -186,6 +195,8 @@ impl Admin {
                         .execute(Command::Purge)
                         .await
                         .map_err(|it| unknown(&it))?;
+                    self.keeper
+                        .audit(&asker.peer, format_args!("purged the deleted values"));
                     self.erasing()
                 }
                 Request::Erased(upto) => self.erased(upto).await,
@@ -225,6 +236,7 @@ impl Admin {
         &self,
         name: Option<&str>,
         after: Option<GroupId>,
+        asker: &Asker,
     ) -> Vec<(Object, Option<Description>)> {
         let ids: Vec<_> = self
             .keeper
@@ -236,6 +248,7 @@ impl Admin {
             .filter(|id| Some(*id) > after)
             .collect();
         ids.into_iter()
+            .filter(|id| self.keeper.allows(&asker.peer, Need::See, id))
             .filter_map(|id| self.object(id))
             .filter(|(it, _)| name.is_none_or(|name| it.has_name(name)))
             .take(PAGE)
@@ -244,7 +257,7 @@ impl Admin {
 
     async fn list(&self, name: Option<&str>, after: Option<GroupId>, asker: &Asker) -> Answer {
         let _turn = self.turns.acquire(*asker.peer.id()).await;
-        let page = self.objects(name, after);
+        let page = self.objects(name, after, asker);
         let (count, more_after) = (page.len(), page.get(PAGE - 1).map(|(it, _)| it.id));
         let described = page
             .into_iter()
@@ -287,6 +300,9 @@ impl Admin {
             .take(MAX_BATCH)
             .filter_map(|target| self.target(*target).ok())
             .collect();
+        for (object, _) in &objects {
+            granting::permit_on(&self.keeper, &asker.peer, Need::Manage, &object.id).await?;
+        }
         let Some((first, _)) = objects.first().cloned() else {
             return Ok(());
         };
@@ -302,7 +318,7 @@ impl Admin {
         if first.kind == "topic" {
             // Dead letters that stayed would get the rules of the next topic with this name.
             objects.extend(
-                self.objects(Some(&first.name), None)
+                self.objects(Some(&first.name), None, asker)
                     .into_iter()
                     .filter(|(it, _)| it.kind == first.kind),
             );
@@ -349,7 +365,8 @@ impl Admin {
         if self.target((first.id, first.generation)).is_ok() {
             return Err(changed());
         }
-        tracing::info!(peer = %asker.peer.id().fmt_short(), "dropped the {first}");
+        self.keeper
+            .audit(&asker.peer, format_args!("dropped the {first}"));
         Ok(())
     }
 
@@ -397,6 +414,33 @@ impl Admin {
                 .extend((!is_done(&state, id)).then_some(server));
         }
         Answer::Erased { erasure, is_final }
+    }
+
+    async fn export_while_granted(
+        &self,
+        call: &Call<Target>,
+        asker: &Asker,
+        out: &Outlet,
+    ) -> Result<(), Error> {
+        let permit = async || {
+            granting::permit_on(
+                &self.keeper,
+                &self
+                    .discovery
+                    .entry(asker.peer.id())
+                    .unwrap_or_else(|| asker.peer.clone()),
+                Need::Read,
+                &call.body.0,
+            )
+            .await
+        };
+        let mut export = Box::pin(self.export(call, asker, out));
+        loop {
+            permit().await?;
+            if let Ok(done) = timeout(POLL, &mut export).await {
+                return done;
+            }
+        }
     }
 
     async fn export(&self, call: &Call<Target>, asker: &Asker, out: &Outlet) -> Result<(), Error> {
@@ -487,6 +531,8 @@ impl Admin {
                 begun => break begun?,
             }
         }
+        self.keeper
+            .audit(&asker.peer, format_args!("began to import the {object}"));
         let generation = self
             .object(head.id)
             .map(|(it, _)| it.generation)

@@ -4,6 +4,8 @@ mod answers;
 mod file;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
+mod granting;
+mod grants;
 mod object;
 mod transfer;
 mod wire;
@@ -40,6 +42,7 @@ pub(super) use {
     object::rule_names,
 };
 pub use {
+    grants::{Grants, Limit},
     object::{Erasure, Error, Listing, Object, ObjectState, Selection},
     transfer::export_backup,
 };
@@ -224,7 +227,7 @@ impl Cluster {
             is_uncertain |= error.has_run().is_none()
                 && matches!(
                     request,
-                    Request::Drop(_) | Request::Purge | Request::Begin(_)
+                    Request::Drop(_) | Request::Purge | Request::Change(_) | Request::Begin(_)
                 );
             if started.elapsed() >= self.timeout
                 || matches!(request, Request::Begin(_) | Request::Import(..))

@@ -264,7 +264,7 @@ pub enum Error {
     /// There is no such object.
     #[error("{0}")]
     NotFound(String),
-    /// This node lacks a ticket or a secret, or the servers are of another cluster.
+    /// This node lacks a ticket, a grant or a secret, or the servers are of another cluster.
     #[error("{0}")]
     NotAllowed(String),
     /// The name to import is in use, or the lock to drop is held.
@@ -303,7 +303,9 @@ impl Error {
 
 impl From<Obstacle> for Error {
     fn from(obstacle: Obstacle) -> Self {
-        if obstacle.is_refusal {
+        if obstacle.is_denial() {
+            Self::NotAllowed(obstacle.to_string())
+        } else if obstacle.is_refusal {
             Self::Invalid(obstacle.to_string())
         } else {
             Self::Unavailable(obstacle.to_string())

@@ -207,7 +207,7 @@ impl Cluster {
                 matches!(postcard::from_bytes(&head.first), Ok(Import::Begin(settings)) if settings.is_protected())
             }
         };
-        if is_protected && !self.locator.rule.needs_tickets() {
+        if is_protected && !self.locator.has_rule() {
             return Err(Error::NotAllowed(
                 Obstacle::unguarded("this client").to_string(),
             ));

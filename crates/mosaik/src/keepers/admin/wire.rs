@@ -1,14 +1,14 @@
 //! The messages between [`Cluster`](super::Cluster) and a server.
 
 use {
-    super::{Erasure, Object},
+    super::{Erasure, Grants, Object},
     crate::{
         collections::service::wire::{MAX_BATCH, at_most},
         util::{GroupId, PeerId},
     },
     bytes::Bytes,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Generation, Stamp},
+    mosaik_state::cluster::{Generation, Stamp, grants::Change},
     serde::{Deserialize, Serialize},
 };
 
@@ -53,6 +53,8 @@ pub(super) enum Request {
         Target,
         #[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Bytes>,
     ),
+    Grants,
+    Change(Change),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -69,6 +71,7 @@ pub(super) enum Answer {
         is_final: bool,
     },
     Begun(Generation),
+    Grants(Grants),
 }
 
 pub(super) type Reply = (Stamp, Answer);

@@ -14,7 +14,7 @@ use {
     },
     bytes::Bytes,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::namesakes::Summary,
+    mosaik_state::cluster::{grants::Need, namesakes::Summary},
     std::{io, sync::Arc},
     tokio::sync::mpsc,
 };
@@ -75,7 +75,11 @@ impl Hosting {
 
     pub(super) async fn named(&self, store: Digest, client: &PeerInfo) -> Vec<Named> {
         let (mut open, mut named) = (self.open(), Vec::new());
-        open.retain(|(id, description, _)| description.store == store && self.keeper.is_listed(id));
+        open.retain(|(id, description, _)| {
+            description.store == store
+                && self.keeper.is_listed(id)
+                && self.keeper.allows(client, Need::See, id)
+        });
         for (group, description, replica) in open {
             let may_read = description.secret.is_none()
                 && self.check_rules(&description.tickets, client).await.is_ok();

@@ -22,6 +22,7 @@ use {
     core::{convert::Infallible, time::Duration},
     futures::future::BoxFuture,
     mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::grants::Need,
     parking_lot::Mutex,
     replica::{Opener, Opens, Replica},
     review::{Open, Sizes},
@@ -140,7 +141,7 @@ impl Hosting {
     }
 
     async fn opener(&self, group: &GroupId, description: &Description) -> Result<Opener, Obstacle> {
-        if description.is_protected() && !self.keeper.is_gated {
+        if description.is_protected() && !self.keeper.is_gated() {
             return Err(Obstacle::unguarded("the server"));
         }
         let config = description.config(group, &self.settings.validators.0)?;
@@ -213,6 +214,7 @@ impl Hosting {
             .get(group)
             .is_some_and(|(known, _)| !asked.types[1].is_empty() && known.types != asked.types);
         if is_news
+            && self.keeper.allows(client, Need::Prepare, group)
             && self
                 .check_rules(&asked.writer_rules(), client)
                 .await

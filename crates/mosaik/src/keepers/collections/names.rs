@@ -16,6 +16,7 @@ use {
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{
         Generation,
+        grants::Need,
         names::{self, Namesake, Step},
         namesakes::Summary,
         registry::{Command, Object, Standing},
@@ -216,6 +217,9 @@ impl Hosting {
         client: &PeerInfo,
     ) -> Result<(), Obstacle> {
         let theirs = self.recorded(holder).ok_or_else(changing)?;
+        self.keeper
+            .permit(client, Need::Prepare, &self.keeper.target(holder))
+            .await?;
         let refusal = |why: &str| {
             Obstacle::exclusion(
                 format!(

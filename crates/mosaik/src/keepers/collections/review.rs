@@ -63,6 +63,7 @@ impl Hosting {
                 "Remove entries or consumer groups, or raise --max-bytes on all servers. Until then, writes that add data fail.",
             )));
             topics.set_full(full.as_ref());
+            self.note_usage(&sizes, topics);
             for (id, _, replica) in &open {
                 replica.show(
                     problem_kind::FULL_SERVER,
@@ -71,14 +72,31 @@ impl Hosting {
                         .map(|(_, finding)| finding),
                 );
             }
-            let reviews = open
-                .iter()
-                .map(|one| self.review_one(one, &names[&one.1.name()], is_full));
+            let reviews = open.iter().map(|one| {
+                let exceeds = one
+                    .2
+                    .shared()
+                    .grants()
+                    .is_some_and(|it| it.access.exceeded(&it.target, 1).is_some());
+                self.review_one(one, &names[&one.1.name()], is_full || exceeds)
+            });
             for error in join_all(reviews).await.into_iter().filter_map(Result::err) {
                 // The group reports why it cannot commit.
                 tracing::debug!(%error, "cannot review a collection");
             }
         }
+    }
+
+    /// Adds up what each prefix with a limit takes, in memory and in topics' files.
+    fn note_usage(&self, sizes: &[(GroupId, u64)], topics: &topics::Host) {
+        let Some(access) = self.keeper.access() else {
+            return;
+        };
+        let (items, state) = (topics.item_bytes(), self.keeper.state.borrow());
+        let objects = sizes.iter().filter_map(|(id, bytes)| {
+            Some((state.target(id)?, bytes + items.get(id).unwrap_or(&0)))
+        });
+        access.set_usage(state.grants.usage(objects));
     }
 
     pub(super) fn is_bound(&self, group: &GroupId) -> bool {

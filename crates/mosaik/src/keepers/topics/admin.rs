@@ -57,8 +57,10 @@ impl Host {
             .authorize(&object.name, Right::Either, peer)
             .await?
             .unwrap_or_default();
+        let (readers, workers) = rules.readers_and_workers();
         object.rules = [
-            rule_names("reader ticket", &rules.readers),
+            rule_names("reader ticket", &readers),
+            rule_names("worker ticket", &workers),
             rule_names("publisher ticket", &rules.publishers),
         ]
         .concat();
@@ -94,7 +96,7 @@ impl Host {
         let is_open = self
             .get(root(name))
             .is_some_and(|it| !it.store.state.read().settings.is_protected());
-        if is_open && !self.node.keeper.is_gated {
+        if is_open && !self.node.keeper.is_gated() {
             return Ok(());
         }
         match self.authorize(name, Right::Both, peer).await {

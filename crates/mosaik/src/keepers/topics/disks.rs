@@ -15,6 +15,7 @@ use {
         util::PeerId,
     },
     core::{convert::Infallible, time::Duration},
+    mosaik_state::cluster::grants::Target,
     parking_lot::Mutex,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, sync::Arc},
@@ -175,6 +176,16 @@ impl Replica {
 
     /// Fails unless this server and a majority have room. Every commit needs a majority, including one that frees space.
     pub(super) fn check_room(&self) -> Result<(), Error> {
+        if let Some(why) = self
+            .node
+            .keeper
+            .access()
+            .and_then(|it| it.exceeded(&Target::topic(&self.name), 1))
+        {
+            return Err(Error::DiskFull(format!(
+                "{why}; lower the retention of its topics, or raise it with `mosaik limit`"
+            )));
+        }
         if let Some(why) = self.store.files.trouble.lock().clone() {
             return Err(Error::DiskFull(why));
         }

@@ -6,6 +6,7 @@
 mod admin;
 mod disks;
 mod files;
+mod grants;
 mod leading;
 mod losses;
 mod machine;
@@ -43,6 +44,7 @@ use {
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
     mosaik_primitives::Digest,
+    mosaik_state::topics::Rules,
     mosaik_storage::segments,
     parking_lot::Mutex,
     replica::Replica,
@@ -96,7 +98,9 @@ fn topic_names(descriptions: &BTreeMap<Digest, Vec<u8>>) -> Vec<String> {
 }
 
 fn fault(obstacle: &Obstacle) -> Fault {
-    if obstacle.is_refusal {
+    if obstacle.is_denial() {
+        Error::NotAllowed(obstacle.to_string()).into()
+    } else if obstacle.is_refusal {
         Error::invalid(obstacle).into()
     } else {
         Fault::Offline(obstacle.to_string())
@@ -129,7 +133,14 @@ pub(super) fn host(
             ),
         )
     });
-    let policies = policies.collect();
+    let policies = policies
+        .flat_map(|(signature, policy)| {
+            [
+                (Rules::for_workers(&signature), policy.clone()),
+                (signature, policy),
+            ]
+        })
+        .collect();
     let node = Arc::new(Node {
         keeper: Arc::clone(keeper),
         discovery: network.discovery().clone(),
@@ -169,7 +180,7 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
                 let host = weak.upgrade();
                 async move {
                     let host = host.ok_or_else(stopping)?;
-                    Box::pin(host.reply(call, context.caller().id())).await
+                    Box::pin(host.reply(call, context.caller_info())).await
                 }
             });
     let weak = Arc::downgrade(host);

@@ -96,6 +96,26 @@ impl Replica {
             .topic
             .get_or_init(|| Box::new(move |shared| report(&own_name, &own_store, shared, id)));
         if let Some(kept) = &group.shared().kept {
+            let (ruled, access, is_dead) = (
+                Arc::clone(&store),
+                local.keeper.access().cloned(),
+                mosaik_state::topics::root(name) != name,
+            );
+            kept.describe_access.get_or_init(|| {
+                Box::new(move || {
+                    if is_dead {
+                        return "as its topic".to_owned();
+                    }
+                    let rules = ruled
+                        .state
+                        .read()
+                        .settings
+                        .rules
+                        .clone()
+                        .unwrap_or_default();
+                    super::grants::summary(&rules, access.as_ref().is_some_and(|it| it.enforces()))
+                })
+            });
             let (closed, swept) = (Arc::clone(&store), Arc::clone(&store));
             kept.close_files
                 .get_or_init(|| Box::new(move || closed.files.close()));

@@ -1,8 +1,9 @@
 //! Checks and answers the calls to a keeper's topics.
 
 use {
-    super::{Host, reading::PAGE_BYTES, replica::Replica},
+    super::{Host, grants, reading::PAGE_BYTES, replica::Replica},
     crate::{
+        peer::PeerInfo,
         tickets::Policy,
         topics::{
             Error, MAX_ITEM_BYTES,
@@ -15,6 +16,7 @@ use {
     bytes::Bytes,
     futures::future::try_join_all,
     mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::grants::Need,
     std::collections::BTreeSet,
 };
 
@@ -22,6 +24,7 @@ use {
 pub(super) enum Right {
     Publish,
     Read,
+    Work,
     Either,
     Both,
 }
@@ -30,8 +33,8 @@ fn right_to(operation: &Operation) -> Result<Right, Error> {
     Ok(match operation {
         Operation::Publish(drafts) if drafts.len() <= 3 * MAX_ITEM_BYTES => Right::Publish,
         Operation::Declare(..) => Right::Publish,
-        Operation::Settle(_, settlements) if settlements.len() <= MAX_BATCH => Right::Read,
-        Operation::Join(..) => Right::Read,
+        Operation::Settle(_, settlements) if settlements.len() <= MAX_BATCH => Right::Work,
+        Operation::Join(..) => Right::Work,
         Operation::Configure(_)
         | Operation::Delete
         | Operation::Reset(..)
@@ -43,7 +46,7 @@ fn right_to(operation: &Operation) -> Result<Right, Error> {
 
 impl Host {
     fn policy(&self, signature: &Digest) -> Result<&Policy, Error> {
-        if !self.node.keeper.is_gated {
+        if !self.node.keeper.is_gated() {
             return Err(wire::unguarded("the server"));
         }
         self.policies.get(signature).ok_or_else(|| {
@@ -74,13 +77,17 @@ impl Host {
     ) -> Result<(), Fault> {
         match right {
             Right::Publish => self.check_tickets(&rules.publishers, peer).await,
-            Right::Read => self.check_tickets(&rules.readers, peer).await,
+            Right::Read => {
+                self.check_tickets(&rules.readers_and_workers().0, peer)
+                    .await
+            }
+            Right::Work => self.check_tickets(&rules.readers, peer).await,
             Right::Either => {
                 let Err(to_publish) = self.check_tickets(&rules.publishers, peer).await else {
                     return Ok(());
                 };
                 // A greeting does not say which operation follows, so the refusal explains both.
-                self.check_tickets(&rules.readers, peer)
+                self.check_tickets(&rules.readers_and_workers().0, peer)
                     .await
                     .map_err(|to_read| match (to_publish, to_read) {
                         (
@@ -115,7 +122,7 @@ impl Host {
         {
             // Keepers have the files anyway, and can so replace rules that nobody meets.
             let keeper = &self.node.keeper;
-            if !keeper.is_gated
+            if !keeper.is_gated()
                 || admit(&self.node.discovery, &keeper.rule, peer)
                     .await
                     .is_err()
@@ -129,6 +136,15 @@ impl Host {
     /// Refuses settings that are invalid, or whose rules this server cannot enforce.
     pub(super) fn check_settings(&self, settings: &Settings) -> Result<(), Error> {
         settings.validate()?;
+        let has_workers = settings
+            .rules
+            .as_ref()
+            .is_some_and(|it| !it.readers_and_workers().1.is_empty());
+        if has_workers && !self.node.keeper.state.borrow().is_upgraded() {
+            return Err(Error::invalid(
+                "a rule for workers needs every server to run mosaik 0.7.0 or later",
+            ));
+        }
         settings
             .rules
             .iter()
@@ -139,8 +155,9 @@ impl Host {
     pub(super) async fn reply(
         &self,
         call: Envelope<Call>,
-        peer: &PeerId,
+        client: &PeerInfo,
     ) -> Result<Envelope<Reply>, Fault> {
+        let peer = client.id();
         let is_bare = matches!(call, Envelope::Bare(_));
         let wrap = |stamp, reply| {
             if is_bare {
@@ -165,13 +182,22 @@ impl Host {
             return Ok(wrap(
                 cluster,
                 Reply {
-                    answer: Box::pin(self.list(peer)).await?,
+                    answer: Box::pin(self.list(client)).await?,
                     is_preferred: true,
                     ..Reply::default()
                 },
             ));
         }
         check_name(&topic)?;
+        let (need, target) = grants::need(&topic, &request);
+        let permit = async || {
+            keeper
+                .permit(client, need, &target)
+                .await
+                .map_err(|it| super::fault(&it))
+        };
+        permit().await?;
+        let waits = matches!(request, Request::Read(_) | Request::Claim(..));
         let replica = match (&request, self.find(&topic).await?) {
             (_, Some(replica)) => replica,
             (
@@ -201,7 +227,10 @@ impl Host {
             .stamp(Some(group), history, is_greeting)
             .map_err(|it| super::fault(&it))?;
         keeper.touch(group, matches!(request, Request::Fetch { .. }));
-        let answer = self.answer(&replica, request, peer).await?;
+        let answer = self.answer(&replica, request, client).await?;
+        if waits {
+            permit().await?;
+        }
         let history = keeper
             .stamp(Some(group), before, false)
             .map_err(|it| Fault::Unknown(it.to_string()))?;
@@ -223,8 +252,9 @@ impl Host {
         &self,
         replica: &Replica,
         request: Request,
-        peer: &PeerId,
+        client: &PeerInfo,
     ) -> Result<Answer, Fault> {
+        let peer = client.id();
         let require = async |right| {
             replica.follow().await?;
             self.authorize(&replica.name, right, peer)
@@ -233,7 +263,7 @@ impl Host {
         };
         Ok(match request {
             Request::Hello { declared, create } => {
-                Answer::Settings(Box::pin(self.hello(replica, declared, create, peer)).await?)
+                Answer::Settings(Box::pin(self.hello(replica, declared, create, client)).await?)
             }
             Request::Status | Request::List => {
                 replica.refresh().await?;
@@ -261,10 +291,10 @@ impl Host {
                 answer
             }
             Request::Claim(turn, claim) => {
-                require(Right::Read).await?;
+                require(Right::Work).await?;
                 replica.check_session(&turn, peer)?;
                 let answer = replica.claim(turn, claim).await?;
-                require(Right::Read).await?;
+                require(Right::Work).await?;
                 answer
             }
             Request::Execute(turn, operation) => {
@@ -291,11 +321,24 @@ impl Host {
                         .into());
                     }
                 }
+                let deed = grants::deed(&operation);
                 let outcome = if operation.is_accept_loss() {
                     Box::pin(replica.accept_loss(turn)).await
                 } else {
                     replica.execute(Some(turn), operation).await
                 };
+                if let Some(deed) = deed
+                    && matches!(
+                        outcome,
+                        Ok(Outcome::Done | Outcome::Published(..)) | Err(Fault::Unknown(_))
+                    )
+                {
+                    let doubt = if outcome.is_ok() { "" } else { "may have " };
+                    self.node.keeper.audit(
+                        client,
+                        format_args!("{doubt}{deed} the topic {:?}", replica.name),
+                    );
+                }
                 Answer::Done(outcome?, Bytes::new())
             }
             Request::Fetch { segment, from, len } => {
@@ -322,8 +365,9 @@ impl Host {
         replica: &Replica,
         mut declared: Settings,
         create: bool,
-        peer: &PeerId,
+        client: &PeerInfo,
     ) -> Result<Settings, Fault> {
+        let (peer, keeper) = (client.id(), &self.node.keeper);
         replica.refresh().await?;
         loop {
             let (exists, settings) = {
@@ -331,18 +375,24 @@ impl Host {
                 (state.exists, state.settings.clone())
             };
             let rules = self.authorize(&replica.name, Right::Either, peer).await?;
-            if rules.is_some() && declared.rules.is_some() && rules != declared.rules {
+            if rules
+                .as_ref()
+                .zip(declared.rules.as_ref())
+                .is_some_and(|(rules, declared)| !rules.agree_with(declared))
+            {
                 let why = "the program declares other access rules than the topic has. Change the topic's with \
                            `mosaik topic configure` (`Topic::configure`)";
                 return Err(Error::NotAllowed(why.to_owned()).into());
             }
             // New limits could remove items, which takes the right to manage the topic.
-            if exists
+            // That includes the limits of dead letters that do not exist yet.
+            if (exists || root(&replica.name) != replica.name)
                 && settings.or(&declared) != settings
-                && self
-                    .authorize(&replica.name, Right::Both, peer)
-                    .await
-                    .is_err()
+                && (!keeper.allows(client, Need::Manage, replica.group.id())
+                    || self
+                        .authorize(&replica.name, Right::Both, peer)
+                        .await
+                        .is_err())
             {
                 declared = Settings::default();
             }
@@ -360,12 +410,25 @@ impl Host {
                     checked: settings.rules,
                 })
                 .await?;
+            if declared != Settings::default() {
+                keeper.audit(
+                    client,
+                    format_args!(
+                        "{} the topic {:?}",
+                        grants::configured(&declared),
+                        replica.name
+                    ),
+                );
+            }
         }
     }
 
-    async fn list(&self, peer: &PeerId) -> Result<Answer, Fault> {
+    async fn list(&self, peer: &PeerInfo) -> Result<Answer, Fault> {
         let mut replicas = self.all().await?;
-        replicas.retain(|replica| self.node.keeper.exists(replica.group.id()));
+        replicas.retain(|replica| {
+            self.node.keeper.exists(replica.group.id())
+                && self.node.keeper.allows(peer, Need::See, replica.group.id())
+        });
         let reports = replicas.iter().map(async |replica| {
             match self.answer(replica, Request::Status, peer).await {
                 Ok(Answer::Topics(reports)) => Ok(reports),

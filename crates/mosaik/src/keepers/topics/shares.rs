@@ -12,7 +12,8 @@ use {
         util::{GroupId, PeerId, inspection::problem_kind},
     },
     core::{sync::atomic::Ordering::Relaxed, time::Duration},
-    std::collections::HashMap,
+    mosaik_state::cluster::grants::Target,
+    std::collections::{BTreeMap, HashMap},
     tokio::time::Instant,
 };
 
@@ -52,14 +53,23 @@ impl Replica {
         })
     }
 
+    /// A prefix that items have filled still gets consumer groups, which may be needed to drain it.
+    fn is_full(&self) -> bool {
+        self.node.is_full.load(Relaxed)
+            || self
+                .node
+                .keeper
+                .access()
+                .is_some_and(|it| it.exceeded(&Target::topic(&self.name), 2).is_some())
+    }
+
     pub(super) fn check_memory(&self, operation: &Operation) -> Result<(), Error> {
         match operation {
             Operation::Join(name, _) | Operation::Reset(name, _)
-                if self.node.is_full.load(Relaxed)
-                    && !self.store.state.read().groups.contains_key(name) =>
+                if self.is_full() && !self.store.state.read().groups.contains_key(name) =>
             {
                 Err(Error::DiskFull(
-                    "they have reached --max-bytes, and create no consumer group".to_owned(),
+                    "they have reached --max-bytes or the prefix's limit, and create no consumer group".to_owned(),
                 ))
             }
             _ => Ok(()),
@@ -68,7 +78,7 @@ impl Replica {
 
     /// A group works on with a small window, although keys then hold up more items.
     pub(super) fn may_look_ahead(&self, group: &Consumers) -> bool {
-        group.window_len() < MAX_CLAIMED as usize || !self.node.is_full.load(Relaxed)
+        group.window_len() < MAX_CLAIMED as usize || !self.is_full()
     }
 }
 
@@ -79,6 +89,15 @@ impl Host {
             .lock()
             .values()
             .map(|(it, _)| (*it.group.id(), it.store.state.read().memory_bytes()))
+            .collect()
+    }
+
+    /// Returns the size of each topic's items.
+    pub(in crate::keepers) fn item_bytes(&self) -> BTreeMap<GroupId, u64> {
+        self.topics
+            .lock()
+            .values()
+            .map(|(it, _)| (*it.group.id(), it.store.state.read().bytes()))
             .collect()
     }
 

@@ -32,6 +32,12 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         let [key_type, value_type] = group.config.types().clone();
         let mut described = GroupReport {
             topic: group.shared.topic(),
+            access: group
+                .shared
+                .kept
+                .as_ref()
+                .and_then(|it| Some(it.describe_access.get()?()))
+                .unwrap_or_default(),
             key_type,
             value_type,
             is_durable: group.config.durability() == Durability::Disk,
@@ -119,6 +125,7 @@ pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> 
         queue: group.queue.clone(),
         locks: group.locks.clone(),
         topic: None,
+        access: String::new(),
     }
 }
 

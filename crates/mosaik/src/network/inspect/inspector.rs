@@ -96,25 +96,32 @@ impl Inspector {
 
     fn tickets(&self) -> Vec<TicketReport> {
         let (me, now) = (self.discovery.my_info(), Utc::now());
-        let tokens = me.tickets_of(Jwt::CLASS).map(|ticket| {
-            let Ok(Unproven { claims, .. }) = Unproven::read(ticket.data()) else {
-                return TicketReport {
-                    name: "malformed JWT".to_owned(),
-                    ..TicketReport::default()
+        // A credentials file reports its own expiry.
+        let has_file = self.discovery.access().is_some();
+        let tokens = me
+            .tickets_of(Jwt::CLASS)
+            .filter(|it| !has_file || !crate::credentials::is_credential(it.data()))
+            .map(|ticket| {
+                let Ok(Unproven { claims, .. }) = Unproven::read(ticket.data()) else {
+                    return TicketReport {
+                        name: "malformed JWT".to_owned(),
+                        ..TicketReport::default()
+                    };
                 };
-            };
-            let lifetime = claims.expires.zip(claims.issued);
-            TicketReport {
-                name: claims
-                    .issuer
-                    .map_or_else(|| "JWT".to_owned(), |issuer| format!("JWT from {issuer}")),
-                expires_in_ms: claims.expires.map(|at| (at - now).num_milliseconds()),
-                lifetime_ms: lifetime.and_then(|(to, from)| (to - from).to_std().ok().map(millis)),
-            }
-        });
+                let lifetime = claims.expires.zip(claims.issued);
+                TicketReport {
+                    name: claims
+                        .issuer
+                        .map_or_else(|| "JWT".to_owned(), |issuer| format!("JWT from {issuer}")),
+                    expires_in_ms: claims.expires.map(|at| (at - now).num_milliseconds()),
+                    lifetime_ms: lifetime
+                        .and_then(|(to, from)| (to - from).to_std().ok().map(millis)),
+                }
+            });
         let mut tickets: Vec<_> = tokens.collect();
         // Only a validator can read the expiry of a ticket of another class.
         if tickets.is_empty()
+            && !has_file
             && let Some(Ok(Expiration::At(at))) = self.discovery.own_admission()
         {
             tickets.push(TicketReport {

@@ -10,6 +10,7 @@ use {
         wire::{MAX_BATCH, Reply, Request},
     },
     crate::{
+        credentials::Access,
         groups::{
             GroupConfig, Groups, Overview, Role,
             keeping::{Custody, Kept},
@@ -22,7 +23,7 @@ use {
     futures::{StreamExt, stream},
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Founding,
-    mosaik_state::cluster::Stamp,
+    mosaik_state::cluster::{Stamp, grants::Need},
     parking_lot::Mutex,
     std::{collections::BTreeMap, io, sync::Arc},
     tokio::time::{Instant, sleep},
@@ -35,6 +36,7 @@ const CONCURRENT: usize = 32;
 pub(crate) struct Client {
     locator: Arc<Locator>,
     groups: Groups,
+    access: Option<Arc<Access>>,
     copies: Copies,
     /// The generations that private copies may join. Until the keepers have their history, no drop applies to them.
     invited: Mutex<BTreeMap<GroupId, Note>>,
@@ -43,10 +45,12 @@ pub(crate) struct Client {
 impl_debug! { Client { .. } }
 
 pub(super) fn start(node: &Inspector, locator: &Arc<Locator>, copies: Copies) -> Arc<Client> {
-    node.groups.take_role(true);
+    node.groups
+        .take_role(true, node.discovery.access().cloned());
     let client = Arc::new(Client {
         locator: Arc::clone(locator),
         groups: node.groups.clone(),
+        access: node.discovery.access().cloned(),
         copies,
         invited: Mutex::default(),
     });
@@ -76,10 +80,13 @@ impl Client {
                     generation: Some(generation),
                 }
             });
-        Terms::of(Side {
-            is_keeper: false,
-            stamp,
-        })
+        Terms {
+            grants: self.access.as_ref().map(|it| it.version()),
+            ..Terms::of(Side {
+                is_keeper: false,
+                stamp,
+            })
+        }
     }
 
     /// Lets new members bond without waiting for a keeper, since other nodes may still keep their groups.
@@ -108,6 +115,7 @@ impl Client {
             .filter(|id| self.copies.note(id).is_none())
             .collect();
         let (mut joins, mut candidates) = (self.groups.joins(), self.locator.caller().candidates());
+        let mut grants = self.access.as_ref().map(|it| it.changed.subscribe());
         loop {
             if !unknown.is_empty() {
                 let rest = unknown.len().saturating_sub(MAX_BATCH);
@@ -130,8 +138,18 @@ impl Client {
             tokio::select! {
                 Ok(()) = joins.changed() => {}
                 Ok(()) = candidates.changed() => {}
+                Some(()) = async { grants.as_mut()?.changed().await.ok() } => self.ask_again(),
                 () = sleep(INTERVAL) => {}
             }
+        }
+    }
+
+    fn ask_again(&self) {
+        for kept in kept(&self.groups)
+            .iter()
+            .filter_map(|it| it.shared.kept.as_ref())
+        {
+            *kept.ask_at.lock() = Instant::now();
         }
     }
 
@@ -236,6 +254,14 @@ impl Client {
         let has_leader = shared.leadership.borrow().leader.is_some();
         let is_excluded = reply.obstacle.as_ref().is_some_and(|it| it.is_exclusion);
         let is_answered = is_excluded || !reply.keepers.is_empty();
+        let refusals = match reply.obstacle.as_ref().filter(|it| it.is_denial()) {
+            Some(denial) => Some(
+                Need::OF_COMMANDS
+                    .map(|need| (need, denial.to_string()))
+                    .to_vec(),
+            ),
+            None => is_answered.then_some(reply.refusals),
+        };
         let (refusal, wait) = match reply.obstacle {
             Some(obstacle) if obstacle.is_refusal => (Some(obstacle), None),
             None if !has_leader && reply.has_tombstone && exists() => (
@@ -282,6 +308,9 @@ impl Client {
         shared.blocked.send_if_modified(|blocked| {
             core::mem::replace(&mut blocked.not_kept, not_kept) != blocked.not_kept
         });
+        if let Some((grants, refusals)) = kept.grants.as_ref().zip(refusals) {
+            grants.set_refusals(refusals);
+        }
         if is_answered {
             group.set_terms(Terms {
                 is_suspended: is_excluded,
@@ -301,9 +330,7 @@ impl Client {
         root: Option<Digest>,
     ) -> Reply {
         let (description, is_withheld) = match &config.custody {
-            Custody::Described(_)
-                if config.is_protected() && !self.locator.rule.needs_tickets() =>
-            {
+            Custody::Described(_) if config.is_protected() && !self.locator.has_rule() => {
                 (Vec::new(), true)
             }
             Custody::Described(description) => (description.to_vec(), false),
@@ -323,6 +350,7 @@ impl Client {
             description,
             stamp,
             lookup: None,
+            has_replica: self.groups.has_joined(&id),
             root,
         };
         let mut reply = self.locator.ask(&request).await;

@@ -77,11 +77,28 @@ impl Notes {
     }
 }
 
+/// Keeps a server that has lost its credentials option from opening its data to all nodes.
+async fn check_unsecured(mut store: DiskStore) -> Result<(), Error> {
+    // A registry that cannot be read fails later, with its cause.
+    if crate::util::blocking(move || {
+        stored_registry(&mut store).is_ok_and(|it| it.grants.are_in_use())
+    })
+    .await
+    {
+        let why = "the data directory has grants, so the server needs --credentials (MOSAIK_CREDENTIALS_FILE)";
+        return Err(crate::credentials::Error(why.to_owned()).into());
+    }
+    Ok(())
+}
+
 impl Copies {
     pub(crate) async fn load(settings: &Settings, disk: Option<&Opened>) -> Result<Self, Error> {
         let Some((role, mut store)) = settings.role.zip(disk.map(|disk| disk.store.clone())) else {
             return Ok(Self::default());
         };
+        if role != Role::Client && settings.access.is_none() {
+            check_unsecured(store.clone()).await?;
+        }
         let read = crate::util::spawn_blocking(move || {
             let mut stored = BTreeSet::new();
             for group in store.groups().map_err(io::Error::other)? {

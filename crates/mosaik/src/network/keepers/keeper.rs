@@ -43,8 +43,6 @@ pub(crate) struct Keeper {
     pub(super) node: Arc<Inspector>,
     pub(super) id: Digest,
     pub(super) role: Role,
-    /// Whether the registry admits only certain nodes, so that it may hold keys.
-    pub(crate) is_gated: bool,
     pub(crate) rule: Policy,
     pub(crate) rules: Vec<Arc<dyn TicketValidator>>,
     /// A backup locks this for writing, and topics remove files only while they can lock it for reading.
@@ -82,8 +80,11 @@ impl Keeper {
     ) -> Arc<Self> {
         let rules = &settings.rules();
         let of = role.keepers().expect("the role is a keeper's");
-        let signals = local.groups.take_role(false);
+        let signals = local.groups.take_role(false, settings.access.clone());
         let (sender, state) = watch::channel(State::default());
+        if let Some(access) = &settings.access {
+            access.decide_by(&state);
+        }
         let registry = local
             .groups
             .with_key(super::registry::NAME)
@@ -96,7 +97,7 @@ impl Keeper {
             node: Arc::clone(local),
             id: node(&registry.local_id()),
             role,
-            is_gated: !rules.is_empty(),
+
             rule: locator.rule.clone(),
             registry,
             state,
@@ -122,6 +123,7 @@ impl Keeper {
                 this.steer(),
                 this.write(of),
                 this.watch_rivals(),
+                this.follow_grants(),
                 this.follow_objects(),
                 this.follow_erasures()
             );

@@ -45,6 +45,7 @@ pub(crate) struct Locator {
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
     trust: Mutex<Trust>,
+    settings: Settings,
     foreign_since: Mutex<Option<Instant>>,
 }
 
@@ -64,6 +65,7 @@ impl Locator {
             discovery: node.discovery.clone(),
             functions: node.functions.clone(),
             caller: OnceLock::new(),
+            settings: settings.clone(),
             rule: Policy::new(&node.network.id, "the rule for keepers", |_| true, &rules),
             is_verified: watch::Sender::new(rules.is_empty()),
             trust: Mutex::new(Trust::new(settings.cluster.map(|it| it.0))),
@@ -83,9 +85,7 @@ impl Locator {
     }
 
     pub(super) fn advert(&self, peer: &PeerId) -> Option<Identity> {
-        let own = (*peer == self.discovery.links().local_id()).then(|| self.discovery.my_info());
-        let info = own.or_else(|| self.discovery.entry(peer))?;
-        advertised_by(&info)
+        advertised_by(&*self.discovery.any_entry(peer)?)
     }
 
     pub(crate) fn sees_servers(&self) -> bool {
@@ -98,6 +98,11 @@ impl Locator {
 
     pub(crate) fn is_pinned(&self) -> bool {
         self.trust.lock().is_pinned()
+    }
+
+    /// Returns whether only certain nodes count as keepers, so that they may learn the keys of protected objects.
+    pub(crate) fn has_rule(&self) -> bool {
+        self.settings.has_rule()
     }
 
     /// Returns the stamp for a greeting from a handle that has used this generation.
@@ -210,6 +215,20 @@ impl Locator {
         is_exempt: bool,
         greet: impl Fn(PeerId, Arc<[PeerId]>) -> F,
     ) -> Located<T> {
+        let access = self.discovery.access().filter(|_| !is_exempt);
+        if let Some(access) = access {
+            if let Err(why) = access.check_own() {
+                return Located {
+                    answers: Vec::new(),
+                    foreign: Some(why.into()),
+                };
+            }
+            servers.retain(|peer| {
+                self.discovery
+                    .any_entry(peer)
+                    .is_some_and(|it| access.trusts(&it))
+            });
+        }
         let (first_reserve, foreign) = if is_exempt {
             (MAX_ASKED, None)
         } else {
@@ -244,12 +263,21 @@ impl Locator {
         answers.sort_by_key(|(peer, _)| (Some(*peer) != chosen, *peer));
         let mut since = self.foreign_since.lock();
         *since = since.filter(|_| best == Rank::Silent || is_exempt);
-        let foreign = foreign.filter(|_| best == Rank::Silent);
+        let other_root = || {
+            Some(Obstacle {
+                is_exclusion: false,
+                ..access?.foreign_servers()?.into()
+            })
+        };
+        let foreign = foreign
+            .map(Obstacle::from)
+            .or_else(other_root)
+            .filter(|_| best == Rank::Silent);
         Located {
             answers,
             foreign: foreign.map(|why| Obstacle {
                 is_refusal: since.get_or_insert(started).elapsed() >= GRACE,
-                ..why.into()
+                ..why
             }),
         }
     }

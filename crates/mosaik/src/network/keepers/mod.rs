@@ -8,6 +8,7 @@ mod client;
 mod cluster;
 mod copies;
 mod erasing;
+mod grants;
 mod keeper;
 mod locator;
 mod objects;

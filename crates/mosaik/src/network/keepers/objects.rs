@@ -43,6 +43,7 @@ impl Keeper {
                 .is_err(),
             self.serving().is_ok(),
         );
+        let grants = self.access().map(|it| it.version());
         let is_closed = self.has_lost_name(group) && member.shared.has_history();
         let state = self.state.borrow();
         let directory = &state.directory;
@@ -63,6 +64,7 @@ impl Keeper {
             admits_any: object.map_or(is_adopted, |it| it.needs_tombstone),
             refuses_merges: is_closed && state.is_upgraded()
                 || directory.tombstones.contains(group),
+            grants,
             is_suspended,
             ..terms
         }
@@ -74,7 +76,7 @@ impl Keeper {
 
     /// Returns whether there is a rule for keepers, and `peer` meets it.
     pub(crate) async fn is_keeper(&self, peer: &PeerInfo) -> bool {
-        self.is_gated && self.locator.check(*peer.id()).await.is_ok()
+        self.is_gated() && self.locator.check(*peer.id()).await.is_ok()
     }
 
     /// Succeeds if the collection's name is not another's. Takes the name for a write.

@@ -87,6 +87,12 @@ impl Keeper {
                     self.other_number(keepers),
                 );
                 show(group, problem_kind::NOT_KEPT, true, self.host_failure());
+                show(
+                    group,
+                    problem_kind::FULL_PREFIX,
+                    false,
+                    self.full_prefixes(),
+                );
                 let dispute = self
                     .check_undisputed()
                     .err()
@@ -152,6 +158,18 @@ impl Keeper {
         self.host()?.failure()
     }
 
+    fn full_prefixes(&self) -> Option<Obstacle> {
+        let (access, limits) = (self.access()?, &self.state.borrow().grants.limits);
+        let full = limits
+            .iter()
+            .filter(|(pattern, max)| access.usage(pattern).bytes >= max.bytes);
+        let full: Vec<_> = full
+            .take(8)
+            .map(|(pattern, _)| format!("{pattern:?}"))
+            .collect();
+        (!full.is_empty()).then(|| Obstacle::refusal(format!("writes that add data to {} fail", full.join(", ")), "Remove entries, lower a topic's retention, or raise the limit with `mosaik limit`."))
+    }
+
     /// Returns why the nodes that are present must not found a registry.
     pub(super) fn miscount(&self) -> Option<Obstacle> {
         let of = self
@@ -203,7 +221,7 @@ impl Keeper {
     /// Fails if this node does not meet its own rule for keepers, or the others'.
     pub(super) fn check_rule(&self) -> Result<(), Obstacle> {
         match self
-            .is_gated
+            .is_gated()
             .then(|| self.rule.admit_now(&self.node.discovery.my_info()))
         {
             Some(Err(why)) if why != Denial::UNDECIDED && why != Denial::PENDING => {

@@ -89,7 +89,7 @@ impl StateMachine for Registry {
     }
 }
 
-crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory);
+crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants);
 
 #[cfg(test)]
 mod tests {

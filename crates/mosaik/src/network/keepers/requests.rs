@@ -9,7 +9,7 @@ use {
     crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId},
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Fate, Generation, registry::Standing},
+    mosaik_state::cluster::{Fate, Generation, grants::Target, registry::Standing},
     std::sync::Arc,
 };
 
@@ -75,12 +75,27 @@ impl Keeper {
             self.refresh().await?;
             reply.named = host.look_up(store, client).await;
         }
+        // Under grants, only servers say which groups exist, and none takes its content from a client.
+        let is_trusted = self.access().is_none_or(|it| it.trusts(client));
+        request
+            .existing
+            .retain(|id| is_trusted || request.group == Some(*id));
         let Some(id) = request.group else {
             return Ok(Reply {
                 obstacle: self.answer(&request, client).await.err(),
                 ..reply
             });
         };
+        match self.permit_keeping(&id, &request, client).await {
+            Ok(refusals) => reply.refusals = refusals,
+            Err(obstacle) if obstacle.is_refusal => {
+                return Ok(Reply {
+                    obstacle: Some(obstacle),
+                    ..reply
+                });
+            }
+            Err(obstacle) => return Err(obstacle),
+        }
         let used = request.stamp.and_then(|it| it.generation);
         let copy = used.or(request
             .existing
@@ -126,6 +141,14 @@ impl Keeper {
         {
             Some(Obstacle::exclusion(
                 "this node has a copy of its own, but the servers keep this name with other types, settings or rules",
+                "Copy what you need from it, and restart the node with an empty data directory.",
+            ))
+        } else if !is_trusted
+            && !request.existing.is_empty()
+            && (!self.exists(&id) || self.is_private(&id, request.root) == Some(true))
+        {
+            Some(Obstacle::exclusion(
+                "this node has a copy that the servers lack, and servers with credentials take no client's copy",
                 "Copy what you need from it, and restart the node with an empty data directory.",
             ))
         } else {
@@ -222,7 +245,12 @@ impl Keeper {
         description: Vec<u8>,
         limit: u32,
     ) -> Result<(), Obstacle> {
-        if self.state.borrow().directory.slots() < limit as usize {
+        let target = Target::described(&group, &description);
+        let reached = || self.state.borrow().reached_limit(&target);
+        if reached().is_some() {
+            self.refresh().await?;
+        }
+        if reached().is_none() && self.state.borrow().directory.slots() < limit as usize {
             self.execute(Command::Describe {
                 group,
                 description,
@@ -233,7 +261,13 @@ impl Keeper {
         if self.state.borrow().descriptions.contains_key(&group) {
             return Ok(());
         }
-        Err(Obstacle::no_slot(limit))
+        Err(match reached() {
+            Some((pattern, max)) => Obstacle::refusal(
+                format!("{pattern:?} has reached its limit of {max} objects"),
+                "Remove unused ones with `mosaik drop`, or raise it with `mosaik limit`.",
+            ),
+            None => Obstacle::no_slot(limit),
+        })
     }
 
     pub(super) fn check_room(&self) -> Result<(), Obstacle> {

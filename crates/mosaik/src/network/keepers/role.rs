@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        credentials::{Access, Required},
         discovery::{PeerEntry, Validators},
         tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
         util::PeerId,
@@ -110,12 +111,13 @@ pub(crate) struct Settings {
     pub(crate) validators: Validators,
     pub(crate) cluster: Option<super::ClusterId>,
     pub(crate) pinned: Option<BTreeSet<PeerId>>,
+    pub(crate) access: Option<Arc<Access>>,
 }
 
 impl Settings {
     /// `is_gated` means that the network requires tickets.
     pub(crate) fn validate(&self, has_data_dir: bool, is_gated: bool) -> Result<(), RoleError> {
-        let has_rule = !self.rules().is_empty();
+        let has_rule = self.has_rule();
         let why = match self.role.map(Role::validate).transpose()? {
             None if has_rule => {
                 "a rule for keepers has no effect without a role (`with_role`, --role)"
@@ -135,8 +137,20 @@ impl Settings {
     /// Returns the validators that a keeper must satisfy.
     pub(super) fn rules(&self) -> Vec<Arc<dyn TicketValidator>> {
         let mut rules = self.validators.0.clone();
+        rules.extend(
+            self.access
+                .as_ref()
+                .map(|it| it.validator(Required::Server)),
+        );
         rules.extend(self.pinned.clone().map(|ids| Arc::new(Pinned(ids)) as _));
         rules
+    }
+
+    /// Returns whether only certain nodes count as keepers. Credentials that only report do not see to that.
+    pub(super) fn has_rule(&self) -> bool {
+        !self.validators.0.is_empty()
+            || self.pinned.is_some()
+            || self.access.as_ref().is_some_and(|it| it.enforces())
     }
 }
 

@@ -1,9 +1,12 @@
 //! The function through which clients reach the keepers.
 
 use {
-    crate::util::{FunctionId, GroupId},
+    crate::{
+        credentials::{DENIED, Refused},
+        util::{FunctionId, GroupId},
+    },
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Distrust, Stamp},
+    mosaik_state::cluster::{Distrust, Stamp, grants::Need},
     serde::{Deserialize, Serialize},
 };
 
@@ -31,6 +34,9 @@ pub(super) struct Request {
     /// The first lineage of the client's copy of the group.
     #[serde(default)]
     pub(super) root: Option<Digest>,
+    /// Whether the client has a replica of the group.
+    #[serde(default)]
+    pub(super) has_replica: bool,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -56,6 +62,9 @@ pub(crate) struct Reply {
     /// Whether the client's copy has a history that the keepers lack.
     #[serde(default)]
     pub(crate) is_private: bool,
+    /// The commands of the client's replica that the servers would discard, with the reasons.
+    #[serde(default)]
+    pub(crate) refusals: Vec<(Need, String)>,
 }
 
 /// A collection that a lookup has found.
@@ -114,6 +123,11 @@ impl Obstacle {
         )
     }
 
+    /// Returns whether the client lacks a grant or valid credentials.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.is_refusal && self.detail.starts_with(DENIED)
+    }
+
     /// An obstacle that the keepers' own reports explain, should it last.
     pub(crate) fn passing(detail: impl Into<String>) -> Self {
         Self::waiting(
@@ -140,6 +154,17 @@ impl From<Distrust> for Obstacle {
             why.to_string(),
             "`mosaik keeper list` shows a server's cluster.",
         )
+    }
+}
+
+impl From<Refused> for Obstacle {
+    fn from(why: Refused) -> Self {
+        match why {
+            Refused::Unconfirmed => Self::passing(why.to_string()),
+            Refused::Denied { detail, remedy } => {
+                Self::exclusion(format!("{DENIED}{detail}"), &remedy)
+            }
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use {
     super::types::Types,
     crate::{
+        credentials::DENIED,
         discovery::Discovery,
         dynamic::Shape,
         functions::CallError,
@@ -242,6 +243,9 @@ impl Connection {
         let Located { answers, foreign } = located.await;
         match (foreign, answers.into_iter().next()) {
             // A handle that has been served waits for its cluster's return.
+            (Some(obstacle), _) if obstacle.is_denial() => {
+                Err(Error::NotAllowed(obstacle.to_string()).into())
+            }
             (Some(obstacle), _) if obstacle.is_refusal && !self.has_greeted() => {
                 Err(Error::Unavailable(obstacle.to_string()).into())
             }
@@ -268,7 +272,7 @@ impl Connection {
         } = &self.target;
         check_name(name)?;
         declared.validate()?;
-        if declared.is_protected() && !locator.rule.needs_tickets() {
+        if declared.is_protected() && !locator.has_rule() {
             return Err(wire::unguarded("this client").into());
         }
         // A running program keeps working when an operator changes the topic's rules.
@@ -360,6 +364,9 @@ impl Connection {
                 {
                     Ok(answer) => return Ok(answer),
                     Err(Fault::Offline(why) | Fault::Unknown(why)) => Error::Unavailable(why),
+                    Err(Fault::Refused(Error::NotAllowed(why))) if why.starts_with(DENIED) => {
+                        return Err(Error::NotAllowed(why[DENIED.len()..].to_owned()));
+                    }
 
                     Err(Fault::Refused(
                         error @ (Error::NotAllowed(_) | Error::DiskFull(_) | Error::Damaged { .. }),

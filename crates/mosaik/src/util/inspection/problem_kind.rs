@@ -387,6 +387,26 @@ kinds! {
             remedy: "Remove entries, or raise `--max-bytes` on all servers. Until then, writes \
                 that add data fail.",
         }
+        FULL_PREFIX = "full prefix" {
+            severity: "warning",
+            meaning: "The objects of a prefix have reached its [limit](credentials.md#limits) on bytes.",
+            remedy: "Remove entries, lower a topic's retention, or raise the limit with `mosaik limit`.",
+        }
+        CREDENTIALS_NOT_ENFORCED = "credentials not enforced" {
+            severity: "warning",
+            meaning: "The node's credentials file has the line `report-only`, so the node refuses nothing.",
+            remedy: "Finish [adopting credentials](credentials.md#securing-a-running-installation).",
+        }
+        WOULD_REFUSE = "would refuse" {
+            severity: "warning",
+            meaning: "A node that only reports has allowed something in the last ten minutes that it would otherwise refuse.",
+            remedy: "Run the command in the message, or give the named node credentials.",
+        }
+        UNUSABLE_CREDENTIALS = "unusable credentials" {
+            severity: "warning",
+            meaning: "The credentials file has changed, but the node cannot use it. It keeps the previous credentials until it stops.",
+            remedy: "Replace the file before the node restarts.",
+        }
         FULL_TOPIC = "full topic" {
             severity: "error",
             meaning: "A [topic](topics.md#retention) refuses items because of a consumer group.",

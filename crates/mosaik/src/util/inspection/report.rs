@@ -219,6 +219,8 @@ reports! {
         pub locks: Option<LocksReport>,
         /// The items and consumer groups, if the group is a topic.
         pub topic: Option<TopicReport>,
+        /// Who may do what, in words, if the group is a topic.
+        pub access: String,
     }
 
     /// A [topic](crate::topics).

@@ -321,7 +321,7 @@ impl Member {
             }
             // A refusal would make the peer report that it has no ticket.
             Some(Err(why)) if why == Denial::PENDING => HelloDecision::NeedsValidation(info),
-            Some(Ok(rights)) => match self.judge_side(peer, hello.side) {
+            Some(Ok(rights)) => match self.judge_side(&info, hello.side) {
                 Verdict::Bond => HelloDecision::Accepted(rights),
                 Verdict::Later => HelloDecision::Refused(close::UnknownPeer.into()),
                 Verdict::Never => HelloDecision::Refused(reasons::GroupNotFound.into()),
@@ -439,7 +439,12 @@ impl Member {
             return;
         };
         let state = BondState::new(id, cell, control);
-        state.set_may_write(rights.may_write());
+        // The grants or the peer's credentials may have changed since its hello.
+        let (grants, entry) = (self.shared.grants(), state.entry());
+        if grants.is_some_and(|it| it.judge(&entry, bond.side) != Verdict::Bond) {
+            return;
+        }
+        state.set_may_write(rights.may_write() && grants.is_none_or(|it| it.access.trusts(&entry)));
         state.set_revision(lane.revision());
         self.shared.bonds.insert(peer, Arc::clone(&state));
         let Some(bond) = self.membership.bonds.get_mut(&key) else {
@@ -620,12 +625,18 @@ impl Member {
         // If the peer has left the catalog, use its last known entry.
         let known = io.discovery.entry(&bond.peer);
         let info = known.unwrap_or_else(|| PeerInfo::signed(up.state.entry(), None));
+        let grants = self.shared.grants();
+        if grants.is_some_and(|it| it.judge(&info, bond.side) != Verdict::Bond) {
+            return self.close_bond(key, reasons::GroupNotFound::REASON.code, io);
+        }
         match self.membership.admission.of(&info) {
             // Keep the bond unchanged until validation finishes.
             None => self.start_validation(info, None, io),
             Some(Ok(rights)) => {
                 bond.rights = Some(rights);
-                up.state.set_may_write(rights.may_write());
+                up.state.set_may_write(
+                    rights.may_write() && grants.is_none_or(|it| it.access.trusts(&info)),
+                );
                 let delay = self.membership.admission.revalidate_after(&rights);
                 let at = delay.map(|left| io.now + left);
                 io.timers

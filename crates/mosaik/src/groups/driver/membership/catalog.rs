@@ -72,7 +72,9 @@ impl Driver {
                 continue;
             }
             for group in info.groups() {
-                if let Some(slot) = self.by_id.get(group) {
+                if let Some(slot) = self.by_id.get(group)
+                    && self.members.get(slot).is_none_or(|it| it.heeds(&info))
+                {
                     listed.entry(*slot).or_default().add(&info, group);
                 }
             }
@@ -88,7 +90,7 @@ impl Driver {
                 member.set_listed(listed, &mut self.io);
                 self.dirty.insert(slot);
             }
-            if member.membership.admission.needs_tickets() {
+            if member.membership.admission.needs_tickets() || member.shared.grants().is_some() {
                 for key in &changed {
                     member.check_ticket(*key, &mut self.io);
                 }
@@ -102,7 +104,10 @@ impl Driver {
     pub(crate) fn read_catalog_for(&mut self, slot: Slot, group: &Digest) {
         let mut listed = Listed::default();
         for info in self.io.discovery.infos() {
-            if info.groups().contains(group) && self.io.discovery.is_eligible(&info) {
+            if info.groups().contains(group)
+                && self.io.discovery.is_eligible(&info)
+                && self.members.get(&slot).is_none_or(|it| it.heeds(&info))
+            {
                 listed.add(&info, group);
             }
         }

@@ -16,7 +16,8 @@ use {
     },
     bytes::Bytes,
     mosaik_primitives::time::Instant,
-    mosaik_protocol::consensus::{self, Authority, Message},
+    mosaik_protocol::consensus::{self, Authority, Body, Message},
+    mosaik_state::cluster::grants::Need,
 };
 
 /// The protocol revision from which peers read [`Frame::Lead`].
@@ -93,6 +94,13 @@ impl Member {
 
     /// Returns whether the authenticated peer is allowed to send this message.
     fn may_send(&mut self, key: consensus::PeerKey, peer: PeerId, message: &mut Message) -> bool {
+        if let Some(is_granted) = self.is_granted(&peer, &message.body) {
+            self.shared
+                .metrics
+                .not_allowed
+                .increment((!is_granted).into());
+            return is_granted;
+        }
         let bond = self.membership.bonds.get_mut(&key);
         let Some(up) = bond.and_then(|bond| bond.up.as_mut()) else {
             return false;
@@ -113,6 +121,27 @@ impl Member {
             }
         }
         authority == Authority::Member
+    }
+
+    /// Decides on a message with commands, if the node has credentials and the peer's other tickets let it write.
+    fn is_granted(&self, peer: &PeerId, body: &Body) -> Option<bool> {
+        let commands = match body {
+            Body::Forward(it) => &it.commands,
+            Body::Resubmit(it) => &it.commands,
+            _ => return None,
+        };
+        let grants = self
+            .shared
+            .grants()
+            .filter(|_| !commands.is_empty() && self.could_write(peer))?;
+        let (entry, carrier) = (
+            self.membership.up(&peer_key(peer))?.state.entry(),
+            self.machine.carrier(),
+        );
+        let needs = commands
+            .iter()
+            .map(|command| carrier.as_ref().map_or(Need::Write, |it| it.need(command)));
+        Some(grants.takes(&entry, needs))
     }
 
     pub(crate) fn ask_to_lead(&self, leader: PeerId) {

@@ -208,6 +208,9 @@ impl Driver {
             .filter(|(_, member)| {
                 let key = member.config.key();
                 key.validate_proof(link, probe.proof, *PROBE_GROUP_ID)
+                    && info
+                        .as_ref()
+                        .map_or(member.shared.grants().is_none(), |it| member.heeds(it))
             })
             .map(|(slot, _)| *slot)
             .collect();

@@ -7,6 +7,7 @@ use {
             keeping::Custody,
             terms::{Intent, Side, Verdict},
         },
+        peer::PeerEntry,
         transport::close::groups::GroupNotFound,
         util::PeerId,
     },
@@ -28,6 +29,11 @@ impl Member {
         self.shared.terms().is_some_and(|terms| terms.is_suspended)
     }
 
+    /// Returns whether it counts that the peer lists the group, or has its key.
+    pub(super) fn heeds(&self, peer: &PeerEntry) -> bool {
+        self.shared.grants().is_none_or(|it| it.heeds(peer))
+    }
+
     fn verdict(&self, theirs: Option<Side>, exists: bool) -> Verdict {
         match self.shared.terms() {
             None if self.shared.kept.is_some() => Verdict::Later,
@@ -39,9 +45,14 @@ impl Member {
         }
     }
 
-    pub(super) fn judge_side(&self, peer: PeerId, theirs: Option<Side>) -> Verdict {
+    pub(super) fn judge_side(&self, peer: &PeerEntry, theirs: Option<Side>) -> Verdict {
+        if let Some(refusal @ (Verdict::Later | Verdict::Never)) =
+            self.shared.grants().map(|it| it.judge(peer, theirs))
+        {
+            return refusal;
+        }
         if let Some(kept) = self.shared.kept.as_ref().filter(|_| theirs.is_none()) {
-            kept.request(peer, Intent::Copy);
+            kept.request(*peer.id(), Intent::Copy);
         }
         self.verdict(theirs, false)
     }
@@ -61,6 +72,9 @@ impl Member {
             if !is_up {
                 self.send_hello(key, io);
             } else if self.verdict(side, true) == Verdict::Bond {
+                if self.shared.grants().is_some() {
+                    self.check_ticket(key, io);
+                }
                 self.take_held(key, allowed, io);
             } else {
                 self.close_bond(key, GroupNotFound::REASON.code, io);

@@ -1,0 +1,303 @@
+//! [`Access`]: a running node's credentials, and what it knows of those of its peers.
+
+use {
+    super::{
+        Credentials, Error, Holder, Refused,
+        certificate::{Certificate, Presented},
+        decisions::Ledger,
+        is_credential,
+    },
+    crate::{
+        peer::PeerEntry,
+        tickets::{Changes, Denial, Jwt, Ticket},
+        util::{
+            PeerId, impl_debug,
+            inspection::{millis, node, report::TicketReport},
+        },
+    },
+    bytes::Bytes,
+    chrono::{DateTime, Utc},
+    core::time::Duration,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::grants::{MAX_REVOKED, Serial},
+    parking_lot::{Mutex, RwLock},
+    serde::{Deserialize, Serialize},
+    std::{
+        collections::{BTreeSet, HashMap},
+        sync::Arc,
+    },
+    tokio::sync::watch,
+};
+
+const TICKET_LIFETIME: Duration = Duration::from_hours(1);
+const MAX_CACHED: usize = 16_384;
+/// A node shows two tickets for a moment while it renews one.
+const MAX_TICKETS: usize = 4;
+
+/// Changes whenever a decision may have changed.
+pub(crate) type Version = (u64, u64, bool);
+
+/// What a server publishes in its discovery entry, which even a node that it refuses can read.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Notice {
+    /// The revision of the grants.
+    pub(crate) revision: u64,
+    pub(crate) revoked: BTreeSet<Serial>,
+}
+
+impl Notice {
+    fn class() -> Digest {
+        Digest::hash(b"mosaik notice")
+    }
+
+    pub(crate) fn ticket(&self) -> Ticket {
+        Ticket::new(
+            Self::class(),
+            postcard::to_allocvec(self)
+                .expect("numbers can be encoded")
+                .into(),
+        )
+    }
+}
+
+pub(crate) struct Access {
+    /// The network's name, for the commands that refusals suggest.
+    pub(super) network: String,
+    own: RwLock<Credentials>,
+    verified: Mutex<HashMap<Bytes, Arc<Presented>>>,
+    /// The union of all notices, because a server that lags must not undo a revocation.
+    known: RwLock<Notice>,
+    /// Why the latest server was not admitted, or `Ok` once any has been.
+    servers: Mutex<Option<Result<(), String>>>,
+    /// Fires when peers must be validated again.
+    pub(super) changes: Changes,
+    /// Fires then too, and when the grants have changed.
+    pub(crate) changed: watch::Sender<bool>,
+    pub(super) ledger: Ledger,
+}
+
+impl_debug! { Access { .. } }
+
+impl Access {
+    pub(crate) fn new(own: Credentials, network: String) -> Self {
+        Self {
+            network,
+            own: own.into(),
+            verified: Mutex::default(),
+            known: RwLock::default(),
+            servers: Mutex::default(),
+            changes: Changes::new(),
+            changed: watch::Sender::default(),
+            ledger: Ledger::default(),
+        }
+    }
+
+    pub(crate) fn own(&self) -> Credentials {
+        self.own.read().clone()
+    }
+
+    pub(crate) fn enforces(&self) -> bool {
+        !self.own.read().is_report_only()
+    }
+
+    /// Returns a new ticket for this node, and when to renew it.
+    pub(crate) fn ticket(&self, node: &PeerId) -> (Ticket, DateTime<Utc>) {
+        let (own, now) = (self.own(), Utc::now());
+        (
+            own.sign(node, now + TICKET_LIFETIME, !own.is_report_only()),
+            now + TICKET_LIFETIME / 3,
+        )
+    }
+
+    /// Takes a reloaded file, unless that would cut the node off. Returns whether the file differs.
+    pub(crate) fn replace(&self, new: Credentials) -> Result<bool, Error> {
+        let old = self.own();
+        if new.to_text() == old.to_text() {
+            return Ok(false);
+        }
+        self.check_file(&new)?;
+        if new.holder() != old.holder() {
+            return Err(Error(format!(
+                "the new credentials are for {}, not for {}",
+                new.holder(),
+                old.holder()
+            )));
+        }
+        if !new.roots().iter().any(|it| old.roots().contains(it)) {
+            return Err(Error(
+                "the new credentials are from another root, or skip a step of its rotation".into(),
+            ));
+        }
+        *self.own.write() = new;
+        self.changes.tell();
+        self.changed.send_replace(true);
+        Ok(true)
+    }
+
+    fn check_file(&self, file: &Credentials) -> Result<(), Error> {
+        if self.known.read().revoked.contains(&file.certificate.id()) {
+            return Err(Error(format!(
+                "the credentials {} of {} have been revoked",
+                file.id(),
+                file.holder()
+            )));
+        }
+        file.check_expiry()
+    }
+
+    /// Fails if this node's credentials have expired, or it has heard that they are revoked.
+    pub(crate) fn check_own(&self) -> Result<(), Refused> {
+        let checked = self.check_file(&self.own.read());
+        checked.map_err(|why| {
+            Refused::denied(
+                why,
+                "Replace the file with a new one from `mosaik credentials issue`.",
+            )
+        })
+    }
+
+    /// Says why this node has admitted none of the servers that it has met.
+    pub(crate) fn foreign_servers(&self) -> Option<Refused> {
+        let why = self.servers.lock().clone()?.err()?;
+        Some(Refused::denied(
+            format_args!(
+                "this node's credentials are from the root {}, and it refuses {why}",
+                self.own.read().roots()[0].short()
+            ),
+            "Give this node and its servers files from one root.",
+        ))
+    }
+
+    pub(crate) fn learn(&self, notice: &Notice) {
+        let mut known = self.known.write();
+        let (count, revision) = (known.revoked.len(), known.revision);
+        let has_more = !notice.revoked.is_subset(&known.revoked);
+        if has_more && count > 2 * MAX_REVOKED {
+            known.revoked.clear();
+        }
+        known
+            .revoked
+            .extend(notice.revoked.iter().take(MAX_REVOKED));
+        known.revision = revision.max(notice.revision);
+        drop(known);
+        if has_more {
+            self.changes.tell();
+        }
+        if has_more || notice.revision > revision {
+            self.ledger.findings.lock().clear();
+            self.changed.send_replace(true);
+        }
+    }
+
+    /// Reads a server's notice, or notes why a node that offers to serve is not admitted.
+    pub(super) fn meet(&self, peer: &PeerEntry, verdict: Result<&Presented, &Denial>) {
+        if !peer.functions().contains(&Digest::hash(b"mosaik.keepers")) {
+            return;
+        }
+        match verdict {
+            Ok(it) if it.certificate.holder == Holder::Server => {
+                *self.servers.lock() = Some(Ok(()));
+                let notice = peer
+                    .tickets_of(Notice::class())
+                    .next()
+                    .and_then(|it| postcard::from_bytes::<Notice>(it.data()).ok());
+                if let Some(notice) = notice.filter(|it| it.revoked.len() <= MAX_REVOKED) {
+                    self.learn(&notice);
+                }
+            }
+            Err(why) if self.enforces() => {
+                let mut servers = self.servers.lock();
+                if *servers != Some(Ok(())) {
+                    *servers = Some(Err(format!("server {}: {why}", peer.id().fmt_short())));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn verify(&self, token: &Bytes) -> Result<Arc<Presented>, Denial> {
+        let own = self.own.read();
+        if let Some(known) = self
+            .verified
+            .lock()
+            .get(token)
+            .filter(|it| own.roots().contains(&it.certificate.root))
+        {
+            return Ok(Arc::clone(known));
+        }
+        let (presented, mut cache) = (
+            Arc::new(Presented::verify(token, own.roots())?),
+            self.verified.lock(),
+        );
+        if cache.len() >= MAX_CACHED {
+            cache.clear();
+        }
+        // A slice would keep the peer's whole entry in memory.
+        cache.insert(Bytes::copy_from_slice(token), Arc::clone(&presented));
+        Ok(presented)
+    }
+
+    /// Returns the peer's valid credentials.
+    pub(super) fn presented(&self, peer: &PeerEntry) -> Result<Arc<Presented>, Denial> {
+        let mut denial = Denial::fixed("no_credentials", "it has no credentials");
+        for ticket in peer
+            .tickets_of(Jwt::CLASS)
+            .filter(|it| is_credential(it.data()))
+            .take(MAX_TICKETS)
+        {
+            denial = match self.verify(&ticket.data) {
+                Ok(it) if it.node != node(peer.id()) => {
+                    Denial::fixed("other_peer", "its ticket is another node's")
+                }
+                Ok(it) if it.expires <= Utc::now() => Denial::new(
+                    "expired",
+                    format!(
+                        "the ticket of {} expired at {}",
+                        it.certificate.holder, it.expires
+                    ),
+                ),
+                Ok(it) if self.known.read().revoked.contains(&it.certificate.id()) => Denial::new(
+                    "revoked",
+                    format!(
+                        "the credentials {} of {} have been revoked",
+                        it.certificate.id(),
+                        it.certificate.holder
+                    ),
+                ),
+                Ok(it) => return Ok(it),
+                Err(why) => why,
+            };
+        }
+        Err(denial)
+    }
+
+    pub(crate) fn holder(&self, peer: &PeerEntry) -> Option<(Holder, Serial)> {
+        self.presented(peer)
+            .ok()
+            .map(|it| (it.certificate.holder.clone(), it.certificate.id()))
+    }
+
+    pub(crate) fn is_server(&self, peer: &PeerEntry) -> bool {
+        self.presented(peer)
+            .is_ok_and(|it| it.certificate.holder == Holder::Server)
+    }
+
+    /// Returns whether the peer may act as a server. Any peer may until this node enforces credentials.
+    pub(crate) fn trusts(&self, peer: &PeerEntry) -> bool {
+        !self.enforces() || self.is_server(peer)
+    }
+
+    pub(crate) fn ticket_report(&self) -> TicketReport {
+        let own = self.own();
+        let Certificate {
+            issued, expires, ..
+        } = own.certificate;
+        TicketReport {
+            name: format!("credentials {} of {}", own.id(), own.holder()),
+            expires_in_ms: Some((expires - Utc::now()).num_milliseconds()),
+            lifetime_ms: (expires - issued).to_std().ok().map(millis),
+        }
+    }
+}
+
+crate::util::pinned::shapes!("notices of servers": Notice);

@@ -1,0 +1,252 @@
+//! Decides a server's requests by the registry's grants and limits, and words the refusals.
+
+use {
+    super::{Access, Holder, Version},
+    crate::{peer::PeerEntry, tickets::Denial},
+    core::{fmt, time::Duration},
+    mosaik_state::cluster::{
+        grants::{Amount, Grant, Grants, Need, Right, Target, option},
+        registry::State,
+    },
+    parking_lot::{Mutex, RwLock},
+    std::{collections::BTreeMap, sync::OnceLock},
+    tokio::{sync::watch, time::Instant},
+};
+
+/// Starts the text of every refusal. The messages of 0.6.0 have no variant for one, so clients recognize it by this.
+pub(crate) const DENIED: &str = "not allowed: ";
+/// How long the grants count after a majority has confirmed them. This outlasts an election, and ends access within 5 s.
+const VALIDITY: Duration = Duration::from_secs(4);
+const MAX_FINDINGS: usize = 256;
+const FINDING_LIFETIME: Duration = Duration::from_mins(10);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(crate) enum Refused {
+    #[error(
+        "the server cannot confirm the grants, because it is starting or its registry has no majority"
+    )]
+    Unconfirmed,
+    #[error("{DENIED}{detail}. {remedy}")]
+    Denied { detail: String, remedy: String },
+}
+
+impl Refused {
+    pub(super) fn denied(detail: impl fmt::Display, remedy: &str) -> Self {
+        Self::Denied {
+            detail: detail.to_string(),
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    pub(super) fn stranger(peer: &PeerEntry, why: &Denial) -> Self {
+        Self::denied(
+            format_args!("node {}: {why}", peer.id().fmt_short()),
+            "Give that node a valid file with --credentials.",
+        )
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// Set on keepers. Callers must not hold a borrow of that state while they ask for a decision.
+    registry: OnceLock<watch::Receiver<State>>,
+    confirmed_at: Mutex<Option<Instant>>,
+    usage: RwLock<BTreeMap<String, Amount>>,
+    /// What a node that only reports would have refused, and when last.
+    pub(super) findings: Mutex<BTreeMap<Refused, Instant>>,
+}
+
+impl Access {
+    pub(crate) fn decide_by(&self, registry: &watch::Receiver<State>) {
+        self.ledger.registry.get_or_init(|| registry.clone());
+    }
+
+    /// Notes that the registry's state has every change from before this time.
+    pub(crate) fn confirm(&self, at: Instant) {
+        let mut confirmed_at = self.ledger.confirmed_at.lock();
+        *confirmed_at = Some(at).max(*confirmed_at);
+    }
+
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.ledger
+            .confirmed_at
+            .lock()
+            .is_some_and(|at| at.elapsed() < VALIDITY)
+    }
+
+    fn grants<T: Default>(&self, read: impl FnOnce(&Grants) -> T) -> T {
+        self.ledger
+            .registry
+            .get()
+            .map(|state| read(&state.borrow().grants))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn version(&self) -> Version {
+        (
+            self.changes.count(),
+            self.grants(|it| it.revision),
+            self.is_confirmed(),
+        )
+    }
+
+    pub(crate) fn set_usage(&self, usage: BTreeMap<String, Amount>) {
+        *self.ledger.usage.write() = usage;
+    }
+
+    pub(crate) fn usage(&self, pattern: &str) -> Amount {
+        self.ledger
+            .usage
+            .read()
+            .get(pattern)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    /// Describes a limit on bytes that covers `target`, and that is used up this many `times`.
+    pub(crate) fn exceeded(&self, target: &Target, times: u64) -> Option<String> {
+        self.grants(|grants| {
+            let (pattern, max) = target
+                .covering(&grants.limits)
+                .find(|(pattern, max)| self.usage(pattern).bytes / times >= max.bytes)?;
+            Some(format!(
+                "{pattern:?} has reached its limit of {} bytes",
+                max.bytes
+            ))
+        })
+    }
+
+    fn lacks(&self, service: &str, need: Need, target: &Target) -> Refused {
+        let [first, others @ ..] = need.rights(target.kind) else {
+            return Refused::denied(
+                format_args!("service {service:?} is no admin"),
+                "Use a file from `mosaik credentials issue --admin`.",
+            );
+        };
+        let others: Vec<_> = others.iter().filter(|it| **it != Right::Manage).collect();
+        let list = |separator: &str| {
+            others
+                .iter()
+                .map(|it| format!("{separator}{it}"))
+                .collect::<Vec<_>>()
+                .concat()
+        };
+        let grant = target.group.as_deref().into_iter().fold(
+            Grant::new(service, *first, target.label()),
+            Grant::with_group,
+        );
+        let group = target
+            .group
+            .as_ref()
+            .map(|it| format!(" for the consumer group {it:?}"))
+            .unwrap_or_default();
+        Refused::denied(
+            format_args!(
+                "service {service:?} lacks the right {first}{} on {:?}{group}",
+                list(" or "),
+                target.label()
+            ),
+            &format!(
+                "An admin grants it with `mosaik grant {grant} {}`{}.",
+                option("network", &self.network),
+                list(", or with --")
+            ),
+        )
+    }
+
+    /// Decides by this server's state, however old that is.
+    fn by_grants(&self, peer: &PeerEntry, need: Need, target: &Target) -> Result<(), Refused> {
+        let presented = self
+            .presented(peer)
+            .map_err(|why| Refused::stranger(peer, &why))?;
+        let Holder::Service(service) = &presented.certificate.holder else {
+            return Ok(());
+        };
+        if !self.grants(|it| it.allows(service, need, target)) {
+            return Err(self.lacks(service, need, target));
+        }
+        // A migration holds the content twice, and a service may need its locks to clean up.
+        let exceeded = matches!(need, Need::Fill | Need::Grow)
+            .then(|| self.exceeded(target, 2))
+            .flatten();
+        exceeded.map_or(Ok(()), |why| {
+            Err(Refused::denied(why, "Raise it with `mosaik limit`."))
+        })
+    }
+
+    /// Decides a request, even on a node that only reports.
+    pub(crate) fn decide(
+        &self,
+        peer: &PeerEntry,
+        need: Need,
+        target: &Target,
+    ) -> Result<(), Refused> {
+        if !self.is_confirmed() && !self.is_server(peer) {
+            return Err(Refused::Unconfirmed);
+        }
+        self.by_grants(peer, need, target)
+    }
+
+    pub(crate) fn check(
+        &self,
+        peer: &PeerEntry,
+        need: Need,
+        target: &Target,
+    ) -> Result<(), Refused> {
+        self.decide(peer, need, target)
+            .or_else(|why| self.refuse(why))
+    }
+
+    /// Tells how [`check`](Self::check) would end once the grants are confirmed, without reporting anything.
+    pub(crate) fn preview(
+        &self,
+        peer: &PeerEntry,
+        need: Need,
+        target: &Target,
+    ) -> Result<(), Refused> {
+        if self.enforces() {
+            self.by_grants(peer, need, target)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Fails if the peer's replica would bond with nodes that the servers refuse.
+    pub(crate) fn check_replica(&self, peer: &PeerEntry, is_client: bool) -> Result<(), Refused> {
+        match self.presented(peer) {
+            Ok(it) if it.enforces && is_client => Ok(()),
+            Ok(it) => self.refuse(Refused::denied(
+                format_args!("node {} of {} does not enforce credentials, and so gets no replica", peer.id().fmt_short(), it.certificate.holder),
+                "Give it mosaik 0.7.0 and a file without `report-only`, or use a handle without a replica.")),
+            Err(why) => self.refuse(Refused::stranger(peer, &why)),
+        }
+    }
+
+    /// Returns the refusal, unless this node only reports.
+    pub(super) fn refuse(&self, why: Refused) -> Result<(), Refused> {
+        if self.enforces() {
+            return Err(why);
+        }
+        if let Refused::Denied { detail, remedy } = &why {
+            let mut findings = self.ledger.findings.lock();
+            findings.retain(|_, at| at.elapsed() < FINDING_LIFETIME);
+            if (findings.len() < MAX_FINDINGS || findings.contains_key(&why))
+                && findings.insert(why.clone(), Instant::now()).is_none()
+            {
+                tracing::warn!("would refuse: {detail}. {remedy}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what this node would have refused lately.
+    pub(crate) fn findings(&self) -> Vec<Refused> {
+        self.ledger
+            .findings
+            .lock()
+            .iter()
+            .filter(|(_, at)| at.elapsed() < FINDING_LIFETIME)
+            .map(|(why, _)| why.clone())
+            .collect()
+    }
+}

@@ -1,0 +1,77 @@
+//! The ticket rules that a credentials file implies. They are part of no id.
+
+use {
+    super::{Access, Holder, Refused},
+    crate::{
+        peer::PeerEntry,
+        tickets::{
+            Changes, ChronoDuration, Denial, Expiration, InvalidTicket, Jwt, TicketValidator,
+        },
+    },
+    mosaik_primitives::Digest,
+    std::sync::Arc,
+};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Required {
+    /// The rule for the network.
+    Member,
+    /// The rule for keepers.
+    Server,
+    /// The rule for inspection, which also holds on a node that only reports.
+    Operator,
+}
+
+struct Rule(Arc<Access>, Required);
+
+impl Access {
+    pub(crate) fn validator(self: &Arc<Self>, required: Required) -> Arc<dyn TicketValidator> {
+        Arc::new(Rule(Arc::clone(self), required))
+    }
+}
+
+impl TicketValidator for Rule {
+    fn class(&self) -> Digest {
+        Jwt::CLASS
+    }
+
+    fn signature(&self) -> Digest {
+        Digest::hash(b"mosaik credentials").derive([self.1 as u8])
+    }
+
+    fn validate(&self, _: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        self.judge_entry(peer)
+            .and_then(Result::ok)
+            .ok_or(InvalidTicket)
+    }
+
+    fn judge_entry(&self, peer: &PeerEntry) -> Option<Result<Expiration, Denial>> {
+        let (Self(access, required), presented) = (self, self.0.presented(peer));
+        if *required == Required::Member {
+            access.meet(peer, presented.as_deref());
+        }
+        let verdict = presented.and_then(|it| match (required, &it.certificate.holder) {
+            (Required::Member, _)
+            | (_, Holder::Server)
+            | (Required::Operator, Holder::Admin(_)) => Ok(Expiration::At(it.expires)),
+            (_, holder) => Err(Denial::new(
+                "holder",
+                format!("it has only the credentials of {holder}"),
+            )),
+        });
+        Some(match verdict {
+            Err(why)
+                if *required != Required::Operator
+                    && access.refuse(Refused::stranger(peer, &why)).is_ok() =>
+            {
+                // An admission that ends keeps the finding alive for as long as the peer stays.
+                Ok(Expiration::after(ChronoDuration::minutes(1)))
+            }
+            verdict => verdict,
+        })
+    }
+
+    fn changes(&self) -> Option<Changes> {
+        Some(self.0.changes.clone())
+    }
+}

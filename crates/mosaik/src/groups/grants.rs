@@ -1,0 +1,95 @@
+//! [`Grants`]: applies a node's credentials to one group under keepers (ADR 50).
+//!
+//! Clients bond only with servers. To a server, they are read-only members whose commands are checked one by one.
+
+use {
+    super::{
+        GroupConfig,
+        keeping::{Custody, NodeRole},
+        terms::{Side, Verdict},
+    },
+    crate::{
+        credentials::{Access, Refused},
+        peer::PeerEntry,
+    },
+    mosaik_state::cluster::grants::{Need, Target},
+    parking_lot::Mutex,
+    std::sync::Arc,
+    tokio::sync::watch,
+};
+
+pub(crate) struct Grants {
+    pub(crate) access: Arc<Access>,
+    pub(crate) target: Target,
+    is_client: bool,
+    /// On a client, the commands that the servers would discard without an answer.
+    refusals: Mutex<Vec<(Need, String)>>,
+    /// Whether a server has stated those. Fires when they change.
+    pub(crate) are_known: watch::Sender<bool>,
+}
+
+impl Grants {
+    pub(super) fn new(role: &NodeRole, config: &GroupConfig) -> Option<Self> {
+        let access = role.access.clone()?;
+        let target = match &config.custody {
+            Custody::Described(description) => Target::described(config.group_id(), description),
+            Custody::Embedded => Target::nameless(config.group_id()),
+            Custody::Registry(_) | Custody::Exempt => return None,
+        };
+        Some(Self {
+            access,
+            target,
+            is_client: role.is_client,
+            refusals: Mutex::default(),
+            are_known: watch::Sender::new(false),
+        })
+    }
+
+    /// Returns whether it counts that the peer lists the group, or has its key.
+    pub(super) fn heeds(&self, peer: &PeerEntry) -> bool {
+        self.access.trusts(peer)
+            || !self.is_client && self.access.preview(peer, Need::Read, &self.target).is_ok()
+    }
+
+    pub(super) fn judge(&self, peer: &PeerEntry, side: Option<Side>) -> Verdict {
+        if self.is_client || self.access.is_server(peer) {
+            return if self.access.trusts(peer) {
+                Verdict::Bond
+            } else {
+                Verdict::Never
+            };
+        }
+        let checked = self.access.check(peer, Need::Read, &self.target);
+        match checked.and_then(|()| {
+            self.access
+                .check_replica(peer, side.is_some_and(|it| !it.is_keeper))
+        }) {
+            Ok(()) => Verdict::Bond,
+            Err(Refused::Unconfirmed) => Verdict::Later,
+            Err(Refused::Denied { .. }) => Verdict::Never,
+        }
+    }
+
+    /// Returns whether the peer may send commands with these needs.
+    pub(super) fn takes(&self, peer: &PeerEntry, needs: impl Iterator<Item = Need>) -> bool {
+        let mut last = None;
+        needs
+            .filter(|need| last.replace(*need) != Some(*need))
+            .all(|need| self.access.check(peer, need, &self.target).is_ok())
+    }
+
+    pub(crate) fn set_refusals(&self, refusals: Vec<(Need, String)>) {
+        let is_changed = *self.refusals.lock() != refusals;
+        *self.refusals.lock() = refusals;
+        self.are_known
+            .send_if_modified(|it| !core::mem::replace(it, true) || is_changed);
+    }
+
+    pub(crate) fn refusal(&self, need: Need) -> Option<String> {
+        self.refusals
+            .lock()
+            .iter()
+            .find(|(refused, _)| *refused == need)
+            .map(|(_, why)| why.clone())
+    }
+}

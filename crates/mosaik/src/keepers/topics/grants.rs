@@ -1,0 +1,105 @@
+//! What each request to a topic needs, and how the changes among them are logged.
+
+use {
+    crate::topics::wire::Request,
+    mosaik_state::{
+        cluster::grants::{Need, Target},
+        topics::{Operation, Rules, Settings},
+    },
+};
+
+pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
+    let (need, group) = match request {
+        Request::Hello { create: true, .. } => (Need::Prepare, None),
+        Request::Hello { .. } | Request::Status | Request::List => (Need::See, None),
+        Request::Seek(_) => (Need::Seek, None),
+        Request::Read(_) => (Need::Read, None),
+        Request::Claim(_, claim) => (Need::Work, Some(&claim.group)),
+        Request::Execute(_, operation) => match operation {
+            Operation::Publish(_) | Operation::Declare(..) => (Need::Write, None),
+            Operation::Join(group, _) | Operation::Settle(group, _) => (Need::Work, Some(group)),
+            Operation::Configure(_)
+            | Operation::Delete
+            | Operation::Reset(..)
+            | Operation::Leave(_)
+            | Operation::Buried(..) => (Need::Manage, None),
+            Operation::Create { .. }
+            | Operation::Claim(..)
+            | Operation::Tick
+            | Operation::Holds(..)
+            | Operation::Roll => (Need::Administer, None),
+        },
+        Request::Fetch { .. } => (Need::Administer, None),
+    };
+    let mut target = Target::topic(topic);
+    // The state refuses a longer name, which a refusal should not repeat.
+    target.group = group.map(|it| it[..it.floor_char_boundary(512)].to_owned());
+    (need, target)
+}
+
+/// Describes an administrative operation, up to the topic's name.
+pub(super) fn deed(operation: &Operation) -> Option<String> {
+    Some(match operation {
+        Operation::Configure(settings) => configured(settings),
+        Operation::Delete => "deleted".to_owned(),
+        Operation::Reset(group, offset) => {
+            format!("reset the consumer group {group:?} to offset {offset} of")
+        }
+        Operation::Leave(group) => format!("deleted the consumer group {group:?} of"),
+        _ if operation.is_accept_loss() => "gave up the lost items of".to_owned(),
+        _ => return None,
+    })
+}
+
+pub(super) fn configured(settings: &Settings) -> String {
+    let all = [
+        settings.max_bytes.map(|it| format!("max_bytes {it}")),
+        settings.max_age_ms.map(|it| format!("max_age_ms {it}")),
+        settings.when_full.map(|it| format!("when_full {it:?}")),
+        settings
+            .rules
+            .as_ref()
+            .map(|it| format!("{} ticket rules", it.all().count())),
+    ];
+    format!(
+        "configured [{}] for",
+        all.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    )
+}
+
+/// Says who may do what, for reports.
+pub(super) fn summary(rules: &Rules, has_grants: bool) -> String {
+    let (readers, workers) = rules.readers_and_workers();
+    let needs = [
+        ("publish", !rules.publishers.is_empty()),
+        ("read", !readers.is_empty()),
+        (
+            "work in any group",
+            !readers.is_empty() || !workers.is_empty(),
+        ),
+        ("manage", rules.all().next().is_some()),
+    ];
+    let who = if has_grants {
+        ["with a grant", "with a grant and tickets"]
+    } else {
+        ["any node", "with tickets"]
+    };
+    let parts = who
+        .into_iter()
+        .zip([false, true])
+        .filter_map(|(who, has_ticket)| {
+            let deeds: Vec<_> = needs
+                .iter()
+                .filter(|it| it.1 == has_ticket)
+                .map(|it| {
+                    if has_grants {
+                        it.0.trim_end_matches(" in any group")
+                    } else {
+                        it.0
+                    }
+                })
+                .collect();
+            (!deeds.is_empty()).then(|| format!("{who}: {}", deeds.join(", ")))
+        });
+    parts.collect::<Vec<_>>().join("; ")
+}

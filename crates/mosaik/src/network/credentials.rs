@@ -1,0 +1,237 @@
+//! [`CredentialsFile`]: reloads a node's credentials, renews its ticket, and reports their problems.
+
+use {
+    super::{Network, NetworkId, keepers::Role, ticket_file::read_text},
+    crate::{
+        credentials::{Access, Credentials, Error, Holder, Refused},
+        discovery::Discovery,
+        peer::{PeerEntry, PeerInfo},
+        tickets::Ticket,
+        util::inspection::{
+            Probe, problem_kind,
+            report::{Problem, Report, Subject},
+        },
+    },
+    chrono::{DateTime, Utc},
+    core::time::Duration,
+    futures::future::join_all,
+    mosaik_primitives::Digest,
+    parking_lot::Mutex,
+    std::{
+        path::{Path, PathBuf},
+        sync::Arc,
+    },
+    tokio::time::sleep,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_PERIOD_MS: u64 = 30 * DAY_MS;
+const DAY_MS: u64 = 86_400_000;
+
+#[derive(Debug)]
+pub(super) struct CredentialsFile {
+    path: PathBuf,
+    pub(super) access: Arc<Access>,
+    /// Why the file's present content is not in use.
+    failure: Mutex<Option<Error>>,
+}
+
+fn read(path: &Path) -> Result<Credentials, Error> {
+    read_text(path).map_err(Error)?.parse()
+}
+
+impl CredentialsFile {
+    pub(super) fn open(path: PathBuf, network: NetworkId, role: Role) -> Result<Self, Error> {
+        // An error would print the secret.
+        if path.to_string_lossy().contains("certificate ey")
+            || path.to_string_lossy().contains('\n')
+            || path.as_os_str().is_empty()
+        {
+            return Err(Error(
+                "expected the path of a credentials file, but got its content or nothing".into(),
+            ));
+        }
+        let own = read(&path).and_then(|own| match own.holder() {
+            holder if *holder != Holder::Server && role != Role::Client => Err(Error(format!("these are the credentials of {holder}, but a server needs a file from `mosaik credentials issue --server`"))),
+            _ => own.check_expiry().map(|()| own),
+        });
+        let own = own.map_err(|why| Error(format!("{}: {why}", path.display())))?;
+        let name = network
+            .name()
+            .map_or_else(|| network.to_string(), |it| it.to_string());
+        Ok(Self {
+            path,
+            access: Arc::new(Access::new(own, name)),
+            failure: Mutex::default(),
+        })
+    }
+
+    /// `ticket` is the one in the node's first entry, with the time of its renewal.
+    pub(super) fn start(self: Arc<Self>, discovery: &Discovery, ticket: (Ticket, DateTime<Utc>)) {
+        discovery.set_access(&self.access);
+        discovery.links().probes().add(&self);
+        discovery.tasks().spawn(Self::follow_servers(
+            Arc::clone(&self.access),
+            discovery.clone(),
+        ));
+        discovery
+            .tasks()
+            .spawn(self.follow(discovery.clone(), ticket));
+    }
+
+    /// Returns whether the node has new credentials.
+    async fn reload(&self) -> bool {
+        let (path, access, file) = (
+            self.path.clone(),
+            Arc::clone(&self.access),
+            self.path.display(),
+        );
+        let outcome = crate::util::blocking(move || access.replace(read(&path)?)).await;
+        let before = core::mem::replace(&mut *self.failure.lock(), outcome.clone().err());
+        match &outcome {
+            Ok(true) => {
+                tracing::info!(target: "mosaik::audit", %file, id = %self.access.own().id(), enforced = self.access.enforces(), "reloaded the credentials");
+            }
+            Err(why) if before.as_ref() != Some(why) => {
+                tracing::warn!(%file, "{why}; keeping the previous credentials");
+            }
+            _ => {}
+        }
+        outcome == Ok(true)
+    }
+
+    async fn follow(
+        self: Arc<Self>,
+        discovery: Discovery,
+        (mut ticket, mut renew_at): (Ticket, DateTime<Utc>),
+    ) {
+        // A pipe can be read only once.
+        let (is_file, mut fault) = (self.path.is_file(), None);
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if is_file && self.reload().await || Utc::now() >= renew_at {
+                let old = ticket.id();
+                (ticket, renew_at) = self.access.ticket(&discovery.links().local_id());
+                discovery.update_local(|entry| entry.remove_ticket(old).add_ticket(ticket.clone()));
+            }
+            if core::mem::replace(&mut fault, self.access.check_own().err()) != fault
+                && let Some(why) = &fault
+            {
+                tracing::error!(file = %self.path.display(), "{why}");
+                self.access.changed.send_replace(true);
+            }
+        }
+    }
+
+    /// Asks a server for its notice when it has closed the connection, because a node whose credentials are revoked gets no more updates.
+    async fn follow_servers(access: Arc<Access>, discovery: Discovery) {
+        let mut before = Vec::new();
+        loop {
+            let mut servers = discovery.links().connected();
+            servers.retain(|peer| {
+                discovery
+                    .entry(peer)
+                    .is_some_and(|it| access.is_server(&it))
+            });
+            before.retain(|peer| !servers.contains(peer));
+            join_all(before.iter().map(|peer| discovery.refresh(*peer))).await;
+            before = servers;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Probe for CredentialsFile {
+    fn report(&self, report: &mut Report) {
+        let ticket = self.access.ticket_report();
+        let mut warn = |kind: &str, detail: String, remedy: &str| {
+            // Views merge the problems of one kind and subject.
+            let subject = Subject {
+                id: Digest::hash(detail.as_bytes()),
+                name: report.network.label(),
+            };
+            report.problems.push(Problem {
+                is_error: false,
+                kind: kind.to_owned(),
+                subject,
+                peers: Vec::new(),
+                detail,
+                remedy: remedy.to_owned(),
+            });
+        };
+        let replace = "Replace the file with a new one from `mosaik credentials issue`.";
+        if let Some(why) = &*self.failure.lock() {
+            warn(
+                problem_kind::UNUSABLE_CREDENTIALS,
+                format!("{}: {why}", self.path.display()),
+                replace,
+            );
+        }
+        // The usual warning about tickets comes too late to fetch a root that is offline.
+        let left = ticket.expires_in_ms.unwrap_or(0).max(0).unsigned_abs();
+        if (DAY_MS..WARNING_PERIOD_MS.min(ticket.lifetime_ms.unwrap_or(0) / 10)).contains(&left) {
+            warn(
+                problem_kind::EXPIRING_TICKET,
+                format!(
+                    "the {} expire within {} days",
+                    ticket.name,
+                    left.div_ceil(DAY_MS)
+                ),
+                replace,
+            );
+        }
+        if !self.access.enforces() {
+            warn(
+                problem_kind::CREDENTIALS_NOT_ENFORCED,
+                "this node's credentials refuse nothing".to_owned(),
+                "Once nothing would be refused, remove the line `report-only` from the file.",
+            );
+            for finding in self.access.findings() {
+                if let Refused::Denied { detail, remedy } = finding {
+                    warn(problem_kind::WOULD_REFUSE, detail, &remedy);
+                }
+            }
+        }
+        report.tickets.push(ticket);
+    }
+}
+
+impl Network {
+    /// Returns whose valid [credentials](crate::credentials) a peer has, such as a function's caller. Returns `None` if this node has none itself.
+    pub fn holder_of(&self, peer: &PeerEntry) -> Option<Holder> {
+        Some(self.discovery().access()?.holder(peer)?.0)
+    }
+
+    /// Returns a predicate for the `require` of a producer, consumer, handler or caller, which admits only the services with these names.
+    ///
+    /// It admits no peer if this node has no [credentials](crate::credentials). The other side needs no setting.
+    ///
+    /// ```
+    /// # fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let prices = network.streams().producer::<f64>().require(network.services(&["billing"])).build()?;
+    /// # Ok(()) }
+    /// ```
+    pub fn services(
+        &self,
+        names: &[&str],
+    ) -> impl Fn(&PeerInfo) -> bool + Clone + Send + Sync + use<> {
+        let (access, wanted) = (
+            self.discovery().access().cloned(),
+            names
+                .iter()
+                .map(|it| Holder::Service((*it).to_owned()))
+                .collect::<Vec<_>>(),
+        );
+        if access.is_none() {
+            tracing::error!(
+                "a service is required, but this node has no credentials, and so admits no peer"
+            );
+        }
+        move |peer| {
+            access
+                .as_ref()
+                .and_then(|it| it.holder(peer))
+                .is_some_and(|(holder, _)| wanted.contains(&holder))
+        }
+    }
+}
