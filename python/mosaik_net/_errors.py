@@ -65,7 +65,7 @@ class UnknownOutcomeError(Error):
 
 
 class NotAllowedError(Error):
-    """This node lacks a ticket, or states other ticket rules than its peers."""
+    """This node lacks a ticket or a grant, or states other ticket rules than its peers."""
 
 
 class NotFoundError(Error):

@@ -33,11 +33,12 @@ class Signature:
     """What callers and handlers must agree on. The native module reads the attributes."""
 
     def __init__(
-        self, name: str, request: object, response: object, error: object, *rules: Rules
+        self, name: str, request: object, response: object, error: object, *rules: Rules, services: object
     ) -> None:
         self.name = named(name)
         hints = (Raw if request == Raw and it is Any else it for it in (request, response, error))
         self.request, self.response, self.error = map(codec, hints)
+        self.services = services
         self.tickets, self.caller_tickets, self.handler_tickets = map(validators, rules)
 
     def result(self, is_ok: bool, data: _native.Data) -> Any:

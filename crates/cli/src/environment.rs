@@ -38,6 +38,8 @@ const OF_ONE_NODE: [&str; 6] = [
 
 /// The variables that belong to another process.
 static IGNORED: OnceLock<&[&str]> = OnceLock::new();
+/// The role that credentials imply.
+static DEFAULT_ROLE: OnceLock<Role> = OnceLock::new();
 
 pub(crate) fn choose(matches: &ArgMatches) {
     let path = core::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
@@ -45,6 +47,11 @@ pub(crate) fn choose(matches: &ArgMatches) {
         return;
     };
     let has_directory = matches!(options.try_get_one::<PathBuf>("data_dir"), Ok(Some(_)));
+    let has_credentials = matches!(options.try_get_one::<PathBuf>("credentials"), Ok(Some(_)))
+        || library::path(library::CREDENTIALS_FILE).is_some();
+    if has_credentials && command != "server" {
+        DEFAULT_ROLE.get_or_init(|| Role::Client);
+    }
     IGNORED.get_or_init(|| match command {
         "server" | "keep" | "id" => &[],
         _ if has_directory => &ADDRESSES,
@@ -108,7 +115,7 @@ pub(crate) fn check_data_dir(chosen: Option<&Path>) -> Result<(), Failure> {
 
 /// Returns the role. A command beside a keeper is its client.
 pub(crate) fn role() -> Result<Option<Role>, Failure> {
-    let role = read(ROLE, library::role)?;
+    let role = read(ROLE, library::role)?.or(DEFAULT_ROLE.get().copied());
     Ok(role.map(|role| {
         if applies(DATA_DIR) {
             role
@@ -120,6 +127,10 @@ pub(crate) fn role() -> Result<Option<Role>, Failure> {
 
 pub(crate) fn cluster() -> Result<Option<mosaik::keepers::ClusterId>, Failure> {
     read(library::CLUSTER, library::cluster)
+}
+
+pub(crate) fn credentials_file() -> Result<Option<PathBuf>, Failure> {
+    read(library::CREDENTIALS_FILE, library::credentials_file)
 }
 
 /// Keeps a child process from inheriting this node's secret, and what only one process can use.

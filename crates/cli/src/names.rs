@@ -93,6 +93,11 @@ pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Parses the name of a service or admin, in which case does not matter.
+pub(crate) fn parse_service(text: &str) -> Result<String, &'static str> {
+    Ok(parse(text)?.trim_matches(is_space).to_ascii_lowercase())
+}
+
 /// Detects stray or invisible whitespace in a name. Such a name is valid, but probably a mistake.
 pub(crate) fn oddity(name: &str) -> Option<Oddity<'_>> {
     let odd = |letter: char| is_space(letter) && letter != ' ';

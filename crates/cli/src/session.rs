@@ -71,7 +71,11 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     // The commands have their own warnings about stalls, discarded writes and `min_voters`.
     let muted = "mosaik::groups::stall=error,\
                  mosaik::collections::displaced=error,mosaik::collections::config=error";
-    let default = if quiet { "error" } else { "warn" };
+    let default = if quiet {
+        "error"
+    } else {
+        "warn,mosaik::audit=info"
+    };
     logging::start(&format!("{default},{muted}"), || Stderr);
 }
 

@@ -141,7 +141,7 @@ impl<T> From<collections::Error<T>> for Failure {
             E::Encoding(..) | E::TooLarge { .. } | E::Invalid(..) => Kind::InvalidValue,
             E::Overloaded(_) | E::Full(_) => Kind::Full,
             E::OtherType(..) | E::UnknownFields { .. } => Kind::WrongType,
-            E::NotAllowed(_) => Kind::NotAllowed,
+            E::NotAllowed(_) | E::Denied(..) => Kind::NotAllowed,
             E::Unreadable(..) => Kind::Unreadable,
             E::Fenced(_) => Kind::LeaseLost,
             _ => Kind::Other,

@@ -6,7 +6,7 @@ use {
         operation::{Operation, Output},
         runtime::{self, Owned},
         settings::settings,
-        tickets::{self, Validator, require},
+        tickets::{self, Services, Validator, require},
     },
     core::{fmt::Display, str::FromStr, time::Duration},
     mosaik::{
@@ -49,6 +49,7 @@ settings! {
         location: Option<String>,
         data_dir: Option<PathBuf>,
         identity_file: Option<PathBuf>,
+        credentials: Option<PathBuf>,
         ticket_file: Vec<PathBuf>,
         require_ticket: Vec<Validator>,
         require_keeper_ticket: Vec<Validator>,
@@ -58,12 +59,18 @@ settings! {
 }
 
 impl Settings {
+    fn has_credentials(&self) -> bool {
+        self.credentials.is_some()
+            || self.from_env && environment::path(environment::CREDENTIALS_FILE).is_some()
+    }
+
     fn role(&self) -> Result<Option<Role>> {
-        match &self.role {
-            Some(role) => parse("role", role).map(Some),
-            None if self.from_env => environment::role().map_err(Failure::invalid),
-            None => Ok(None),
-        }
+        let stated = match &self.role {
+            Some(role) => Some(parse("role", role)?),
+            None if self.from_env => environment::role().map_err(Failure::invalid)?,
+            None => None,
+        };
+        Ok(stated.or(self.has_credentials().then_some(Role::Client)))
     }
 
     fn builder(&self, name: &str) -> Result<NetworkBuilder> {
@@ -81,6 +88,10 @@ impl Settings {
             .data_dir
             .iter()
             .fold(node, NetworkBuilder::with_data_dir);
+        node = self
+            .credentials
+            .iter()
+            .fold(node, NetworkBuilder::with_credentials_file);
         if let Some(preset) = &self.preset {
             node = node.with_preset(parse("preset", preset)?);
         }
@@ -143,6 +154,7 @@ struct Shared {
     network: RwLock<Option<Network>>,
     id: PeerId,
     is_client: bool,
+    has_credentials: bool,
     closing: CancellationToken,
     closed: CancellationToken,
     /// The tasks that hold jobs, locks and handles.
@@ -323,10 +335,14 @@ impl Node {
             runtime::in_background(async move {
                 let network = Box::pin(settings.builder(&name)?.build())
                     .await
-                    .map_err(|why| Kind::Other.of(why))?;
+                    .map_err(|why| match why {
+                        mosaik::network::Error::Credentials(why) => Failure::invalid(why),
+                        why => Kind::Other.of(why),
+                    })?;
                 Ok(Self(
                     Arc::new(Owned::new(Shared {
                         id: network.local().id(),
+                        has_credentials: settings.has_credentials(),
                         is_client: settings.role()? == Some(Role::Client),
                         network: RwLock::new(Some(network)),
                         closing: CancellationToken::new(),
@@ -373,6 +389,20 @@ impl Node {
             network.discovery().add_ticket(tickets::ticket(token)?);
             Ok(())
         })
+    }
+
+    /// Returns `None` if no service is required.
+    fn services(&self, names: Vec<String>) -> Result<Option<Services>> {
+        if names.is_empty() {
+            return Ok(None);
+        }
+        if !self.0.has_credentials {
+            return Err(Failure::invalid(
+                "require_service needs a network with credentials",
+            ));
+        }
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        self.with(|network| Ok(Some(Services(Arc::new(network.services(&names))))))
     }
 
     fn remove_ticket(&self, token: &str) -> Result<()> {

@@ -32,6 +32,7 @@ settings! {
         drop_oldest: Option<bool>,
         publisher_tickets: Vec<Validator>,
         reader_tickets: Vec<Validator>,
+        worker_tickets: Vec<Validator>,
     }
 }
 
@@ -62,6 +63,7 @@ impl Settings {
             &self.publisher_tickets,
             Config::require_publisher_ticket,
         );
+        let config = require(config, &self.worker_tickets, Config::require_worker_ticket);
         require(config, &self.reader_tickets, Config::require_reader_ticket)
     }
 }

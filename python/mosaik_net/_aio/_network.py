@@ -30,6 +30,9 @@ class Network:
     variables supply the defaults. All times are in seconds.
 
     With `cluster`, an id that `mosaik ls` prints, the node uses no other cluster's servers.
+
+    `credentials` is a file from `mosaik credentials issue`, which is reloaded when it changes, and
+    implies the role "client". Streams and functions can then name their peers in `require_service`.
     """
 
     def __init__(
@@ -39,6 +42,7 @@ class Network:
         preset: Literal["local", "lan", "internet", "isolated"] | None = None,
         role: Literal["client"] | None = None,
         cluster: str | None = None,
+        credentials: File | None = None,
         peers: Several[str] = (),
         relays: Several[str] = (),
         port: int | None = None,
@@ -57,6 +61,7 @@ class Network:
             "preset": preset,
             "role": role,
             "cluster": cluster,
+            "credentials": credentials,
             "peers": several(peers),
             "relays": several(relays),
             "port": port,
@@ -87,6 +92,7 @@ class Network:
         history: int = 0,
         buffer: int | None = None,
         require_ticket: Rules = (),
+        require_service: Several[str] = (),
     ) -> Producer[T]:
         """Opens this node's producer of a stream, which buffers 1,024 items by default.
 
@@ -101,6 +107,7 @@ class Network:
             "min_consumers": min_consumers,
             "history": history,
             "buffer": buffer,
+            "services": self._node.services(several(require_service)),
             "require_ticket": validators(require_ticket),
         }
         producer: Producer[T] = Producer(
@@ -120,6 +127,7 @@ class Network:
         until_end: bool = False,
         allow_gaps: bool = False,
         require_ticket: Rules = (),
+        require_service: Several[str] = (),
     ) -> Consumer[T]:
         """Subscribes to the producers of a stream on other nodes.
 
@@ -135,6 +143,7 @@ class Network:
             "history": history,
             "share": share,
             "until_end": until_end,
+            "services": self._node.services(several(require_service)),
             "require_ticket": validators(require_ticket),
         }
         return Consumer(
@@ -154,6 +163,7 @@ class Network:
         require_ticket: Rules = (),
         require_caller_ticket: Rules = (),
         require_handler_ticket: Rules = (),
+        require_service: Several[str] = (),
     ) -> Caller[T, R]:
         """Opens a caller. An `idempotent` call goes to another handler even if it may have run.
 
@@ -167,6 +177,7 @@ class Network:
             require_ticket,
             require_caller_ticket,
             require_handler_ticket,
+            services=self._node.services(several(require_service)),
         )
         return Caller(_native.Caller(self._node, signature, idempotent, prefer), signature, timeout)
 
@@ -180,6 +191,7 @@ class Network:
         require_ticket: Rules = (),
         require_caller_ticket: Rules = (),
         require_handler_ticket: Rules = (),
+        require_service: Several[str] = (),
     ) -> Handler:
         """Serves a function of one argument or none, whose hints give the types.
 
@@ -197,6 +209,7 @@ class Network:
             require_ticket,
             require_caller_ticket,
             require_handler_ticket,
+            services=self._node.services(several(require_service)),
         )
         handle = _native.Handler(self._node, signature, code.is_streaming, concurrency)
         Dispatcher(handle, signature, code, concurrency).start(handler_loop())
@@ -214,6 +227,7 @@ class Network:
         require_ticket: Rules = (),
         require_publisher_ticket: Rules = (),
         require_reader_ticket: Rules = (),
+        require_worker_ticket: Rules = (),
     ) -> Topic[T]:
         """Refers to a topic. Its operations wait up to `timeout` for a server.
 
@@ -230,6 +244,7 @@ class Network:
             "timeout": timeout,
             "publisher_tickets": both + validators(require_publisher_ticket),
             "reader_tickets": both + validators(require_reader_ticket),
+            "worker_tickets": validators(require_worker_ticket),
         }
         return Topic(_native.Topic(self._node, items, settings), items)
 

@@ -37,6 +37,10 @@ Put a value that contains a comma in double quotes.";
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AdmissionArgs {
+    /// A file from `mosaik credentials issue`, which is all that a secured network needs. It is reloaded when it changes
+    /// [default: `MOSAIK_CREDENTIALS_FILE` if set]
+    #[arg(long, alias = "credentials-file", value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = HEADING)]
+    credentials: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) identity: IdentityArgs,
     /// A file with a ticket to present, issued to this node's identity. It is reloaded when it
@@ -63,6 +67,12 @@ impl AdmissionArgs {
         }
     }
 
+    pub(crate) fn credentials(&self) -> Result<Option<PathBuf>, Failure> {
+        self.credentials
+            .clone()
+            .map_or_else(crate::environment::credentials_file, |it| Ok(Some(it)))
+    }
+
     fn rules(&self) -> Result<Vec<Rule>, Failure> {
         match variable(TICKET_RULE) {
             Some(text) if self.require_network_ticket.is_empty() => {
@@ -81,6 +91,10 @@ impl AdmissionArgs {
         network: NetworkId,
         data_dir: Option<&Path>,
     ) -> Result<Network, Failure> {
+        builder = self
+            .credentials()?
+            .into_iter()
+            .fold(builder, NetworkBuilder::with_credentials_file);
         for rule in self.rules()? {
             builder = builder.require_ticket(rule.validator());
         }
@@ -113,7 +127,7 @@ impl AdmissionArgs {
             .tickets()
             .fold(builder, NetworkBuilder::with_ticket);
         let network = builder.build().await?;
-        tokio::spawn(presented.follow(network.discovery().clone()));
+        tokio::spawn(presented.follow(network.discovery().clone(), self.credentials()?.is_some()));
         tokio::spawn(async move {
             tokio::time::sleep(LISTING_DELAY).await;
             drop(turn);

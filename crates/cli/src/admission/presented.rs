@@ -100,12 +100,12 @@ impl Presented {
     }
 
     /// Publishes renewed tickets, and reports expiry and refusals. Never returns.
-    pub(super) async fn follow(self, discovery: Discovery) {
-        let has_tickets = !self.files.is_empty();
-        tokio::join!(
-            self.renew(&discovery),
-            report_refusal(&discovery, has_tickets)
-        );
+    pub(super) async fn follow(self, discovery: Discovery, has_credentials: bool) {
+        let why = match self.files[..] {
+ [] if has_credentials => "refuses this node's credentials, or requires a ticket too; its log gives the reason".to_owned(),
+ [] => format!("{}, or give this node --credentials", refusal(false)),
+ _ => refusal(true).to_owned() };
+        tokio::join!(self.renew(&discovery), report_refusal(&discovery, &why));
     }
 
     async fn renew(mut self, discovery: &Discovery) {
@@ -149,7 +149,7 @@ fn replace(tokens: &mut [Token], at: usize, new: Token, discovery: &Discovery) {
 }
 
 /// Reports the first peer that refuses this node, which would otherwise just seem to be alone.
-async fn report_refusal(discovery: &Discovery, has_tickets: bool) {
+async fn report_refusal(discovery: &Discovery, why: &str) {
     let started = Instant::now();
     loop {
         let interval = (started.elapsed() / 4).clamp(REFUSAL_POLL_MIN, REFUSAL_POLL_MAX);
@@ -158,7 +158,7 @@ async fn report_refusal(discovery: &Discovery, has_tickets: bool) {
         if let Some(attempt) = attempts.find(|at| at.obstacle == Some(Obstacle::TicketRefusedThere))
         {
             let peer = attempt.address.id.fmt_short();
-            return warn(format_args!("peer {peer} {}", refusal(has_tickets)));
+            return warn(format_args!("peer {peer} {why}"));
         }
     }
 }

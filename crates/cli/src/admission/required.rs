@@ -4,12 +4,41 @@
 
 use {
     super::{HEADING, Rule},
+    crate::failure::Failure,
     clap::Args,
-    mosaik::{collections::CollectionConfig, tickets::Jwt, topics},
+    mosaik::{Network, collections::CollectionConfig, discovery::PeerInfo, tickets::Jwt, topics},
 };
 
 #[derive(Debug, Args)]
+pub(crate) struct Services {
+    /// Admit only peers with the credentials of this service. Repeatable; a peer then needs those of any one.
+    #[arg(long, value_name = "NAME", help_heading = HEADING, value_parser = crate::names::parse_service)]
+    require_service: Vec<String>,
+}
+
+impl Services {
+    /// Fails if no peer could be admitted.
+    pub(crate) fn check(&self, network: &crate::args::NetworkArgs) -> Result<(), Failure> {
+        let is_possible =
+            self.require_service.is_empty() || network.admission.credentials()?.is_some();
+        is_possible
+            .then_some(())
+            .ok_or_else(|| Failure::usage("--require-service needs --credentials"))
+    }
+
+    pub(crate) fn predicate(
+        &self,
+        network: &Network,
+    ) -> Option<impl Fn(&PeerInfo) -> bool + Send + Sync + use<>> {
+        let names: Vec<_> = self.require_service.iter().map(String::as_str).collect();
+        (!names.is_empty()).then(|| network.services(&names))
+    }
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct StreamTickets {
+    #[command(flatten)]
+    pub(crate) services: Services,
     /// Exchange this stream's items only with peers whose ticket meets the rule. Repeatable. See
     /// --require-network-ticket for the syntax.
     #[arg(long, value_name = "RULE", help_heading = HEADING)]
@@ -23,8 +52,9 @@ impl StreamTickets {
 }
 
 #[derive(Debug, Args)]
-#[expect(clippy::struct_field_names, reason = "the fields name the options")]
 pub(crate) struct FunctionTickets {
+    #[command(flatten)]
+    pub(crate) services: Services,
     /// Callers and handlers need a ticket that meets the rule. Repeatable. Both sides must give the
     /// same rules in the same order. See --require-network-ticket for the syntax.
     #[arg(long, value_name = "RULE", help_heading = HEADING)]
@@ -112,8 +142,11 @@ pub(crate) struct TopicTickets {
     /// Like --require-ticket, but only for readers and workers.
     #[arg(long, value_name = "RULE", help_heading = HEADING)]
     require_reader_ticket: Vec<Rule>,
+    /// Like --require-ticket, but only for workers. Without it, every reader can acknowledge any consumer group's items.
+    #[arg(long, value_name = "RULE", help_heading = HEADING)]
+    require_worker_ticket: Vec<Rule>,
     /// Remove the topic's access rules.
-    #[arg(long, help_heading = HEADING, conflicts_with_all = ["require_ticket", "require_publisher_ticket", "require_reader_ticket"])]
+    #[arg(long, help_heading = HEADING, conflicts_with_all = ["require_ticket", "require_publisher_ticket", "require_reader_ticket", "require_worker_ticket"])]
     without_tickets: bool,
 }
 
@@ -128,6 +161,11 @@ impl TopicTickets {
             topics::Config::default(),
             topics::Config::require_publisher_ticket,
         );
+        let config = self
+            .require_worker_ticket
+            .iter()
+            .map(Rule::validator)
+            .fold(config, topics::Config::require_worker_ticket);
         readers.fold(config, topics::Config::require_reader_ticket)
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct RoleArgs {
     keeper_id: Vec<PeerId>,
 }
 
-fn parse_peer(text: &str) -> Result<PeerId, &'static str> {
+pub(crate) fn parse_peer(text: &str) -> Result<PeerId, &'static str> {
     text.trim()
         .to_ascii_lowercase()
         .parse()

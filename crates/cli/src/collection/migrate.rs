@@ -20,7 +20,7 @@ use {
             dynamic::{Kind, Search},
         },
         dynamic::Shape,
-        keepers::Role,
+        keepers::{self, Role},
     },
     std::path::PathBuf,
 };
@@ -132,6 +132,13 @@ impl<C: Remote> Migration<'_, C> {
 
     async fn find(&self, network: &Network) -> Result<Choice, Failure> {
         let (noun, name) = (C::NOUN, self.args.name.as_str());
+        // The search would not tell a missing grant from a missing collection.
+        if self.args.network.admission.credentials()?.is_some()
+            && let Err(refusal @ keepers::Error::NotAllowed(_)) =
+                keepers::Cluster::new(network).list(name).await
+        {
+            return Err(refusal.into());
+        }
         let search = Search::new(network, name, self.old_config.clone());
         search.settled().await;
         if !search.sees_servers() {
@@ -212,7 +219,7 @@ impl<C: Remote> Migration<'_, C> {
             .online(&C::client(network, name, &old.of, old_config.clone())?)
             .await?
         {
-            Err(error @ Error::NotAllowed(())) => return Err(error.into()),
+            Err(error @ (Error::NotAllowed(()) | Error::Denied(..))) => return Err(error.into()),
             _ => self.ask(&old, &new).await?,
         }
         let config = new

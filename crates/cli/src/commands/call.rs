@@ -68,6 +68,7 @@ pub(crate) struct CallArgs {
 const MAX_INPUT_MEBIBYTES: u64 = 256;
 
 pub(crate) async fn run(mut args: CallArgs) -> Result<(), Failure> {
+    args.tickets.services.check(&args.network)?;
     session::warn_odd_names([args.function.as_str()]);
     let request = match args.request.take() {
         Some(request) => request.into_bytes(),
@@ -112,6 +113,11 @@ impl Function<'_> {
         let builder = self.network.functions().caller::<Value, Value, Value>();
         let builder = builder.prefer(mosaik::functions::Preference::Nearest);
         let tickets = &self.args.tickets;
+        let builder = tickets
+            .services
+            .predicate(self.network)
+            .into_iter()
+            .fold(builder, Builder::require);
         let builder = tickets
             .of_callers()
             .fold(builder, Builder::require_caller_ticket);

@@ -5,10 +5,12 @@ pub(crate) mod attest;
 pub(crate) mod beacon;
 pub(crate) mod call;
 pub(crate) mod completions;
+pub(crate) mod credentials;
 pub(crate) mod dashboard;
 pub(crate) mod deployments;
 pub(crate) mod dht;
 pub(crate) mod doctor;
+pub(crate) mod grants;
 pub(crate) mod group;
 pub(crate) mod id;
 pub(crate) mod inspect;
@@ -131,6 +133,19 @@ pub(crate) enum Command {
     /// Create the topics and collections of an export on the servers.
     #[command(after_help = objects::EXPORT_HELP)]
     Import(objects::TransferArgs),
+    /// Secure a network with one file for each service: create a root, and issue, inspect, revoke and rotate.
+    #[command(subcommand, after_help = credentials::HELP)]
+    Credentials(credentials::CredentialsCommand),
+    /// Give a service rights on the servers' topics and collections.
+    #[command(after_help = grants::HELP)]
+    Grant(grants::GrantArgs),
+    /// Take grants away from a service.
+    #[command(after_help = grants::HELP)]
+    Revoke(grants::RevokeArgs),
+    /// List the grants, limits and revoked credentials.
+    Grants(grants::ListArgs),
+    /// Limit the number and size of the objects with a prefix.
+    Limit(grants::LimitArgs),
     /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
     #[command(subcommand, after_help = group::HELP)]
     Group(group::GroupCommand),
@@ -211,6 +226,11 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Purge(args) => Box::pin(objects::purge(args)).await,
         Command::Export(args) => Box::pin(objects::export(args)).await,
         Command::Import(args) => Box::pin(objects::import(args)).await,
+        Command::Credentials(command) => Box::pin(credentials::run(command)).await,
+        Command::Grant(args) => Box::pin(grants::grant(args)).await,
+        Command::Revoke(args) => Box::pin(grants::revoke(args)).await,
+        Command::Grants(args) => Box::pin(grants::list(args)).await,
+        Command::Limit(args) => Box::pin(grants::limit(args)).await,
         Command::Group(command) => Box::pin(group::run(command)).await,
         #[cfg(feature = "attest")]
         Command::Attest(command) => Box::pin(attest::run(&command)).await,

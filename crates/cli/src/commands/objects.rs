@@ -15,6 +15,7 @@ use {
     clap::{Args, ValueHint},
     core::time::Duration,
     mosaik::{
+        credentials::{Credentials, Holder},
         keepers::{Cluster, Erasure, Error, Object, ObjectState, Selection, export_backup},
         primitives::ShortFmtExt,
     },
@@ -38,7 +39,7 @@ To bring one object back from a backup:
 An export is not encrypted, and contains the collections' secrets.";
 
 #[derive(Debug, Args)]
-struct Client {
+pub(crate) struct Client {
     #[command(flatten)]
     network: NetworkArgs,
     /// Give up if no server answers for this long [default: 30s]
@@ -130,7 +131,7 @@ impl From<Error> for Failure {
 }
 
 impl Client {
-    async fn run(
+    pub(super) async fn run(
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
@@ -153,6 +154,30 @@ impl Client {
         .await;
         network.close().await;
         outcome
+    }
+
+    /// A service is not told how many objects it cannot see.
+    fn note_partial(&self, names: &[String]) -> Result<(), Failure> {
+        // Reading a pipe would leave nothing for the node, which also reports a damaged file.
+        let file = self
+            .network
+            .admission
+            .credentials()?
+            .filter(|it| names.is_empty() && it.is_file());
+        let own = file.and_then(|it| crate::files::read(&it).ok()?.parse::<Credentials>().ok());
+        if let Some(holder @ Holder::Service(_)) = own.as_ref().map(Credentials::holder) {
+            say!("this includes only the objects on which {holder} has a right");
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::run`], for a command that has no use without credentials.
+    pub(super) async fn run_secured(
+        &self,
+        work: impl AsyncFnOnce(Cluster) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.network.admission.credentials()?.ok_or_else(|| Failure::usage("this command needs --credentials FILE or MOSAIK_CREDENTIALS_FILE; see `mosaik credentials --help`"))?;
+        meanwhile(self.run(work), "waiting for a server").await
     }
 }
 
@@ -206,7 +231,11 @@ fn table(objects: &[Object]) -> Vec<String> {
         ]
         .map(or_dash)
     }));
-    let widths: Vec<_> = (0..rows[0].len())
+    aligned(&rows)
+}
+
+pub(super) fn aligned<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
+    let widths: Vec<_> = (0..N)
         .map(|at| {
             rows.iter()
                 .map(|row| row[at].chars().count())
@@ -259,6 +288,7 @@ pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
                     table(&listing.objects).join("\n")
                 )?;
             }
+            args.client.note_partial(&args.names)?;
             if listing.hidden > 0 {
                 say!(
                     "warning: this node lacks a ticket for {}",
@@ -340,6 +370,7 @@ pub(crate) async fn export(
     let selection = args.filter.of(&args.names);
     let done = |objects: Vec<Object>| summarize("exported", &objects);
     let Some(backup) = from_backup else {
+        args.client.note_partial(&args.names)?;
         return args
             .client
             .run(async |cluster| Ok(cluster.export(selection, &args.file).await.map(done)?))

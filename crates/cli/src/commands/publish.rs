@@ -119,6 +119,7 @@ fn parse_frame(text: &str) -> Result<usize, String> {
 
 /// Publishes standard input, then waits until all subscribers have received it.
 pub(crate) async fn run(args: PubArgs) -> Result<(), Failure> {
+    args.tickets.services.check(&args.network)?;
     session::warn_odd_names([args.stream.as_str()]);
     let network = args.network.join().await?;
     let publishing = publish_as_asked(&network, &args);
@@ -222,6 +223,12 @@ async fn publish<I: Datum>(
 ) -> Result<(), Failure> {
     // Unless `--wait` is 0, pause the input while there is no subscriber, so that no item is lost.
     let required = args.wait.min(1);
+    let builder = args
+        .tickets
+        .services
+        .predicate(network)
+        .into_iter()
+        .fold(builder, Builder::require);
     let builder = args
         .tickets
         .validators()

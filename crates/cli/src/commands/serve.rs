@@ -57,11 +57,15 @@ fn definition(function: &str) -> FunctionDef<String, String, String> {
 
 /// Serves calls until interrupted.
 pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
+    args.tickets.services.check(&args.network)?;
     session::warn_odd_names([args.function.as_str()]);
     program::check_command(&args.command)?;
     let network = args.network.join().await?;
     let command = Arc::new(args.command);
     let mut handler = network.functions().handler_of(definition(&args.function));
+    if let Some(services) = args.tickets.services.predicate(&network) {
+        handler = handler.require(services);
+    }
     for validator in args.tickets.of_callers() {
         handler = handler.require_caller_ticket(validator);
     }

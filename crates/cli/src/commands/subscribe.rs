@@ -82,6 +82,7 @@ pub(super) fn parse_criteria(text: &str) -> Result<Criteria, String> {
 
 /// Prints items until `--count` or `--until-end` is met, a signal arrives or the output is closed.
 pub(crate) async fn run(args: SubArgs) -> Result<(), Failure> {
+    args.tickets.services.check(&args.network)?;
     session::warn_odd_names([args.stream.as_str()]);
     let network = args.network.join().await?;
     let outcome = tokio::select! {
@@ -104,6 +105,12 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         .as_deref()
         .into_iter()
         .fold(consumer, Builder::share);
+    let consumer = args
+        .tickets
+        .services
+        .predicate(network)
+        .into_iter()
+        .fold(consumer, Builder::require);
     let validators = args.tickets.validators();
     let mut consumer = validators.fold(consumer, Builder::require_ticket).build();
     say!("subscribing as {}", network.local().id());

@@ -313,6 +313,7 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
             lag: members.iter().filter_map(|it| it.lag).max().unwrap_or(0),
             members,
             failed_writes: total(parts.iter().map(|part| part.now[0].failed_writes)),
+            access: roster.text(&view.access),
             topic: view.topic.clone().filter(|it| it.exists).map(|mut topic| {
                 let groups = topic.groups.iter_mut().map(|it| &mut it.name);
                 for name in groups

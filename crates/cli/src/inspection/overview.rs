@@ -174,6 +174,8 @@ pub(crate) struct Group {
     pub(crate) queue: Option<QueueReport>,
     pub(crate) locks: Option<Locks>,
     pub(crate) topic: Option<TopicReport>,
+    /// Who may do what with a topic.
+    pub(crate) access: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -13,7 +13,7 @@ use {
 const NETWORK_HELP: &str = "Only this network [default: all networks on this machine]";
 const REMOTE_HELP: &str = "Also join the network, and ask its nodes on other machines. A node answers \
     only if it allows inspection by a ticket that this command presents. The default preset is then \
-    `internet`. With --ticket or --peer, the command joins too, with the usual preset";
+    `internet`. With --credentials, --ticket or --peer, the command joins too, with the usual preset";
 
 /// The arguments of any command that joins a network, but all optional. clap cannot derive that.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl FromArgMatches for SourceArgs {
         }
         Ok(Self {
             network,
-            is_remote: ["remote", "peers", "ticket_files"]
+            is_remote: ["remote", "peers", "ticket_files", "credentials"]
                 .into_iter()
                 .any(is_given),
         })

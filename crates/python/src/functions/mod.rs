@@ -7,7 +7,7 @@ use {
     crate::{
         codec::Codec,
         failure::{Failure, Result},
-        tickets::Validator,
+        tickets::{Services, Validator},
     },
     mosaik::functions::Shapes,
     pyo3::prelude::*,
@@ -27,6 +27,7 @@ struct Signature {
     tickets: Vec<Validator>,
     caller_tickets: Vec<Validator>,
     handler_tickets: Vec<Validator>,
+    services: Option<Services>,
 }
 
 impl Signature {
@@ -49,6 +50,11 @@ impl Signature {
 macro_rules! identify {
     ($builder:expr, $signature:expr) => {{
         let builder = $builder.with_function_id(&*$signature.name);
+        let builder = $signature
+            .services
+            .iter()
+            .map(super::Services::predicate)
+            .fold(builder, Builder::require);
         let builder = require(builder, &$signature.tickets, Builder::require_ticket);
         let builder = require(
             builder,

@@ -8,7 +8,7 @@ use {
         node::{Node, parse},
         operation::{Operation, should_yield},
         settings::settings,
-        tickets::{Validator, require},
+        tickets::{Services, Validator, require},
     },
     core::time::Duration,
     futures::{FutureExt, StreamExt, future::OptionFuture},
@@ -39,6 +39,7 @@ settings! {
         share: Option<String>,
         until_end: bool,
         require_ticket: Vec<Validator>,
+        services: Option<Services>,
     }
 }
 
@@ -62,6 +63,11 @@ impl Settings {
             .as_deref()
             .into_iter()
             .fold(builder, Builder::share);
+        let builder = self
+            .services
+            .iter()
+            .map(Services::predicate)
+            .fold(builder, Builder::require);
         let consumer = require(builder, &self.require_ticket, Builder::require_ticket)
             .with_stream_id(&*self.name)
             .with_criteria(criteria)

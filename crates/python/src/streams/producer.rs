@@ -8,7 +8,7 @@ use {
         operation::{Operation, should_yield},
         runtime::{self, Owned},
         settings::settings,
-        tickets::{Validator, require},
+        tickets::{Services, Validator, require},
     },
     futures::{FutureExt, SinkExt},
     mosaik::{
@@ -30,6 +30,7 @@ settings! {
         history: usize,
         buffer: Option<usize>,
         require_ticket: Vec<Validator>,
+        services: Option<Services>,
     }
 }
 
@@ -45,6 +46,11 @@ impl Settings {
             .buffer
             .into_iter()
             .fold(builder, Builder::with_buffer_size);
+        let builder = self
+            .services
+            .iter()
+            .map(Services::predicate)
+            .fold(builder, Builder::require);
         let built = require(builder, &self.require_ticket, Builder::require_ticket).build();
         let producer = built.map_err(|_| {
             Failure::invalid(format_args!(

@@ -115,6 +115,9 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let copied = meanwhile(writing, "copying").await?;
     report_copied(&copied, "restored", &args.directory);
     report_cut(&verified, &args.from)?;
+    say!(
+        "if servers continue from this backup, later grants and revocations are rolled back; check `mosaik grants`"
+    );
     if args.recover {
         control::order_recovery(&args.directory)?;
         say!(

@@ -93,7 +93,7 @@ pub(crate) struct LossArgs {
 }
 
 fn print(topics: &[TopicReport]) -> Result<(), Failure> {
-    let table = sections::topics(topics.iter().map(|topic| ("", topic))).with_details();
+    let table = sections::topics(topics.iter().map(|topic| ([""; 2], topic))).with_details();
     Ok(io::stdout().write_all(printable(&table.lines(usize::MAX), false).as_bytes())?)
 }
 

@@ -1,7 +1,7 @@
 //! `mosaik topic`: durable streams on the servers.
 
 mod manage;
-mod parse;
+pub(super) mod parse;
 mod publish;
 mod read;
 mod work;

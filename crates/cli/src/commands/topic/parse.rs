@@ -21,7 +21,7 @@ pub(super) fn start(text: &str) -> Result<Start, &'static str> {
     }
 }
 
-pub(super) fn size(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn size(text: &str) -> Result<u64, &'static str> {
     const EXPECTED: &str = "expected a size such as 1048576, 500MB or 4GiB";
     let text = text.trim().to_ascii_lowercase();
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));

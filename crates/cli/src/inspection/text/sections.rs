@@ -79,12 +79,12 @@ impl Section {
             Self::Tickets => tickets(overview),
             Self::Refusals => refusals(overview),
             Self::Waits => waits(overview),
-            Self::Topics => topics(
-                overview
-                    .groups
-                    .iter()
-                    .filter_map(|it| Some((network(overview, &it.network), it.topic.as_ref()?))),
-            ),
+            Self::Topics => topics(overview.groups.iter().filter_map(|it| {
+                Some((
+                    [network(overview, &it.network), &it.access],
+                    it.topic.as_ref()?,
+                ))
+            })),
         }
     }
 }
@@ -237,7 +237,8 @@ fn of_queue(group: &Group, cell: impl Fn(&QueueReport) -> Span<'static>) -> Span
 }
 
 /// Returns a row for each consumer group, and for each topic without one. A topic comes with its network's name.
-pub(crate) fn topics<'a>(topics: impl Iterator<Item = (&'a str, &'a TopicReport)>) -> Table {
+/// Each topic comes with its network's name and who may use it, if those are known.
+pub(crate) fn topics<'a>(topics: impl Iterator<Item = ([&'a str; 2], &'a TopicReport)>) -> Table {
     let rows = topics.flat_map(|(network, topic)| {
         let groups = topic
             .groups
@@ -249,11 +250,11 @@ pub(crate) fn topics<'a>(topics: impl Iterator<Item = (&'a str, &'a TopicReport)
     let of_group = |cell: fn(&ConsumerGroupReport) -> Span<'static>| {
         move |(_, _, group): (_, _, Option<_>)| group.map(cell).unwrap_or_default()
     };
-    Builder::new(rows, |(network, t, g)| {
+    Builder::new(rows, |([network, _], t, g)| {
         format!("{network}\n{}\n{:?}", t.name, g.map(|it| &it.name))
     })
     .text("TOPIC", |(_, t, _)| &t.name)
-    .text("NETWORK", |(network, ..)| network)
+    .text("NETWORK", |([network, _], ..)| network)
     .text("STATE", |(_, t, _)| match t.blocked_by {
         Some(_) => "full".red(),
         None if t.bytes > 0 && !t.incomplete.is_empty() => "incomplete".yellow(),
@@ -285,6 +286,7 @@ pub(crate) fn topics<'a>(topics: impl Iterator<Item = (&'a str, &'a TopicReport)
         |(_, t, _)| if t.requires_tickets { "required" } else { "" },
     )
     .detail("TYPE", |(_, t, _)| &t.item_type)
+    .detail("ACCESS", |([_, access], ..)| access)
     .build()
 }
 

@@ -101,6 +101,7 @@ export interface Group {
   queue: { depth: number; claimed: number; dead_letters: number; oldest_ms: number | null } | null;
   locks: { held: number; holders: string[] } | null;
   topic: Topic | null;
+  access: string;
 }
 
 /** The fields of `TopicReport` that the page shows. */

@@ -1,0 +1,252 @@
+//! `mosaik credentials`: the root, and the files that it issues.
+
+use {
+    super::objects::Client,
+    crate::{
+        admission::parse_peer,
+        args::parse_time,
+        failure::Failure,
+        files::{create_secret_file, in_file, read},
+        names::parse_service,
+        session::say,
+    },
+    chrono::{DateTime, Utc},
+    clap::{ArgGroup, Args, Subcommand, ValueHint},
+    core::{str::FromStr, time::Duration},
+    mosaik::{
+        Digest, PeerId,
+        credentials::{Credentials, Error, Holder, Root},
+        primitives::ShortFmtExt,
+    },
+    std::{
+        fs,
+        io::{self, Write},
+        path::{Path, PathBuf},
+        time::SystemTime,
+    },
+};
+
+pub(crate) const HELP: &str = "\
+umask 077
+mosaik credentials init shop.root
+mosaik credentials issue shop.root --server > server.creds
+mosaik credentials issue shop.root --admin alice > admin.creds
+mosaik credentials issue shop.root --service billing > billing.creds
+
+Give each node its file with --credentials or MOSAIK_CREDENTIALS_FILE. Replicas share one.
+To rotate a service's key, issue a new file, put it in the old one's place, and revoke the old one.";
+
+const ROTATE_HELP: &str = "\
+No node has to restart:
+
+  1. mosaik credentials rotate shop.root
+  2. Issue and replace every file. Old and new ones work together.
+  3. mosaik credentials rotate shop.root --finish
+  4. Issue and replace every file again. Each node then stops trusting the old key.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CredentialsCommand {
+    /// Create a network's root. No node needs this file, so keep it offline.
+    Init(RootFile),
+    /// Write credentials with a new key to standard output.
+    Issue(IssueArgs),
+    /// Print whom a file is for, its id and its expiry, but no secret. Fails if it has expired.
+    Inspect {
+        /// A file of credentials, or the root.
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: PathBuf,
+    },
+    /// Shut a file out of the network for good. This takes an admin's --credentials.
+    Revoke {
+        /// A copy of the file, or its id.
+        #[arg(value_name = "FILE_OR_ID", value_hint = ValueHint::FilePath)]
+        revoked: PathBuf,
+        #[command(flatten)]
+        client: Box<Client>,
+    },
+    /// Replace the root's key.
+    #[command(after_help = ROTATE_HELP)]
+    Rotate {
+        #[command(flatten)]
+        root: RootFile,
+        /// Remove the old key, once every node has a file from after the first step.
+        #[arg(long)]
+        finish: bool,
+    },
+    /// Print a ticket with a file's rights, for a node of mosaik 0.6.0.
+    Ticket {
+        /// The service's credentials.
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: PathBuf,
+        /// The node's id, as `mosaik id` prints it.
+        #[arg(long, value_name = "ID", value_parser = parse_peer)]
+        peer: PeerId,
+        /// The ticket's lifetime, which ends with the file's at the latest.
+        #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_time)]
+        expires_in: Duration,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RootFile {
+    /// The root's file.
+    #[arg(value_name = "ROOT", value_hint = ValueHint::FilePath)]
+    path: PathBuf,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("holder").required(true))]
+pub(crate) struct IssueArgs {
+    #[command(flatten)]
+    root: RootFile,
+    /// For all servers.
+    #[arg(long, group = "holder")]
+    server: bool,
+    /// For all replicas of this service, which may do what `mosaik grant` allows it.
+    #[arg(long, group = "holder", value_name = "NAME", value_parser = parse_service)]
+    service: Option<String>,
+    /// For an operator, who has all rights and changes grants. The servers' logs show the name.
+    #[arg(long, group = "holder", value_name = "NAME", num_args = 0..=1, default_missing_value = "admin", value_parser = parse_service)]
+    admin: Option<String>,
+    /// The file's lifetime.
+    #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_time)]
+    expires_in: Duration,
+    /// Add the line `report-only`, with which nodes refuse nothing, and report what they would refuse.
+    #[arg(long)]
+    report_only: bool,
+}
+
+fn parsed<T: FromStr<Err = Error>>(path: &Path) -> Result<T, Failure> {
+    read(path)?.parse().map_err(|why| in_file(path, why))
+}
+
+fn expiry(credentials: &Credentials) -> DateTime<Utc> {
+    credentials.expires_at().into()
+}
+
+fn issue(args: IssueArgs) -> Result<(), Failure> {
+    let holder = args
+        .service
+        .map(Holder::Service)
+        .or(args.admin.map(Holder::Admin))
+        .unwrap_or(Holder::Server);
+    let issued = parsed::<Root>(&args.root.path)?
+        .issue(&holder, args.expires_in)
+        .map_err(|why| Failure::usage(why.to_string()))?
+        .with_report_only(args.report_only);
+    io::stdout().write_all(issued.to_text().as_bytes())?;
+    say!(
+        "issued the credentials {} of {holder}, which expire at {}",
+        issued.id(),
+        expiry(&issued)
+    );
+    Ok(())
+}
+
+fn inspect(path: &Path) -> Result<(), Failure> {
+    let (text, mut out) = (read(path)?, io::stdout().lock());
+    let ids = |roots: &[Digest]| {
+        roots
+            .iter()
+            .map(|it| it.short().to_string())
+            .collect::<Vec<_>>()
+            .join(", rotating from ")
+    };
+    if text.contains("root-secret") {
+        let root: Root = text.parse().map_err(|why| in_file(path, why))?;
+        return Ok(writeln!(
+            out,
+            "holder   the root; keep this file offline\nroot     {}",
+            ids(&root.ids())
+        )?);
+    }
+    let file: Credentials = text.parse().map_err(|why| in_file(path, why))?;
+    let mode = if file.is_report_only() {
+        "report-only"
+    } else {
+        "enforced"
+    };
+    writeln!(
+        out,
+        "holder   {}\nid       {}\nroot     {}\nexpires  {}\nmode     {mode}",
+        file.holder(),
+        file.id(),
+        ids(file.roots()),
+        expiry(&file)
+    )?;
+    (SystemTime::now() < file.expires_at())
+        .then_some(())
+        .ok_or_else(|| in_file(path, "the credentials have expired"))
+}
+
+fn rotate(path: &Path, is_finish: bool) -> Result<(), Failure> {
+    let mut root: Root = parsed(path)?;
+    if is_finish {
+        root.finish_rotation()
+    } else {
+        root.begin_rotation()
+    }
+    .map_err(|why| in_file(path, why))?;
+    let path = fs::canonicalize(path).map_err(|why| in_file(path, why))?;
+    let new = path.with_added_extension("new");
+    create_secret_file(&new, root.to_text().trim_end())?;
+    fs::rename(new, &path).map_err(|why| in_file(&path, why))?;
+    let next = if is_finish {
+        "again; until then, nodes trust the old key"
+    } else {
+        "now, and then repeat this command with --finish"
+    };
+    say!(
+        "the root's key is {}. Issue and replace every file {next}",
+        root.ids()[0].short()
+    );
+    Ok(())
+}
+
+async fn revoke(revoked: &Path, client: &Client) -> Result<(), Failure> {
+    let text = revoked.to_string_lossy();
+    let is_id = !revoked.exists() && text.trim().chars().all(|it| it.is_ascii_hexdigit());
+    let id = if is_id {
+        text.trim().to_owned()
+    } else {
+        parsed::<Credentials>(revoked)?.id()
+    };
+    client
+        .run_secured(async |cluster| Ok(cluster.revoke_credentials(&id).await?))
+        .await?;
+    say!("revoked the credentials {id}");
+    Ok(())
+}
+
+pub(crate) async fn run(command: CredentialsCommand) -> Result<(), Failure> {
+    match command {
+        CredentialsCommand::Init(RootFile { path }) => {
+            let root = Root::generate();
+            create_secret_file(&path, root.to_text().trim_end())?;
+            say!(
+                "created the root {}; keep {} secret and offline",
+                root.ids()[0].short(),
+                path.display()
+            );
+            Ok(())
+        }
+        CredentialsCommand::Issue(args) => issue(args),
+        CredentialsCommand::Inspect { file } => inspect(&file),
+        CredentialsCommand::Revoke { revoked, client } => revoke(&revoked, &client).await,
+        CredentialsCommand::Rotate { root, finish } => rotate(&root.path, finish),
+        CredentialsCommand::Ticket {
+            file,
+            peer,
+            expires_in,
+        } => {
+            let ticket = parsed::<Credentials>(&file)?
+                .ticket(&peer, expires_in)
+                .map_err(|why| in_file(&file, why))?;
+            Ok(writeln!(
+                io::stdout(),
+                "{}",
+                String::from_utf8_lossy(ticket.data())
+            )?)
+        }
+    }
+}
