@@ -1,4 +1,4 @@
-# Three servers and a worker. docs/containers.md says how to build the image and create the identities.
+# Three servers and a worker. docs/containers.md says how to build the image and create the identities and credentials.
 name: shop
 
 x-node: &node
@@ -24,6 +24,7 @@ x-server: &server
 
 x-server-environment: &server-environment
   MOSAIK_PEERS: servers:4433
+  MOSAIK_CREDENTIALS_FILE: /credentials/creds
   MOSAIK_PORT: "4433"
   MOSAIK_ROLE: keeper:3
   # After the first start, pin the cluster with the id that `mosaik ls -n shop` prints.
@@ -38,27 +39,29 @@ services:
     environment:
       <<: *server-environment
       MOSAIK_IDENTITY: ${IDENTITY_0:?create .env as docs/containers.md shows}
-    volumes: ["data-0:/data"]
+    volumes: ["data-0:/data", "./secrets/server:/credentials:ro"]
   server-1:
     <<: *server
     command: server -n shop --node-name server-1 --health 127.0.0.1:8080
     environment:
       <<: *server-environment
       MOSAIK_IDENTITY: ${IDENTITY_1:?create .env as docs/containers.md shows}
-    volumes: ["data-1:/data"]
+    volumes: ["data-1:/data", "./secrets/server:/credentials:ro"]
   server-2:
     <<: *server
     command: server -n shop --node-name server-2 --health 127.0.0.1:8080
     environment:
       <<: *server-environment
       MOSAIK_IDENTITY: ${IDENTITY_2:?create .env as docs/containers.md shows}
-    volumes: ["data-2:/data"]
+    volumes: ["data-2:/data", "./secrets/server:/credentials:ro"]
   worker:
     <<: *node
     command: queue work -n shop jobs -- cat
+    # A mounted directory shows a replaced file, which a mounted file would not.
+    volumes: ["./secrets/worker:/credentials:ro"]
     environment:
       MOSAIK_PEERS: servers:4433
-      MOSAIK_ROLE: client
+      MOSAIK_CREDENTIALS_FILE: /credentials/creds
       # Pin the same cluster as the servers.
       # MOSAIK_CLUSTER: "ID"
     healthcheck:

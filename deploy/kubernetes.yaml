@@ -1,4 +1,4 @@
-# Three servers and a worker. docs/containers.md says how to build the image and create the identities.
+# Three servers and a worker. docs/containers.md says how to build the image and create the identities and credentials.
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,6 +52,7 @@ spec:
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
             - { name: MOSAIK_PEERS, value: "servers:4433" }
+            - { name: MOSAIK_CREDENTIALS_FILE, value: /credentials/creds }
             - { name: MOSAIK_PORT, value: "4433" }
             - { name: MOSAIK_ROLE, value: "keeper:3" }
             - { name: MOSAIK_DATA_DIR, value: /data/node }
@@ -84,8 +85,11 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: identities, mountPath: /identities, readOnly: true }
+            - { name: credentials, mountPath: /credentials, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
+        - name: credentials
+          secret: { secretName: server-credentials }
         - name: identities
           secret: { secretName: server-identities }
         - name: tmp
@@ -131,7 +135,7 @@ spec:
           args: [queue, work, --network=shop, jobs, --, cat]
           env:
             - { name: MOSAIK_PEERS, value: "servers:4433" }
-            - { name: MOSAIK_ROLE, value: client }
+            - { name: MOSAIK_CREDENTIALS_FILE, value: /credentials/creds }
             # Pin the same cluster as the servers.
             # - { name: MOSAIK_CLUSTER, value: "ID" }
           # Not a liveness probe, because it also fails while the servers are away.
@@ -149,7 +153,10 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
+            - { name: credentials, mountPath: /credentials, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
+        - name: credentials
+          secret: { secretName: worker-credentials }
         - name: tmp
           emptyDir: {}

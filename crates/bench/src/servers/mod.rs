@@ -1,6 +1,7 @@
 //! `mosaik-bench servers`: what dropped objects and greedy clients cost servers, which are processes of their own.
 
 mod cycles;
+mod grants;
 mod shares;
 
 use {
@@ -13,6 +14,7 @@ use {
     },
     std::{
         env,
+        path::Path,
         process::{Command, ExitCode},
         time::Duration,
     },
@@ -21,18 +23,20 @@ use {
 
 pub(crate) const COMMAND: &str = "servers";
 const SERVER: &str = "server";
+const CREDENTIALS: &str = "server.creds";
 const GREEDY: &str = "greedy";
 const READY_TIMEOUT: Duration = Duration::from_mins(2);
 
 const USAGE: &str = "\
 mosaik-bench servers cycles [--servers N] [--cycles N] [--at-once N] [--every N]
 mosaik-bench servers shares [--servers N] [--seconds N]
+mosaik-bench servers grants [--servers N] [--seconds N]
 
   --servers N   servers, with their data in TMPDIR (1)
   --cycles N    how often a map and a topic are created, written and dropped (20000)
   --at-once N   concurrent cycles (32)
   --every N     cycles for each line of the report (1000)
-  --seconds N   how long reads are measured in each state (10)";
+  --seconds N   how long each state is measured (10)";
 
 struct Options {
     servers: usize,
@@ -80,11 +84,12 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
     let outcome = match words[..] {
         [SERVER, count, directory, seed] => runtime.block_on(serve(count, directory, seed)),
         [GREEDY, seed] => runtime.block_on(shares::take_all(seed)),
-        [name @ ("cycles" | "shares"), ..] => match Options::parse(&words[1..]) {
+        [name @ ("cycles" | "shares" | "grants"), ..] => match Options::parse(&words[1..]) {
+            Ok(options) if name == "grants" => runtime.block_on(grants::run(&options)),
             Ok(options) => runtime.block_on(measure(name, &options)),
             Err(error) => return refuse(&error.to_string()),
         },
-        _ => return refuse("expected cycles or shares"),
+        _ => return refuse("expected cycles, shares or grants"),
     };
     let outcome = outcome.inspect_err(|error| eprintln!("{error}"));
     outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
@@ -92,15 +97,8 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
 
 async fn measure(name: &str, options: &Options) -> Result<()> {
     let network = client().build().await?;
-    let (directory, count) = (tempfile::tempdir()?, options.servers.to_string());
-    let mut servers = Vec::new();
-    for number in 0..options.servers {
-        let data = format!("{}/{number}", directory.path().display());
-        servers.push(start(&network, &[SERVER, &count, &data])?);
-    }
-    for server in &servers {
-        first_line(server)?;
-    }
+    let directory = tempfile::tempdir()?;
+    let servers = start_servers(&network, options, directory.path())?;
     let outcome = if name == "cycles" {
         Box::pin(cycles::run(&network, options, &servers, directory.path())).await
     } else {
@@ -114,6 +112,21 @@ async fn measure(name: &str, options: &Options) -> Result<()> {
 
 fn client() -> NetworkBuilder {
     nodes::builder(None).with_role(Role::Client)
+}
+
+/// The servers use the file [`CREDENTIALS`] if the directory has one.
+fn start_servers(network: &Network, options: &Options, directory: &Path) -> Result<Vec<Process>> {
+    let (mut servers, count) = (Vec::new(), options.servers.to_string());
+    for number in 0..options.servers {
+        servers.push(start(
+            network,
+            &[SERVER, &count, &format!("{}/{number}", directory.display())],
+        )?);
+    }
+    for server in &servers {
+        first_line(server)?;
+    }
+    Ok(servers)
 }
 
 /// Starts a child process, whose last argument lets it [`join`] the network.
@@ -146,6 +159,10 @@ async fn join(network: &Network, seed: &str) -> Result<()> {
 
 async fn serve(count: &str, directory: &str, seed: &str) -> Result<()> {
     let builder = nodes::builder(None).with_role(Role::Keeper { of: count.parse()? });
+    let file = Some(Path::new(directory).with_file_name(CREDENTIALS)).filter(|it| it.exists());
+    let builder = file
+        .into_iter()
+        .fold(builder, NetworkBuilder::with_credentials_file);
     let network = builder.with_data_dir(directory).build().await?;
     join(&network, seed).await?;
     let announce = async {

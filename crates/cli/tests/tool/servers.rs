@@ -1,5 +1,6 @@
 //! Tests `mosaik server` and `mosaik keeper`.
 
+mod credentials;
 mod objects;
 
 use {

@@ -40,6 +40,7 @@ impl Place {
             .env_remove("MOSAIK_TICKET_FILE")
             .env_remove("MOSAIK_REQUIRE_NETWORK_TICKET")
             .env_remove("MOSAIK_ROLE")
+            .env_remove("MOSAIK_CREDENTIALS_FILE")
             .env_remove("MOSAIK_CLUSTER")
             .env_remove("MOSAIK_LOCATION")
             .env_remove("MOSAIK_PEERS")

@@ -4,6 +4,7 @@ mod aliases;
 mod backups;
 mod clients;
 mod clusters;
+mod credentials;
 mod drops;
 mod embedded;
 mod exports;

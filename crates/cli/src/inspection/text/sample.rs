@@ -108,6 +108,7 @@ pub(crate) fn overview(count: usize) -> Overview {
             oldest_ms: Some(45_000),
         }],
         groups: vec![Group {
+            access: String::new(),
             name: "prices".into(),
             id: "ab".repeat(32),
             network: "plant".into(),

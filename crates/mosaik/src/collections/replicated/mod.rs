@@ -5,6 +5,8 @@ mod gate;
 mod opening;
 mod permit;
 pub(super) mod release;
+#[cfg(test)]
+mod tests;
 pub(super) mod ticking;
 mod upgrade;
 

@@ -103,3 +103,68 @@ async fn access_rules_fail_closed_and_change_without_a_loss_of_items() {
         .unwrap();
     assert_eq!(read(&theirs, Start::First).await, [1, 2]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_for_workers_leaves_reading_open_and_protects_groups_and_dead_letters() {
+    const TICKET: &str = "no valid ticket";
+    let (site, key) = (Site::new().await, SecretKey::generate());
+    let keeper = site
+        .keeper("a", 1)
+        .with_secret_key(key.clone())
+        .with_keeper_ids([key.public()]);
+    let server = Running::start(keeper, Server::new().with_validator(Clerks::only())).await;
+    let clerk = start_node(
+        site.builder()
+            .with_role(Role::Client)
+            .with_keeper_ids([key.public()])
+            .with_ticket(Clerks::ticket(b"clerk")),
+    )
+    .await;
+    let stranger = site.client().await;
+    let (ours, theirs) = (Audit::topic(&clerk), Topic::<u8>::new(&stranger, "audit"));
+    let shows = |text: &str| {
+        server
+            .node
+            .inspect()
+            .groups
+            .iter()
+            .any(|it| it.access == text)
+    };
+    publish(&ours, [1]).await;
+    assert!(shows(
+        "any node: read, work in any group; with tickets: publish, manage"
+    ));
+    let small = Topic::<u8>::with_config(
+        &stranger,
+        "audit.dead",
+        Config::default().with_max_bytes(1 << 10),
+    );
+    succeeds("the dead letters", small.worker("g").online()).await;
+    assert_eq!(
+        ours.dead_letters().status().await.unwrap().max_bytes,
+        1 << 30
+    );
+
+    let mut worker = theirs.worker("g");
+    let held = job(&mut worker).await;
+    ours.configure(
+        Config::default()
+            .require_publisher_ticket(Clerks::only())
+            .require_worker_ticket(Clerks::only()),
+    )
+    .await
+    .unwrap();
+    assert!(shows(
+        "any node: read; with tickets: publish, work in any group, manage"
+    ));
+    let (mut new, mut dead) = (theirs.worker("new"), small.worker("g"));
+    tokio::join!(
+        refused(TICKET, held.done()),
+        refused(TICKET, new.online()),
+        refused(TICKET, dead.next())
+    );
+    // This program states only the rule for publishers.
+    publish(&ours, [2]).await;
+    assert_eq!(read(&theirs, Start::First).await, [1, 2]);
+    job(&mut ours.worker("billing")).await.done().await.unwrap();
+}

@@ -1,0 +1,185 @@
+//! Compares an open cluster with one that has 10,000 grants, and times how soon a change ends open handles.
+
+use {
+    super::{CREDENTIALS, Options, Result, client, start_servers},
+    crate::nodes,
+    core::time::Duration,
+    mosaik::{
+        Bytes, Network,
+        collections::{Lock, Map},
+        credentials::{Holder, Root},
+        futures::{
+            FutureExt, StreamExt,
+            future::{LocalBoxFuture, try_join_all},
+            stream::FuturesUnordered,
+        },
+        keepers::{self, Cluster, Grant, Right, Role},
+        network::NetworkBuilder,
+        topics::{Start, Topic},
+    },
+    std::{fs, time::Instant},
+};
+
+const GRANTS: usize = 10_000;
+const NAME: &str = "tenant-5000/invoices";
+const LEASE: Duration = Duration::from_mins(10);
+/// The clusters take short turns, so that both meet the same disturbances.
+const TURN: Duration = Duration::from_millis(250);
+
+pub(super) async fn run(options: &Options) -> Result<()> {
+    let (root, plain, secured) = (Root::generate(), tempfile::tempdir()?, tempfile::tempdir()?);
+    let issue = |name: &str, holder| -> Result<_> {
+        let (file, issued) = (
+            secured.path().join(name),
+            root.issue(&holder, Duration::from_hours(24))?,
+        );
+        fs::write(&file, issued.to_text())?;
+        Ok((file, issued.id()))
+    };
+    issue(CREDENTIALS, Holder::Server)?;
+    let (open, admin) = (
+        client().build().await?,
+        client()
+            .with_credentials_file(issue("admin", Holder::Admin("admin".into()))?.0)
+            .build()
+            .await?,
+    );
+    let _servers = [
+        start_servers(&open, options, plain.path())?,
+        start_servers(&admin, options, secured.path())?,
+    ];
+    // The worst case for a lookup: all grants are the measured service's.
+    let grants: Vec<_> = (0..GRANTS)
+        .map(|it| Grant::new("billing", Right::Manage, &format!("tenant-{it}/*")))
+        .collect();
+    let (cluster, (file, id)) = (
+        Cluster::new(&admin),
+        issue("billing", Holder::Service("billing".into()))?,
+    );
+    cluster.grant(&grants).await?;
+    cluster
+        .limit("tenant-5000/*", Some(100), Some(1 << 40))
+        .await?;
+    let builders = || {
+        [
+            nodes::builder(Some(&open)).with_role(Role::Client),
+            nodes::builder(Some(&admin)).with_credentials_file(&file),
+        ]
+    };
+    let nodes = try_join_all(builders().map(NetworkBuilder::build)).await?;
+    Box::pin(rates(&nodes, options)).await?;
+
+    let mut starts = [Vec::new(), Vec::new()];
+    for _ in 0..41 {
+        for (builder, times) in builders().into_iter().zip(&mut starts) {
+            let (started, node) = (Instant::now(), builder.build().await?);
+            Map::<u64, Bytes>::client(&node, NAME).get(&0).await?;
+            times.push(started.elapsed());
+            node.close().await;
+        }
+    }
+    let [without, with] = starts.map(|mut times| {
+        times.sort_unstable();
+        times[times.len() / 2]
+    });
+    println!(
+        "from a node's start to its first read, median: {without:.1?} open, {with:.1?} with credentials (goal: 20 ms more)"
+    );
+    Box::pin(ending(&nodes[1], "grant", cluster.revoke(&grants))).await?;
+    cluster.grant(&grants).await?;
+    Box::pin(ending(&nodes[1], "file", cluster.revoke_credentials(&id))).await
+}
+
+async fn rates(nodes: &[Network], options: &Options) -> Result<()> {
+    let handles: Vec<_> = nodes
+        .iter()
+        .map(|it| {
+            (
+                Map::<u64, Bytes>::client(it, NAME),
+                Topic::<Bytes>::new(it, NAME).publisher(),
+            )
+        })
+        .collect();
+    let value = Bytes::from(vec![7; 256]);
+    for (operation, callers) in ["writes", "reads", "publishes"]
+        .into_iter()
+        .flat_map(|it| [(it, 1), (it, 64)])
+    {
+        let mut totals = [(0, 0.0); 2];
+        for round in 0..=options.seconds * 4 {
+            for side in [round % 2, 1 - round % 2] {
+                let ((map, publisher), started) = (&handles[side], Instant::now());
+                let counts = try_join_all((0..callers).map(async |key| -> Result<u32> {
+                    let mut count = 0;
+                    while started.elapsed() < TURN {
+                        match operation {
+                            "writes" => map.insert(key, value.clone()).await.map(drop)?,
+                            "reads" => map.get(&key).await.map(drop)?,
+                            _ => publisher.publish(value.clone()).await.map(drop)?,
+                        }
+                        count += 1;
+                    }
+                    Ok(count)
+                }))
+                .await?;
+                // The first round creates the objects.
+                if round > 0 {
+                    totals[side] = (
+                        totals[side].0 + counts.iter().sum::<u32>(),
+                        totals[side].1 + started.elapsed().as_secs_f64(),
+                    );
+                }
+            }
+        }
+        let [open, secured] = totals.map(|(count, seconds)| f64::from(count) / seconds);
+        println!(
+            "{operation}, {callers} at once: {open:.0}/s open, {secured:.0}/s with grants, ratio {:.3} (goal: 0.95)",
+            secured / open
+        );
+    }
+    Ok(())
+}
+
+async fn ending(
+    node: &Network,
+    what: &str,
+    change: impl Future<Output = core::result::Result<(), keepers::Error>>,
+) -> Result<()> {
+    let name = &*format!("{NAME}-{what}");
+    let (mut watch, mut reader) = (
+        Map::<u64, Bytes>::client(node, NAME).changes(),
+        Topic::<Bytes>::new(node, NAME).reader(Start::Now),
+    );
+    let (guard, replica) = (
+        Lock::client(node, name).with_lease(LEASE).acquire().await?,
+        Map::<u8, u8>::reader(node, name),
+    );
+    replica.refreshed().await?;
+    reader.online().await?;
+    watch.next().await.ok_or("no content")??;
+    let (started, mut ends) = (Instant::now(), Vec::<LocalBoxFuture<'_, _>>::new());
+    ends.push(Box::pin(change.map(|it| ("the change", it.is_ok()))));
+    ends.push(Box::pin(
+        watch
+            .next()
+            .map(|it| ("a quiet watch", matches!(it, Some(Err(_))))),
+    ));
+    ends.push(Box::pin(
+        reader.next().map(|it| ("a waiting reader", it.is_err())),
+    ));
+    ends.push(Box::pin(guard.lost().map(|()| ("a lock", true))));
+    ends.push(Box::pin(
+        replica.when().unusable().map(|_| ("a replica", true)),
+    ));
+    let mut ends = FuturesUnordered::from_iter(ends);
+    while let Some((handle, is_expected)) = ends.next().await {
+        is_expected
+            .then_some(())
+            .ok_or_else(|| format!("{handle} has ended wrongly"))?;
+        println!(
+            "revoking the {what}: {handle} ends after {:.2?} (goal: 5 s)",
+            started.elapsed()
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,308 @@
+//! Services that share servers, and grants that change under open handles.
+
+use {
+    super::{
+        super::{
+            kinds::{Action, Jobs, Kinds, Texts, fails},
+            problem, ready,
+        },
+        DAY, LACKS, Secured, comes_to,
+    },
+    crate::support::{start_node, succeeds, within},
+    core::time::Duration,
+    futures::{TryStreamExt, future::join_all},
+    mosaik::{
+        CollectionConfig, Datum, SecretKey,
+        collections::{Guard, Lock, Locks},
+        keepers::{Cluster, Grant, Right, Role, Selection},
+        topics::{Config, Start, Topic},
+    },
+};
+
+// Guarantees: R4, R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
+    let (secured, servers) = Secured::with_servers(3).await;
+    secured.grant("a", Right::Manage, "a/*").await;
+    let (a, b) = (secured.service("a").await, secured.service("b").await);
+    let theirs = Kinds::all(&b);
+    theirs.refuse(Action::Write("early"), LACKS).await;
+    for handle in &theirs.0 {
+        secured.grant("b", Right::Manage, handle.name).await;
+    }
+    theirs.write("private").await;
+    let intruding = Kinds::all(&a);
+    intruding.refuse(Action::Read, LACKS).await;
+    intruding.refuse(Action::Write("changed"), LACKS).await;
+
+    secured
+        .cluster()
+        .limit("a/*", Some(4), Some(64 << 10))
+        .await
+        .unwrap();
+    let (map, replica, topic) = (
+        Texts::client(&a, "a/map"),
+        Texts::writer(&a, "a/replica"),
+        Topic::<String>::new(&a, "a/topic"),
+    );
+    let (publisher, locks, large) = (topic.publisher(), Locks::client(&a, "a/locks"), || {
+        "x".repeat(200 << 10)
+    });
+    succeeds("room", async {
+        locks
+            .online()
+            .await
+            .and(map.online().await)
+            .and(replica.refreshed().await)
+    })
+    .await;
+    succeeds("an item", publisher.publish(large()).send()).await;
+    fails(
+        "limit of 4 objects",
+        Texts::client(&a, "a/more").insert(0, large()),
+    )
+    .await;
+    fails(
+        "limit of 4 objects",
+        Topic::<u8>::new(&a, "a/more").publisher().online(),
+    )
+    .await;
+    for is_topic_full in [true, false] {
+        comes_to(Some("mosaik limit"), async || {
+            publisher.publish(String::new()).await
+        })
+        .await;
+        comes_to(Some("mosaik limit"), async || {
+            map.insert(1, String::new()).await
+        })
+        .await;
+        comes_to(Some("mosaik limit"), async || {
+            replica.insert(1, String::new()).await
+        })
+        .await;
+        comes_to(Some("mosaik limit"), async || {
+            locks.try_acquire("more").await
+        })
+        .await;
+        problem(&servers[0].node, "writes that add data to \"a/*\"").await;
+        theirs.write("private").await;
+        for server in &servers {
+            ready(&server.node).await;
+        }
+        if is_topic_full {
+            topic
+                .configure(Config::default().with_max_bytes(1 << 10))
+                .await
+                .unwrap();
+            comes_to(None, async || map.insert(0, large()).await).await;
+        }
+    }
+    map.clear().await.unwrap();
+    comes_to(None, async || publisher.publish(String::new()).await).await;
+
+    theirs.have(Some("private")).await;
+    for (node, count) in [(&a, 4), (&b, theirs.0.len())] {
+        assert_eq!(
+            Cluster::new(node)
+                .list(Selection::all())
+                .await
+                .unwrap()
+                .objects
+                .len(),
+            count
+        );
+    }
+    let catalog = a.discovery().catalog();
+    assert!(
+        catalog
+            .peers()
+            .all(|it| !String::from_utf8_lossy(&it.encode().unwrap()).contains("remote-map"))
+    );
+}
+
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_readers_replica_passes_nothing_on() {
+    let (secured, _servers) = Secured::with_servers(1).await;
+    secured.grant("reader", Right::Read, "payroll").await;
+    succeeds(
+        "a write",
+        Texts::client(secured.admin(), "payroll").insert(0, "private".into()),
+    )
+    .await;
+    let (reader, exempt) = (secured.service("reader").await, || {
+        CollectionConfig::default().without_keepers()
+    });
+    // A collection of its own makes the reader serve handles without a replica.
+    let (granted, _own) = (
+        Texts::writer(&reader, "payroll"),
+        Texts::writer_with_config(&reader, "own", exempt()),
+    );
+    succeeds("a copy", granted.refreshed()).await;
+    // A node with a mere ticket stands for one of 0.6.0, whose replica would bond with any other.
+    let key = SecretKey::generate();
+    let ticket = secured.read("reader").ticket(&key.public(), DAY).unwrap();
+    let released = start_node(
+        secured
+            .site
+            .builder()
+            .with_secret_key(key)
+            .with_ticket(ticket)
+            .with_role(Role::Client),
+    )
+    .await;
+    assert!(
+        succeeds("a read", Texts::client(&released, "payroll").get(&0))
+            .await
+            .is_some()
+    );
+    let refused = Texts::reader(&released, "payroll");
+    assert!(
+        within("a refusal", refused.when().not_kept())
+            .await
+            .contains("gets no replica")
+    );
+    drop(refused);
+
+    let (other, caller, stranger) = (
+        secured.service("other").await,
+        secured.service("other").await,
+        start_node(secured.site.builder()).await,
+    );
+    let copies =
+        [&other, &stranger].map(|node| Texts::reader_with_config(node, "payroll", exempt()));
+    let (direct, read) = (
+        Texts::client_with_config(&caller, "payroll", exempt()),
+        join_all(copies.iter().map(|it| it.refreshed())),
+    );
+    let (direct, read) = tokio::join!(direct.get(&0), read);
+    assert!(
+        direct.is_err()
+            && read.iter().all(Result::is_err)
+            && copies.iter().all(|it| it.get(&0).is_none())
+    );
+    assert!(
+        stranger
+            .discovery()
+            .catalog()
+            .peers()
+            .all(|it| it.id() == &secured.admin().local().id())
+    );
+}
+
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn losing_a_grant_or_the_credentials_ends_watches_readers_and_leases() {
+    // Longer than the test, so that no renewal is due.
+    const LEASE: Duration = Duration::from_hours(1);
+    let (secured, _servers) = Secured::with_servers(1).await;
+    for (service, text) in [("one", LACKS), ("two", "have been revoked")] {
+        let grant = [Grant::new(service, Right::Manage, "*")];
+        secured.cluster().grant(&grant).await.unwrap();
+        let (node, local) = (
+            secured.service(service).await,
+            &*format!("{service}-replica"),
+        );
+        let (all, map, queue, topic) = (
+            Kinds::all(&node),
+            Texts::client(&node, service),
+            Jobs::client(&node, service),
+            Topic::<u8>::new(&node, service),
+        );
+        all.write("before").await;
+        succeeds("a job", queue.insert(0, 0, String::new())).await;
+        succeeds("an item", topic.publisher().publish(1).send()).await;
+        let (mut watch, mut reader, mut worker) = (
+            map.changes(),
+            topic.reader(Start::Now),
+            topic.worker("g").start(Start::First),
+        );
+        succeeds("the content", watch.try_next()).await;
+        succeeds("a reader", reader.online()).await;
+        let (claim, job) = (
+            succeeds("a claim", queue.claim_next(LEASE)).await,
+            succeeds("a job", worker.next()).await.unwrap(),
+        );
+        let guards = [
+            succeeds(
+                "a lock",
+                Lock::client(&node, service).with_lease(LEASE).acquire(),
+            )
+            .await,
+            succeeds(
+                "a lock",
+                Lock::new(&node, local).with_lease(LEASE).acquire(),
+            )
+            .await,
+        ];
+        let replica = Texts::reader(&node, "map");
+
+        let cluster = secured.cluster();
+        if text == LACKS {
+            cluster.revoke(&grant).await
+        } else {
+            cluster
+                .revoke_credentials(&secured.read(service).id())
+                .await
+        }
+        .unwrap();
+        tokio::join!(
+            fails(text, watch.try_next()),
+            fails(text, reader.next()),
+            within(
+                "the locks are lost",
+                join_all(guards.iter().map(Guard::lost))
+            )
+        );
+        tokio::join!(fails(text, claim.done()), fails(text, job.done()));
+        within("the replica is refused", replica.when().unusable()).await;
+        all.refuse(Action::Write("after"), text).await;
+        all.refuse(Action::Read, text).await;
+        succeeds(
+            "a write",
+            Texts::client(secured.admin(), "map").insert(1, service.into()),
+        )
+        .await;
+        fails(
+            text,
+            Texts::client(&secured.service(service).await, "map").get(&1),
+        )
+        .await;
+        assert_ne!(replica.get(&1).as_deref(), Some(service));
+
+        secured.issue(service);
+        cluster.grant(&grant).await.unwrap();
+        all.have(Some("before")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_and_functions_can_require_a_service() {
+    let secured = Secured::new(false).await;
+    let (shop, billing, other) = (
+        secured.service("shop").await,
+        secured.service("billing").await,
+        secured.service("other").await,
+    );
+    let handler = shop
+        .functions()
+        .handler::<u8, u8, ()>()
+        .require(shop.services(&["billing", "ada"]));
+    let _handler = handler
+        .serve(|number, _| async move { Ok(number) })
+        .unwrap();
+    for (node, is_admitted) in [(&billing, true), (&other, false), (secured.admin(), false)] {
+        let caller = node
+            .functions()
+            .caller::<u8, u8, ()>()
+            .require(node.services(&["shop"]))
+            .build();
+        within("a handler", caller.when().online()).await;
+        assert_eq!(caller.call(1).await.is_ok(), is_admitted);
+        let catalog = node.discovery().catalog();
+        assert_eq!(
+            node.holder_of(catalog.get(&shop.local().id()).unwrap()),
+            Some(super::holder("shop"))
+        );
+    }
+}

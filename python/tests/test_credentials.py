@@ -1,0 +1,110 @@
+"""Every operation against every right, and the settings for credentials."""
+
+import inspect
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import mosaik_net as mosaik
+from support import TIMEOUT, World
+
+READ, WRITE, WORK = "read write manage", "write manage", "work manage"
+
+ROWS: dict[str, tuple[str, Callable[[Any], object]]] = {
+    "Map.get": (READ, lambda it: it.get("a")),
+    "Map.contains": (READ, lambda it: it.contains("a")),
+    "Map.size": (READ, lambda it: it.size()),
+    "Map.items": (READ, lambda it: list(it.items())),
+    "Map.watch": (READ, lambda it: it.watch().recv(TIMEOUT)),
+    "Map.insert": (WRITE, lambda it: it.insert("a", 1)),
+    "Map.extend": (WRITE, lambda it: it.extend({"a": 1})),
+    "Map.insert_if_absent": (WRITE, lambda it: it.insert_if_absent("b", 1)),
+    "Map.update": (WRITE, lambda it: it.update("a", lambda _: 7)),
+    "Map.add": (WRITE, lambda it: it.add("a")),
+    "Map.remove": (WRITE, lambda it: it.remove("a")),
+    "Queue.size": (f"{READ} work", lambda it: it.size()),
+    "Queue.worker": (WORK, lambda it: it.worker().recv(TIMEOUT).done()),
+    "Queue.push": (WRITE, lambda it: it.push(1)),
+    "Queue.remove": (WRITE, lambda it: it.remove("a")),
+    "Queue.requeue": (WRITE, lambda it: it.requeue("a")),
+    "Lock.acquire": (WRITE, lambda it: it.acquire(TIMEOUT).release()),
+    "Lock.try_acquire": (WRITE, lambda it: it.try_acquire().release()),
+    "Topic.status": (f"{READ} work", lambda it: it.status()),
+    "Topic.reader": ("read manage", lambda it: it.reader("first").recv(TIMEOUT)),
+    "Topic.worker": (WORK, lambda it: it.worker("work").recv(TIMEOUT).done()),
+    "Topic.publish": (WRITE, lambda it: it.publish(1)),
+    "Topic.publish_many": (WRITE, lambda it: it.publish_many([1])),
+    "Topic.dead_letters": (WRITE, lambda it: it.dead_letters().publish(1)),
+    "Topic.reset_group": ("manage", lambda it: it.reset_group("g", "first")),
+    "Topic.delete_group": ("manage", lambda it: it.delete_group("g")),
+    "Topic.accept_loss": ("manage", lambda it: it.accept_loss()),
+    "Network.drop": ("manage", lambda it: it[0].drop(it[1], kind="map")),
+}
+
+
+def issue(world: World, holder: str) -> Path:
+    if not Path("root").exists():
+        world.tool("credentials init root").finish()
+    file = Path(holder.rsplit(maxsplit=1)[-1])
+    file.write_text("\n".join(world.tool(f"credentials issue root --{holder}").finish()))
+    return file
+
+
+def handle(node: Any, kind: str, name: str) -> Any:
+    if kind == "Network":
+        return node, name
+    types = {"Map": (str, int), "Lock": ()}.get(kind, (int,))
+    return getattr(node, kind.lower())(name, *types)
+
+
+def test_every_operation_takes_its_right(world: World) -> None:
+    methods = {
+        f"{kind}.{name}"
+        for kind in ("Map", "Queue", "Lock", "Locks", "Topic")
+        for name, _ in inspect.getmembers(getattr(mosaik, kind), inspect.isfunction)
+        if not name.startswith("_")
+    }
+    assert methods | {"Network.drop"} == {*ROWS, "Map.fenced"}
+    world.tool(f"server {{n}} --data-dir data --credentials {issue(world, 'server')}")
+    admin = world.node(credentials=issue(world, "admin"))
+    for service in ("nothing", "read", "write", "work", "manage"):
+        if service != "nothing":
+            world.tool(f"grant {{n}} --credentials admin {service} --{service} {service}").finish()
+        for row in ("Map.insert", "Queue.push", "Topic.publish"):
+            ROWS[row][1](handle(admin, row.split(".")[0], service))
+        node = world.node(credentials=issue(world, f"service {service}"))
+        for row, (rights, run) in ROWS.items():
+            print(service, row)
+            refused = pytest.raises(mosaik.NotAllowedError, match=f"`mosaik grant {service} --")
+            with nullcontext() if service in rights else refused:
+                run(handle(node, row.split(".")[0], service))
+        with pytest.raises(mosaik.NotAllowedError, match="is no admin"):
+            node.purge()
+
+
+def test_files_come_from_the_environment_and_peers_can_be_required(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def double(number: int) -> int:
+        return 2 * number
+
+    files = [issue(world, f"service {name}") for name in ("shop", "billing", "other")]
+    with pytest.raises(mosaik.InvalidValueError, match="the root's secret"):
+        world.node(credentials="root")
+    with pytest.raises(mosaik.InvalidValueError, match="needs a network with credentials"):
+        world.node().producer("news", require_service="billing")
+    monkeypatch.setenv("MOSAIK_CREDENTIALS_FILE", str(files[0]))
+    shop, billing, other = (world.node(credentials=it) for it in (None, *files[1:]))
+    shop.serve("double", double, require_service="billing")
+    assert billing.caller("double", int, int, require_service="shop").call(2) == 4
+    with pytest.raises(mosaik.NotAllowedError):
+        other.caller("double", int, int).call(2)
+    refused, admitted = (node.consumer("news", int) for node in (other, billing))
+    producer = shop.producer("news", int, require_service=["billing"])
+    producer.send(1)
+    assert admitted.recv(TIMEOUT) == 1
+    with pytest.raises((TimeoutError, mosaik.NotAllowedError)):
+        refused.recv(1)
