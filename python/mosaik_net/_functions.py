@@ -33,7 +33,13 @@ class Signature:
     """What callers and handlers must agree on. The native module reads the attributes."""
 
     def __init__(
-        self, name: str, request: object, response: object, error: object, *rules: Rules, services: object
+        self,
+        name: str,
+        request: object,
+        response: object,
+        error: object,
+        *rules: Rules,
+        services: object,
     ) -> None:
         self.name = named(name)
         hints = (Raw if request == Raw and it is Any else it for it in (request, response, error))

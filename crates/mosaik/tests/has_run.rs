@@ -62,6 +62,7 @@ fn every_error_tells_whether_its_operation_has_run() {
         NO,
         ManageError::Offline,
         ManageError::NotAllowed,
+        ManageError::Denied(String::new()),
         ManageError::StillRunning,
         ManageError::LastVoter,
         ManageError::InUse
@@ -76,6 +77,7 @@ fn every_error_tells_whether_its_operation_has_run() {
         Write::Full(()),
         Write::Invalid((), why()),
         Write::NotKept((), why()),
+        Write::Denied((), why()),
         Write::Halted((), Halted::Diverged),
         Write::Migrated((), Digest::random()),
         Write::MigrationFailed((), why())

@@ -101,11 +101,12 @@ impl Presented {
 
     /// Publishes renewed tickets, and reports expiry and refusals. Never returns.
     pub(super) async fn follow(self, discovery: Discovery, has_credentials: bool) {
-        let why = match self.files[..] {
- [] if has_credentials => "refuses this node's credentials, or requires a ticket too; its log gives the reason".to_owned(),
- [] => format!("{}, or give this node --credentials", refusal(false)),
- _ => refusal(true).to_owned() };
-        tokio::join!(self.renew(&discovery), report_refusal(&discovery, &why));
+        let why = if has_credentials && self.files.is_empty() {
+            "refuses this node's credentials, or requires a ticket too; its log gives the reason"
+        } else {
+            refusal(!self.files.is_empty())
+        };
+        tokio::join!(self.renew(&discovery), report_refusal(&discovery, why));
     }
 
     async fn renew(mut self, discovery: &Discovery) {
@@ -168,6 +169,6 @@ pub(crate) const fn refusal(has_tickets: bool) -> &'static str {
     if has_tickets {
         "accepts none of this node's tickets; its log and `mosaik ticket verify` give the reason"
     } else {
-        "requires a ticket; present one with --ticket and --identity-file"
+        "requires a ticket; present one with --ticket and --identity-file, or give valid --credentials"
     }
 }

@@ -10,6 +10,7 @@ use {
         },
     },
     crate::groups::ManageError,
+    mosaik_state::cluster::grants::Need,
 };
 
 /// What deleting does to a collection's content.
@@ -70,6 +71,10 @@ impl<S: Delete> Replicated<S> {
     }
 
     pub(super) async fn delete(&self) -> Result<(), ManageError> {
+        self.gate
+            .check_grants(&[Need::Write])
+            .await
+            .map_err(|error| manage_error(&error))?;
         self.confirm_majority().await?;
         let is_sealed = self.store.read().succession.migration().is_some();
         if is_sealed {
@@ -141,9 +146,10 @@ impl<S: Delete> Replicated<S> {
     }
 }
 
-const fn manage_error(error: &Error<()>) -> ManageError {
+fn manage_error(error: &Error<()>) -> ManageError {
     match error {
-        Error::NotAllowed(()) | Error::Denied(..) => ManageError::NotAllowed,
+        Error::Denied((), why) => ManageError::Denied(why.clone()),
+        Error::NotAllowed(()) => ManageError::NotAllowed,
         Error::OtherType(..) => ManageError::OtherType,
         Error::NetworkDown | Error::Halted(..) => ManageError::Ended,
         Error::Unknown(()) => ManageError::Unknown,

@@ -23,13 +23,16 @@ use {
     parking_lot::{Mutex, RwLock},
     serde::{Deserialize, Serialize},
     std::{
-        collections::{BTreeSet, HashMap},
+        collections::{BTreeMap, BTreeSet, HashMap},
         sync::Arc,
     },
-    tokio::sync::watch,
+    tokio::{sync::watch, time::Instant},
 };
 
 const TICKET_LIFETIME: Duration = Duration::from_hours(1);
+/// How long a running node keeps the peers whose credentials have just been revoked. Their new tickets may still be on the way,
+/// and otherwise they hear in this time why they are refused. Servers refuse their requests at once.
+const GRACE: Duration = Duration::from_millis(1_500);
 const MAX_CACHED: usize = 16_384;
 /// A node shows two tickets for a moment while it renews one.
 const MAX_TICKETS: usize = 4;
@@ -67,6 +70,8 @@ pub(crate) struct Access {
     verified: Mutex<HashMap<Bytes, Arc<Presented>>>,
     /// The union of all notices, because a server that lags must not undo a revocation.
     known: RwLock<Notice>,
+    /// The revocations whose [`GRACE`] has not ended, with its end.
+    recent: Mutex<BTreeMap<Serial, Instant>>,
     /// Why the latest server was not admitted, or `Ok` once any has been.
     servers: Mutex<Option<Result<(), String>>>,
     /// Fires when peers must be validated again.
@@ -85,6 +90,7 @@ impl Access {
             own: own.into(),
             verified: Mutex::default(),
             known: RwLock::default(),
+            recent: Mutex::default(),
             servers: Mutex::default(),
             changes: Changes::new(),
             changed: watch::Sender::default(),
@@ -134,14 +140,23 @@ impl Access {
         Ok(true)
     }
 
-    fn check_file(&self, file: &Credentials) -> Result<(), Error> {
-        if self.known.read().revoked.contains(&file.certificate.id()) {
-            return Err(Error(format!(
-                "the credentials {} of {} have been revoked",
-                file.id(),
-                file.holder()
-            )));
+    pub(super) fn check_revoked(&self, certificate: &Certificate) -> Result<(), Denial> {
+        let id = certificate.id();
+        if self.known.read().revoked.contains(&id) {
+            return Err(Denial::new(
+                "revoked",
+                format!(
+                    "the credentials {id} of {} have been revoked",
+                    certificate.holder
+                ),
+            ));
         }
+        Ok(())
+    }
+
+    fn check_file(&self, file: &Credentials) -> Result<(), Error> {
+        self.check_revoked(&file.certificate)
+            .map_err(|why| Error(why.to_string()))?;
         file.check_expiry()
     }
 
@@ -169,9 +184,27 @@ impl Access {
     }
 
     pub(crate) fn learn(&self, notice: &Notice) {
+        let is_running = if self.is_keeper() {
+            self.is_confirmed()
+        } else {
+            *self.servers.lock() == Some(Ok(()))
+        };
         let mut known = self.known.write();
         let (count, revision) = (known.revoked.len(), known.revision);
         let has_more = !notice.revoked.is_subset(&known.revoked);
+        let mut recent = self.recent.lock();
+        let room = if is_running {
+            MAX_REVOKED - recent.len()
+        } else {
+            0
+        };
+        recent.extend(
+            notice
+                .revoked
+                .difference(&known.revoked)
+                .take(room)
+                .map(|id| (*id, Instant::now() + GRACE)),
+        );
         if has_more && count > 2 * MAX_REVOKED {
             known.revoked.clear();
         }
@@ -179,7 +212,7 @@ impl Access {
             .revoked
             .extend(notice.revoked.iter().take(MAX_REVOKED));
         known.revision = revision.max(notice.revision);
-        drop(known);
+        drop((known, recent));
         if has_more {
             self.changes.tell();
         }
@@ -189,14 +222,33 @@ impl Access {
         }
     }
 
+    /// Has the peers validated again whenever the grace of a revocation ends.
+    pub(crate) async fn end_graces(self: Arc<Self>) {
+        let mut changed = self.changed.subscribe();
+        loop {
+            let next = self.recent.lock().values().min().copied();
+            let Some(next) = next else {
+                // `self` keeps the channel open.
+                let _ = changed.changed().await;
+                continue;
+            };
+            tokio::time::sleep_until(next).await;
+            self.recent.lock().retain(|_, end| *end > Instant::now());
+            self.changes.tell();
+            self.changed.send_replace(true);
+        }
+    }
+
     /// Reads a server's notice, or notes why a node that offers to serve is not admitted.
     pub(super) fn meet(&self, peer: &PeerEntry, verdict: Result<&Presented, &Denial>) {
+        if let Ok(it) = verdict {
+            self.acquit(peer, it.enforces);
+        }
         if !peer.functions().contains(&Digest::hash(b"mosaik.keepers")) {
             return;
         }
         match verdict {
             Ok(it) if it.certificate.holder == Holder::Server => {
-                *self.servers.lock() = Some(Ok(()));
                 let notice = peer
                     .tickets_of(Notice::class())
                     .next()
@@ -204,6 +256,7 @@ impl Access {
                 if let Some(notice) = notice.filter(|it| it.revoked.len() <= MAX_REVOKED) {
                     self.learn(&notice);
                 }
+                *self.servers.lock() = Some(Ok(()));
             }
             Err(why) if self.enforces() => {
                 let mut servers = self.servers.lock();
@@ -256,15 +309,18 @@ impl Access {
                         it.certificate.holder, it.expires
                     ),
                 ),
-                Ok(it) if self.known.read().revoked.contains(&it.certificate.id()) => Denial::new(
-                    "revoked",
-                    format!(
-                        "the credentials {} of {} have been revoked",
-                        it.certificate.id(),
-                        it.certificate.holder
-                    ),
-                ),
-                Ok(it) => return Ok(it),
+                Ok(it) => match self.check_revoked(&it.certificate) {
+                    Err(why)
+                        if self
+                            .recent
+                            .lock()
+                            .get(&it.certificate.id())
+                            .is_none_or(|end| *end <= Instant::now()) =>
+                    {
+                        why
+                    }
+                    _ => return Ok(it),
+                },
                 Err(why) => why,
             };
         }

@@ -61,6 +61,10 @@ impl Access {
         self.ledger.registry.get_or_init(|| registry.clone());
     }
 
+    pub(super) fn is_keeper(&self) -> bool {
+        self.ledger.registry.get().is_some()
+    }
+
     /// Notes that the registry's state has every change from before this time.
     pub(crate) fn confirm(&self, at: Instant) {
         let mut confirmed_at = self.ledger.confirmed_at.lock();
@@ -116,25 +120,34 @@ impl Access {
         })
     }
 
+    /// A handle that is being opened has not said what it will do, so the refusal may offer several rights.
     fn lacks(&self, service: &str, need: Need, target: &Target) -> Refused {
-        let [first, others @ ..] = need.rights(target.kind) else {
-            return Refused::denied(
-                format_args!("service {service:?} is no admin"),
-                "Use a file from `mosaik credentials issue --admin`.",
-            );
+        let rights = match need.rights(target.kind) {
+            [] => {
+                return Refused::denied(
+                    format_args!("service {service:?} is no admin"),
+                    "Use a file from `mosaik credentials issue --admin`.",
+                );
+            }
+            [lesser @ .., Right::Manage] if !lesser.is_empty() => lesser,
+            all => all,
         };
-        let others: Vec<_> = others.iter().filter(|it| **it != Right::Manage).collect();
-        let list = |separator: &str| {
-            others
-                .iter()
-                .map(|it| format!("{separator}{it}"))
-                .collect::<Vec<_>>()
-                .concat()
-        };
-        let grant = target.group.as_deref().into_iter().fold(
-            Grant::new(service, *first, target.label()),
-            Grant::with_group,
-        );
+        let (names, commands): (Vec<_>, Vec<_>) = rights
+            .iter()
+            .map(|right| {
+                let grant = target.group.as_deref().into_iter().fold(
+                    Grant::new(service, *right, target.label()),
+                    Grant::with_group,
+                );
+                (
+                    right.to_string(),
+                    format!(
+                        "{right} with `mosaik grant {grant} {}`",
+                        option("network", &self.network)
+                    ),
+                )
+            })
+            .unzip();
         let group = target
             .group
             .as_ref()
@@ -142,15 +155,11 @@ impl Access {
             .unwrap_or_default();
         Refused::denied(
             format_args!(
-                "service {service:?} lacks the right {first}{} on {:?}{group}",
-                list(" or "),
+                "service {service:?} lacks the right {} on {:?}{group}",
+                names.join(" or "),
                 target.label()
             ),
-            &format!(
-                "An admin grants it with `mosaik grant {grant} {}`{}.",
-                option("network", &self.network),
-                list(", or with --")
-            ),
+            &format!("An admin lets it {}.", commands.join(", or ")),
         )
     }
 
@@ -159,6 +168,10 @@ impl Access {
         let presented = self
             .presented(peer)
             .map_err(|why| Refused::stranger(peer, &why))?;
+        if presented.certificate.holder != Holder::Server {
+            self.check_revoked(&presented.certificate)
+                .map_err(|why| Refused::stranger(peer, &why))?;
+        }
         let Holder::Service(service) = &presented.certificate.holder else {
             return Ok(());
         };
@@ -248,5 +261,17 @@ impl Access {
             .filter(|(_, at)| at.elapsed() < FINDING_LIFETIME)
             .map(|(why, _)| why.clone())
             .collect()
+    }
+
+    /// Withdraws the findings about a node that has since got credentials, or begun to enforce them.
+    pub(super) fn acquit(&self, peer: &PeerEntry, enforces: bool) {
+        let start = format!(
+            "node {}{}",
+            peer.id().fmt_short(),
+            if enforces { "" } else { ":" }
+        );
+        self.ledger.findings.lock().retain(
+            |why, _| !matches!(why, Refused::Denied { detail, .. } if detail.starts_with(&start)),
+        );
     }
 }

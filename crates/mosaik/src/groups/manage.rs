@@ -66,6 +66,9 @@ pub enum ManageError {
     /// The node is a [keeper](crate::keepers::Role), which cannot leave a single group.
     #[error("a keeper votes in all groups: use `mosaik keeper replace` or `mosaik keeper retire`")]
     Keeper,
+    /// This node lacks a grant or valid [credentials](crate::credentials). The text has the reason and the remedy.
+    #[error("{0}")]
+    Denied(String),
 }
 
 impl ManageError {
@@ -78,6 +81,7 @@ impl ManageError {
             Self::Stalled(..)
             | Self::Offline
             | Self::NotAllowed
+            | Self::Denied(_)
             | Self::NotAMember
             | Self::StillRunning
             | Self::LastVoter

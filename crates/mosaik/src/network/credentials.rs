@@ -1,28 +1,6 @@
 //! [`CredentialsFile`]: reloads a node's credentials, renews its ticket, and reports their problems.
 
-use {
-    super::{Network, NetworkId, keepers::Role, ticket_file::read_text},
-    crate::{
-        credentials::{Access, Credentials, Error, Holder, Refused},
-        discovery::Discovery,
-        peer::{PeerEntry, PeerInfo},
-        tickets::Ticket,
-        util::inspection::{
-            Probe, problem_kind,
-            report::{Problem, Report, Subject},
-        },
-    },
-    chrono::{DateTime, Utc},
-    core::time::Duration,
-    futures::future::join_all,
-    mosaik_primitives::Digest,
-    parking_lot::Mutex,
-    std::{
-        path::{Path, PathBuf},
-        sync::Arc,
-    },
-    tokio::time::sleep,
-};
+use {super::{Network, NetworkId, keepers::Role, ticket_file::read_text}, crate::{credentials::{Access, Credentials, Error, Holder, Refused}, discovery::Discovery, peer::{PeerEntry, PeerInfo}, tickets::Ticket, util::inspection::{Probe, problem_kind, report::{Problem, Report, Subject}}}, chrono::{DateTime, Utc}, core::time::Duration, mosaik_primitives::Digest, parking_lot::Mutex, std::{path::{Path, PathBuf}, sync::Arc}, tokio::time::sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_PERIOD_MS: u64 = 30 * DAY_MS;
@@ -70,10 +48,9 @@ impl CredentialsFile {
     pub(super) fn start(self: Arc<Self>, discovery: &Discovery, ticket: (Ticket, DateTime<Utc>)) {
         discovery.set_access(&self.access);
         discovery.links().probes().add(&self);
-        discovery.tasks().spawn(Self::follow_servers(
-            Arc::clone(&self.access),
-            discovery.clone(),
-        ));
+        discovery
+            .tasks()
+            .spawn(Arc::clone(&self.access).end_graces());
         discovery
             .tasks()
             .spawn(self.follow(discovery.clone(), ticket));
@@ -120,23 +97,6 @@ impl CredentialsFile {
                 tracing::error!(file = %self.path.display(), "{why}");
                 self.access.changed.send_replace(true);
             }
-        }
-    }
-
-    /// Asks a server for its notice when it has closed the connection, because a node whose credentials are revoked gets no more updates.
-    async fn follow_servers(access: Arc<Access>, discovery: Discovery) {
-        let mut before = Vec::new();
-        loop {
-            let mut servers = discovery.links().connected();
-            servers.retain(|peer| {
-                discovery
-                    .entry(peer)
-                    .is_some_and(|it| access.is_server(&it))
-            });
-            before.retain(|peer| !servers.contains(peer));
-            join_all(before.iter().map(|peer| discovery.refresh(*peer))).await;
-            before = servers;
-            sleep(POLL_INTERVAL).await;
         }
     }
 }

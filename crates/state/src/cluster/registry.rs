@@ -5,7 +5,7 @@ use {
         Epoch, Generation,
         grants::{Change, Grants, Target},
     },
-    crate::collections::planted::planted,
+    crate::{collections::planted::planted, topics::DEAD},
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::collections::{BTreeMap, BTreeSet, VecDeque},
@@ -21,6 +21,7 @@ pub const TOPIC_PREFIX: &[u8] = b"mosaik topic\0";
 pub const MAX_NODES: usize = 64;
 /// The least number of unwritten objects for which there is room.
 pub const MIN_UNWRITTEN: usize = 64;
+const MIN_UNWRITTEN_OF_PREFIX: u64 = 16;
 const MAX_EPOCHS: usize = 1_024;
 /// Starts a snapshot that has a [`Directory`]. It is no valid length, so 0.6.0 refuses such a snapshot.
 const UPGRADED: &[u8] = &[0xff; 10];
@@ -341,18 +342,54 @@ impl State {
         Some(Target::described(group, self.descriptions.get(group)?))
     }
 
-    /// Returns a limit on objects that leaves no room for a `new` one, with its prefix.
-    pub fn reached_limit(&self, new: &Target) -> Option<(String, u64)> {
-        let mut limits = new.covering(&self.grants.limits).peekable();
-        limits.peek()?;
-        let usage = self.grants.usage(
-            self.descriptions
-                .iter()
-                .map(|(id, it)| (Target::described(id, it), 0)),
-        );
-        let (pattern, max) = limits
-            .find(|(pattern, max)| usage.get(*pattern).map_or(0, |it| it.objects) >= max.objects)?;
+    /// Returns the objects that a limit covers.
+    fn covered<'a>(
+        &'a self,
+        pattern: &'a String,
+    ) -> impl Iterator<Item = (&'a GroupId, &'a Object)> {
+        self.directory.objects.iter().filter(move |(id, _)| {
+            self.target(id).is_some_and(|it| {
+                it.covering(&self.grants.limits)
+                    .any(|(own, _)| own == pattern)
+            })
+        })
+    }
+
+    /// Returns a limit that leaves no slot for this object, with its prefix. A topic's workers depend on its dead letters, so those always get one.
+    pub fn reached_limit(&self, group: &GroupId, description: &[u8]) -> Option<(String, u64)> {
+        let (target, has_slot) = (Target::described(group, description), |it: &Object| {
+            it.standing > Standing::Unwritten
+        });
+        if self.directory.objects.get(group).is_some_and(has_slot)
+            || description == [TOPIC_PREFIX, target.label().as_bytes(), DEAD.as_bytes()].concat()
+        {
+            return None;
+        }
+        let (pattern, max) = target
+            .covering(&self.grants.limits)
+            .find(|(pattern, max)| {
+                self.covered(pattern).filter(|(_, it)| has_slot(it)).count() as u64 >= max.objects
+            })?;
         Some((pattern.clone(), max.objects))
+    }
+
+    /// Like [`Self::reached_limit`], for a listed object.
+    pub fn lacks_slot(&self, group: &GroupId) -> Option<(String, u64)> {
+        self.reached_limit(group, self.descriptions.get(group)?)
+    }
+
+    /// Returns the unwritten object that makes way for a `new` one of its prefix, so that one tenant's readers do not evict another's.
+    fn displaced_by(&self, new: &Target) -> Option<GroupId> {
+        new.covering(&self.grants.limits)
+            .find_map(|(pattern, max)| {
+                let unwritten: Vec<_> = self
+                    .covered(pattern)
+                    .filter(|(_, it)| it.standing == Standing::Unwritten)
+                    .collect();
+                let (oldest, _) = unwritten.iter().min_by_key(|(_, it)| it.used_at)?;
+                (unwritten.len() as u64 >= max.objects.max(MIN_UNWRITTEN_OF_PREFIX))
+                    .then_some(**oldest)
+            })
     }
 
     /// Returns how many recoveries a copy of `group` must have had. Retiring the keeper that has recovered it gives its writes up.
@@ -390,6 +427,13 @@ impl State {
     /// Applies a command that was committed at the time `now`. Returns `None` if a condition of it does not hold.
     pub fn apply(&mut self, command: Command, now: u64) -> Option<()> {
         self.directory.index += u64::from(self.is_upgraded());
+        // Without a limit, the command only records that the object has content.
+        if let Command::Keep { group, limit, .. } | Command::Bind { group, limit, .. } = &command
+            && *limit < u32::MAX
+            && self.lacks_slot(group).is_some()
+        {
+            return None;
+        }
         let directory = &mut self.directory;
         match command {
             Command::Enrol { node, name, of } => self.enrol(node, name, of),
@@ -518,16 +562,16 @@ impl State {
         let (slots, objects) = (self.directory.slots(), &self.directory.objects);
         if slots >= MAX_GROUPS.min(limit)
             || objects.contains_key(&group)
-            || self
-                .reached_limit(&Target::described(&group, &description))
-                .is_some()
+            || self.reached_limit(&group, &description).is_some()
         {
             return;
         }
         let unwritten = objects
             .iter()
             .filter(|(_, it)| it.standing == Standing::Unwritten);
-        if objects.len() >= MAX_GROUPS.min(slots + limit.max(MIN_UNWRITTEN))
+        if let Some(oldest) = self.displaced_by(&Target::described(&group, &description)) {
+            self.remove(&oldest);
+        } else if objects.len() >= MAX_GROUPS.min(slots + limit.max(MIN_UNWRITTEN))
             && let Some((&oldest, _)) = unwritten.min_by_key(|(_, it)| it.used_at)
         {
             self.remove(&oldest);

@@ -18,6 +18,7 @@ use {
     mosaik::{
         StoreId, Tag,
         collections::{Lock, dynamic::Kind},
+        discovery::Obstacle,
     },
     std::{
         fs::{File, TryLockError},
@@ -48,6 +49,19 @@ impl Turn {
             return Ok(Self::default());
         }
         node.search.settled().await;
+        // The servers' clients would hold the lock at the same time.
+        if node.search.sees_servers()
+            && node
+                .network
+                .discovery()
+                .attempts()
+                .iter()
+                .any(|it| it.obstacle == Some(Obstacle::TicketRefusedThere))
+        {
+            return Err(Failure::new(
+                "the servers refuse this node; give it --credentials or a ticket",
+            ));
+        }
         let attempt = || -> Result<_, Failure> {
             let is_host = !has_keeper(node);
             let turn = Self::try_take(&name, is_host);

@@ -65,7 +65,9 @@ const OTHERS: &str = "demo, pub, sub, call, serve, inspect, top, dashboard, peer
     credentials inspect, credentials rotate, credentials ticket, grants, topic list";
 
 /// The commands that need a replica, which a node without the file does not get.
-const REPLICATING: [&str; 8] = [
+const REPLICATING: [&str; 10] = [
+    "map delete",
+    "queue delete",
     "map watch",
     "queue ls",
     "queue stats",
@@ -264,6 +266,11 @@ fn files_and_grants_are_managed_from_the_shell_and_mistakes_fail_closed() {
     );
     shell.fails("ls -n shop --credentials root", 1, "the root's secret");
     shell.fails("ls -n shop --timeout 3", 124, "--credentials");
+    shell.fails(
+        "lock -n shop report -- true",
+        1,
+        "the servers refuse this node",
+    );
     shell.fails("grants -n shop", 2, "needs --credentials");
     shell.fails(
         "sub -n shop news --require-service billing",
@@ -339,7 +346,12 @@ fn files_and_grants_are_managed_from_the_shell_and_mistakes_fail_closed() {
     ));
     shell.output("call -n shop --credentials billing echo hello");
     shell.fails(&format!("call {ADMIN} echo hello"), 1, "NotAllowed");
+    shell.output("map set -n shop --credentials billing invoices/a tea 1");
+    let mut watch = shell.start("map watch -n shop --credentials billing invoices/a");
+    watch.wait_lines(1);
     shell.output(&format!("credentials revoke {ADMIN} billing"));
+    assert_eq!(watch.wait(seconds(60)).code(), Some(1));
+    says(&watch, "have been revoked");
     shell.fails(
         "map ls -n shop --credentials billing invoices/a",
         1,

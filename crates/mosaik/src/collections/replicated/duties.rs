@@ -108,7 +108,7 @@ pub(crate) fn failed_migration() -> Finding {
         problem_kind::FAILED_MIGRATION,
         "the collection has not received its predecessor's content; this node's log has the reason"
             .to_owned(),
-        "Correct the conversion or the entry, and run the program or command again. The old collection is unchanged.",
+        "Correct the conversion, the entry or the grant, and run the program or command again. The old collection is unchanged.",
     )
 }
 

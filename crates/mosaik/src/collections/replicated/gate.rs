@@ -131,6 +131,14 @@ impl<S: State> Gate<S> {
             .map_or(Ok(()), |why| Err(Error::Denied((), why)))
     }
 
+    /// Like [`Self::check_grant`], but first waits until the servers have said so.
+    pub(crate) async fn check_grants(&self, needs: &[Need]) -> Result<(), Error<()>> {
+        if self.group.shared().grants().is_some() {
+            self.verified().await?;
+        }
+        needs.iter().try_for_each(|need| self.check_grant(*need))
+    }
+
     pub(crate) async fn arrived(&self) -> Result<(), Error<()>> {
         self.verified().await?;
         self.store.arrived(self.expects_migration).await

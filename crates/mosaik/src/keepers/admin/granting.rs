@@ -12,8 +12,8 @@ use {
     core::fmt,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
-        grants::{Amount, Change, Need, Target},
-        registry::Command,
+        grants::{Amount, Change, Kind, Need, Target},
+        registry::{Command, TOPIC_PREFIX, name_of},
     },
     std::{sync::Arc, time::SystemTime},
 };
@@ -41,6 +41,31 @@ pub(super) async fn permit_on(
     Ok(keeper.permit(peer, need, &target).await?)
 }
 
+/// Refuses a name instead of listing nothing, whether or not the name is in use.
+async fn permit_name(keeper: &Keeper, peer: &PeerInfo, name: &str) -> Result<(), Error> {
+    let Some(access) = keeper.access() else {
+        return Ok(());
+    };
+    let mut target = Target::collection(&name.as_bytes().into(), name);
+    // The right to work shows only topics and queues.
+    let is_workable = {
+        let state = keeper.state.borrow();
+        let topic = name_of(&[TOPIC_PREFIX, name.as_bytes()].concat());
+        [topic, Digest::from(name.as_bytes()).derive("queue")]
+            .iter()
+            .any(|it| state.directory.names.contains_key(it))
+    };
+    if is_workable
+        && [&Target::topic(name), &target]
+            .iter()
+            .any(|it| access.decide(peer, Need::See, it).is_ok())
+    {
+        return Ok(());
+    }
+    target.kind = Kind::Other;
+    Ok(keeper.permit(peer, Need::See, &target).await?)
+}
+
 fn check_room(keeper: &Keeper, target: &Target) -> Result<(), Error> {
     keeper
         .access()
@@ -65,20 +90,7 @@ pub(super) async fn permit(
         | Request::Grants
         | Request::Erased(_)
         | Request::Drop(_) => {}
-        Request::List(Some(name), _) => {
-            if keeper
-                .access()
-                .is_some_and(|it| it.decide(peer, Need::See, &Target::topic(name)).is_err())
-            {
-                keeper
-                    .permit(
-                        peer,
-                        Need::See,
-                        &Target::collection(&name.as_bytes().into(), name),
-                    )
-                    .await?;
-            }
-        }
+        Request::List(Some(name), _) => permit_name(keeper, peer, name).await?,
         Request::Purge => keeper.permit(peer, Need::Administer, cluster).await?,
         Request::Change(_) => access(keeper)?
             .decide(peer, Need::Administer, cluster)

@@ -133,6 +133,9 @@ impl Hosting {
     }
 
     fn check_slot(&self, group: &GroupId) -> Result<(), Obstacle> {
+        if let Some(reached) = self.keeper.state.borrow().lacks_slot(group) {
+            return Err(Obstacle::full_prefix(reached));
+        }
         let limit = self.settings.max_collections;
         let has_slot = self
             .object(group)

@@ -93,9 +93,19 @@ impl Hosting {
             return;
         };
         let (items, state) = (topics.item_bytes(), self.keeper.state.borrow());
-        let objects = sizes.iter().filter_map(|(id, bytes)| {
-            Some((state.target(id)?, bytes + items.get(id).unwrap_or(&0)))
-        });
+        let has_slot = |id| {
+            state
+                .directory
+                .objects
+                .get(id)
+                .is_some_and(|it| it.standing > Standing::Unwritten)
+        };
+        let objects = sizes
+            .iter()
+            .filter(|(id, _)| has_slot(id))
+            .filter_map(|(id, bytes)| {
+                Some((state.target(id)?, bytes + items.get(id).unwrap_or(&0)))
+            });
         access.set_usage(state.grants.usage(objects));
     }
 

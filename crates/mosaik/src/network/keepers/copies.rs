@@ -3,6 +3,7 @@
 use {
     super::{Role, Settings, stored_registry},
     crate::{
+        credentials::{self, Notice},
         groups::{Groups, has_history, naming::GENERATIONS_FILE},
         network::{Error, store::Opened},
         util::{GroupId, replace_file},
@@ -77,16 +78,21 @@ impl Notes {
     }
 }
 
-/// Keeps a server that has lost its credentials option from opening its data to all nodes.
-async fn check_unsecured(mut store: DiskStore) -> Result<(), Error> {
+/// Applies a keeper's stored revocations before it admits any peer. A server that has lost its credentials option must not open its data to all nodes.
+async fn load_grants(settings: &Settings, mut store: DiskStore) -> Result<(), Error> {
     // A registry that cannot be read fails later, with its cause.
-    if crate::util::blocking(move || {
-        stored_registry(&mut store).is_ok_and(|it| it.grants.are_in_use())
-    })
-    .await
-    {
-        let why = "the data directory has grants, so the server needs --credentials (MOSAIK_CREDENTIALS_FILE)";
-        return Err(crate::credentials::Error(why.to_owned()).into());
+    let grants =
+        crate::util::blocking(move || stored_registry(&mut store).unwrap_or_default().grants).await;
+    match &settings.access {
+        Some(access) => access.learn(&Notice {
+            revision: grants.revision,
+            revoked: grants.revoked,
+        }),
+        None if grants.are_in_use() => {
+            let why = "the data directory has grants, so the server needs --credentials (MOSAIK_CREDENTIALS_FILE)";
+            return Err(credentials::Error(why.to_owned()).into());
+        }
+        None => {}
     }
     Ok(())
 }
@@ -96,8 +102,8 @@ impl Copies {
         let Some((role, mut store)) = settings.role.zip(disk.map(|disk| disk.store.clone())) else {
             return Ok(Self::default());
         };
-        if role != Role::Client && settings.access.is_none() {
-            check_unsecured(store.clone()).await?;
+        if role != Role::Client {
+            load_grants(settings, store.clone()).await?;
         }
         let read = crate::util::spawn_blocking(move || {
             let mut stored = BTreeSet::new();

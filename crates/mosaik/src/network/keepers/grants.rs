@@ -149,8 +149,8 @@ impl Keeper {
             Some(_) => Target::nameless(group),
         };
         self.permit(client, Need::Read, &target).await?;
-        // A client of 0.6.0 shows its replica only by having a history.
-        if !request.has_replica && request.existing.is_empty() {
+        // A client of 0.6.0 shows its replica only in its entry.
+        if !request.has_replica && (request.stamp.is_some() || !client.groups().contains(group)) {
             return Ok(Vec::new());
         }
         access.check_replica(client, true)?;

@@ -8,7 +8,7 @@ use {
     },
     crate::{
         discovery::Discovery,
-        functions::{Caller, Functions},
+        functions::{CallError, Caller, Functions},
         network::inspect::Inspector,
         tickets::{Jwt, Policy},
         util::{PeerId, impl_debug},
@@ -294,6 +294,10 @@ impl Locator {
             Ok(reply) => reply,
             Err(error) => {
                 tracing::debug!(%error, "a keeper did not answer");
+                // A node that is shut out gets no more gossip, but the server's entry lists the revocations.
+                if matches!(error, CallError::Rejected(_)) && self.discovery.access().is_some() {
+                    Box::pin(self.discovery.refresh(peer)).await;
+                }
                 return (Rank::Silent, Err(None));
             }
         };

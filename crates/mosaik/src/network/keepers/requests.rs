@@ -1,17 +1,6 @@
 //! A keeper's answers to its clients.
 
-use {
-    super::{
-        Keeper, Named, Obstacle, kept,
-        registry::{Command, MAX_GROUPS},
-        wire::{MAX_BATCH, Reply, Request, function},
-    },
-    crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId},
-    futures::future::BoxFuture,
-    mosaik_primitives::Digest,
-    mosaik_state::cluster::{Fate, Generation, grants::Target, registry::Standing},
-    std::sync::Arc,
-};
+use {super::{Keeper, Named, Obstacle, kept, registry::{Command, MAX_GROUPS}, wire::{MAX_BATCH, Reply, Request, function}}, crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId}, futures::future::BoxFuture, mosaik_primitives::Digest, mosaik_state::cluster::{Fate, Generation, registry::Standing}, std::sync::Arc};
 
 /// Several times the number of calls that one peer may make.
 const MAX_CONCURRENT: usize = 8_192;
@@ -245,15 +234,14 @@ impl Keeper {
         description: Vec<u8>,
         limit: u32,
     ) -> Result<(), Obstacle> {
-        let target = Target::described(&group, &description);
-        let reached = || self.state.borrow().reached_limit(&target);
+        let reached = || self.state.borrow().reached_limit(&group, &description);
         if reached().is_some() {
             self.refresh().await?;
         }
         if reached().is_none() && self.state.borrow().directory.slots() < limit as usize {
             self.execute(Command::Describe {
                 group,
-                description,
+                description: description.clone(),
                 limit,
             })
             .await?;
@@ -261,13 +249,7 @@ impl Keeper {
         if self.state.borrow().descriptions.contains_key(&group) {
             return Ok(());
         }
-        Err(match reached() {
-            Some((pattern, max)) => Obstacle::refusal(
-                format!("{pattern:?} has reached its limit of {max} objects"),
-                "Remove unused ones with `mosaik drop`, or raise it with `mosaik limit`.",
-            ),
-            None => Obstacle::no_slot(limit),
-        })
+        Err(reached().map_or_else(|| Obstacle::no_slot(limit), Obstacle::full_prefix))
     }
 
     pub(super) fn check_room(&self) -> Result<(), Obstacle> {

@@ -123,6 +123,13 @@ impl Obstacle {
         )
     }
 
+    pub(crate) fn full_prefix((pattern, max): (String, u64)) -> Self {
+        Self::refusal(
+            format!("{pattern:?} has reached its limit of {max} objects"),
+            "Remove unused ones with `mosaik drop`, or raise it with `mosaik limit`.",
+        )
+    }
+
     /// Returns whether the client lacks a grant or valid credentials.
     pub(crate) fn is_denial(&self) -> bool {
         self.is_refusal && self.detail.starts_with(DENIED)

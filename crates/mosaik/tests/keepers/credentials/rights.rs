@@ -95,8 +95,6 @@ impl Table<'_> {
             let is_right = match &error {
                 _ if rights.contains(self.right) => error.is_none(),
                 Some(why) if rights == "admin" => why.contains("is no admin"),
-                // `ManageError` carries no text.
-                Some(_) if file.ends_with("lifecycle") => true,
                 Some(why) => {
                     why.contains(LACKS) && why.contains(&format!("`mosaik grant {} --", self.right))
                 }
@@ -276,7 +274,9 @@ impl Table<'_> {
         let queue = DynamicQueue::open(node, here, &queues, config()).unwrap();
         rows!(self, "collections/dynamic/queue", queue;
             WORK => claim(LEASE, policy);
-            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), remove_dead_letter(dead), requeue(dead);
+            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one);
+            // This takes both `write` and `work`.
+            "manage" => remove_dead_letter(dead);
         );
         rows!(self, "collections/dynamic/queue", some(queue.claim(LEASE, policy).await)?;
             WORK => renew(LEASE), done(), release(), retry(), fail(), retry_after(LEASE), reject(), dead_letter();

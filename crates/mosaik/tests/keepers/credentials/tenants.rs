@@ -8,7 +8,7 @@ use {
         },
         DAY, LACKS, Secured, comes_to,
     },
-    crate::support::{start_node, succeeds, within},
+    crate::support::{start_node, succeeds, until, within},
     core::time::Duration,
     futures::{TryStreamExt, future::join_all},
     mosaik::{
@@ -48,12 +48,20 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
     let (publisher, locks, large) = (topic.publisher(), Locks::client(&a, "a/locks"), || {
         "x".repeat(200 << 10)
     });
+    let (late, late_replica) = (
+        Texts::client(&a, "a/late"),
+        Texts::writer(&a, "a/late-replica"),
+    );
+    succeeds("reads take no slot", async {
+        late.online().await.and(late_replica.refreshed().await)
+    })
+    .await;
     succeeds("room", async {
         locks
-            .online()
+            .try_acquire("x")
             .await
-            .and(map.online().await)
-            .and(replica.refreshed().await)
+            .and(map.clear().await)
+            .and(replica.clear().await)
     })
     .await;
     succeeds("an item", publisher.publish(large()).send()).await;
@@ -67,6 +75,9 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
         Topic::<u8>::new(&a, "a/more").publisher().online(),
     )
     .await;
+    fails("limit of 4 objects", late.clear()).await;
+    assert!(late_replica.clear().await.is_err());
+    problem(&a, "limit of 4 objects").await;
     for is_topic_full in [true, false] {
         comes_to(Some("mosaik limit"), async || {
             publisher.publish(String::new()).await
@@ -101,7 +112,7 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
     comes_to(None, async || publisher.publish(String::new()).await).await;
 
     theirs.have(Some("private")).await;
-    for (node, count) in [(&a, 4), (&b, theirs.0.len())] {
+    for (node, count) in [(&a, 6), (&b, theirs.0.len())] {
         assert_eq!(
             Cluster::new(node)
                 .list(Selection::all())
@@ -195,7 +206,7 @@ async fn a_readers_replica_passes_nothing_on() {
 async fn losing_a_grant_or_the_credentials_ends_watches_readers_and_leases() {
     // Longer than the test, so that no renewal is due.
     const LEASE: Duration = Duration::from_hours(1);
-    let (secured, _servers) = Secured::with_servers(1).await;
+    let (secured, servers) = Secured::with_servers(1).await;
     for (service, text) in [("one", LACKS), ("two", "have been revoked")] {
         let grant = [Grant::new(service, Right::Manage, "*")];
         secured.cluster().grant(&grant).await.unwrap();
@@ -263,13 +274,18 @@ async fn losing_a_grant_or_the_credentials_ends_watches_readers_and_leases() {
             Texts::client(secured.admin(), "map").insert(1, service.into()),
         )
         .await;
-        fails(
-            text,
-            Texts::client(&secured.service(service).await, "map").get(&1),
-        )
-        .await;
+        let late = secured.service(service).await;
+        late.discovery().dial(servers[0].node.local().addr()).await;
+        fails(text, Texts::client(&late, "map").get(&1)).await;
         assert_ne!(replica.get(&1).as_deref(), Some(service));
 
+        if text != LACKS {
+            let id = node.local().id();
+            until("other clients shut the node out", || {
+                secured.admin().discovery().catalog().get(&id).is_none()
+            })
+            .await;
+        }
         secured.issue(service);
         cluster.grant(&grant).await.unwrap();
         all.have(Some("before")).await;

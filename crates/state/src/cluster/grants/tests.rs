@@ -140,6 +140,8 @@ fn every_limit_that_covers_a_new_object_applies() {
         ("a/c", true),
         ("a/c.dead", true),
         ("a/d", false),
+        ("a/b1.dead", true),
+        ("a/b1.dead.dead", false),
         ("b", true),
     ] {
         let group = Digest::from(name);
@@ -216,4 +218,49 @@ fn a_suggested_command_keeps_names_as_text() {
             .to_string(),
         r"b --work 'it'\''s $(x)' --group=-g"
     );
+}
+
+#[test]
+fn opening_collections_takes_no_slot_of_a_prefix_and_evicts_only_its_own() {
+    let mut state = registry();
+    state
+        .apply(
+            Command::Grants(Change::Limit(
+                "a/*".into(),
+                Amount {
+                    objects: 1,
+                    ..Amount::UNLIMITED
+                },
+            )),
+            2,
+        )
+        .unwrap();
+    for (name, now) in ["b".to_owned()]
+        .into_iter()
+        .chain((0..100).map(|it| format!("a/{it}")))
+        .zip(3..)
+    {
+        let group = Digest::from(&*name);
+        state.apply(
+            Command::Describe {
+                group,
+                description: postcard::to_allocvec(&(group, name, "map of u8")).unwrap(),
+                limit: 10,
+            },
+            now,
+        );
+    }
+    let kept = ["b", "a/99", "a/98"].map(|name| {
+        state
+            .apply(
+                Command::Keep {
+                    group: name.into(),
+                    limit: 10,
+                    needs_tombstone: false,
+                },
+                200,
+            )
+            .is_some()
+    });
+    assert_eq!((kept, state.descriptions.len()), ([true, true, false], 17));
 }

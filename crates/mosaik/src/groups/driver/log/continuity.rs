@@ -1,16 +1,20 @@
 //! Handles a group's loss of its majority: reports it, and resumes from a surviving log or backup.
 
 use {
-    crate::groups::{
-        driver::{
-            inbox::Command,
-            io::{Io, wall_clock},
-            member::Member,
+    crate::{
+        credentials::DENIED,
+        discovery::Obstacle,
+        groups::{
+            driver::{
+                inbox::Command,
+                io::{Io, wall_clock},
+                member::Member,
+            },
+            error::Halted,
+            event::Event,
+            stall::Stall,
+            status::peer_id,
         },
-        error::Halted,
-        event::Event,
-        stall::Stall,
-        status::peer_id,
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Input, Lineage},
@@ -35,7 +39,14 @@ impl Member {
                 .silent_holder
                 .and_then(|holder| self.membership.process_of(holder)),
             needed_bytes: None,
-            lacks_ticket: io.discovery.lacks_ticket(),
+            lacks_ticket: io.discovery.lacks_ticket()
+                || io.discovery.attempts().iter().any(|it| {
+                    it.obstacle == Some(Obstacle::TicketRefusedThere)
+                        && stall
+                            .missing
+                            .iter()
+                            .any(|voter| peer_id(voter) == Some(it.address.id))
+                }),
             is_guarded: io.warden.is_some(),
             is_kept: self.shared.kept.is_some(),
             role: self.core.status().role.into(),
@@ -50,11 +61,21 @@ impl Member {
             .log
             .stall
             .as_ref()
-            .filter(|_| self.log.low_space.is_none() && !is_joining)
+            .filter(|_| self.log.low_space.is_none() && !is_joining && !self.is_denied())
         {
             tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
         }
         self.publish_stall(io);
+    }
+
+    /// The voters only seem to be missing to a client that they refuse, which must not advise a recovery.
+    fn is_denied(&self) -> bool {
+        self.shared
+            .blocked
+            .borrow()
+            .not_kept
+            .as_ref()
+            .is_some_and(|why| why.starts_with(DENIED))
     }
 
     /// Publishes why the group cannot continue, if that has changed. A full disk takes precedence:
@@ -62,7 +83,7 @@ impl Member {
     pub(crate) fn publish_stall(&mut self, io: &Io) {
         let group = *self.config.group_id();
         let stall = match self.log.low_space {
-            None => self.log.stall.clone(),
+            None => self.log.stall.clone().filter(|_| !self.is_denied()),
             Some(low) => Some(Stall {
                 group,
                 network: *io.links.network_id(),

@@ -58,6 +58,9 @@ impl Member {
     }
 
     pub(crate) fn review_terms(&mut self, io: &mut Io) {
+        if self.shared.grants().is_some() {
+            self.publish_stall(io);
+        }
         let bonds: Vec<_> = self
             .membership
             .bonds
