@@ -41,7 +41,7 @@ ROWS: dict[str, tuple[str, Callable[[Any], object]]] = {
     "Topic.reset_group": ("manage", lambda it: it.reset_group("g", "first")),
     "Topic.delete_group": ("manage", lambda it: it.delete_group("g")),
     "Topic.accept_loss": ("manage", lambda it: it.accept_loss()),
-    "Network.drop": ("manage", lambda it: it[0].drop(it[1], kind="map")),
+    "Network.drop": ("manage", lambda it: it[0].drop(it[1], kind="queue")),
 }
 
 

@@ -338,6 +338,12 @@ impl Access {
             .is_ok_and(|it| it.certificate.holder == Holder::Server)
     }
 
+    /// Returns whether the peer is admitted only for the [`GRACE`] of its revocation.
+    pub(crate) fn is_in_grace(&self, peer: &PeerEntry) -> bool {
+        self.presented(peer)
+            .is_ok_and(|it| self.check_revoked(&it.certificate).is_err())
+    }
+
     /// Returns whether the peer may act as a server. Any peer may until this node enforces credentials.
     pub(crate) fn trusts(&self, peer: &PeerEntry) -> bool {
         !self.enforces() || self.is_server(peer)

@@ -40,12 +40,14 @@ impl TicketValidator for Rule {
     }
 
     fn validate(&self, _: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.judge_entry(peer)
-            .and_then(Result::ok)
-            .ok_or(InvalidTicket)
+        self.judge(&[], peer).map_err(|_| InvalidTicket)
     }
 
-    fn judge_entry(&self, peer: &PeerEntry) -> Option<Result<Expiration, Denial>> {
+    fn is_builtin(&self) -> bool {
+        true
+    }
+
+    fn judge(&self, _: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
         let (Self(access, required), presented) = (self, self.0.presented(peer));
         if *required == Required::Member {
             access.meet(peer, presented.as_deref());
@@ -59,7 +61,7 @@ impl TicketValidator for Rule {
                 format!("it has only the credentials of {holder}"),
             )),
         });
-        Some(match verdict {
+        match verdict {
             Err(why)
                 if *required != Required::Operator
                     && access.refuse(Refused::stranger(peer, &why)).is_ok() =>
@@ -68,7 +70,7 @@ impl TicketValidator for Rule {
                 Ok(Expiration::after(ChronoDuration::minutes(1)))
             }
             verdict => verdict,
-        })
+        }
     }
 
     fn changes(&self) -> Option<Changes> {

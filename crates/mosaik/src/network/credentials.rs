@@ -1,6 +1,28 @@
 //! [`CredentialsFile`]: reloads a node's credentials, renews its ticket, and reports their problems.
 
-use {super::{Network, NetworkId, keepers::Role, ticket_file::read_text}, crate::{credentials::{Access, Credentials, Error, Holder, Refused}, discovery::Discovery, peer::{PeerEntry, PeerInfo}, tickets::Ticket, util::inspection::{Probe, problem_kind, report::{Problem, Report, Subject}}}, chrono::{DateTime, Utc}, core::time::Duration, mosaik_primitives::Digest, parking_lot::Mutex, std::{path::{Path, PathBuf}, sync::Arc}, tokio::time::sleep};
+use {
+    super::{Network, NetworkId, keepers::Role, ticket_file::read_text},
+    crate::{
+        credentials::{Access, Credentials, Error, Holder, Refused},
+        discovery::Discovery,
+        peer::{PeerEntry, PeerInfo},
+        tickets::Ticket,
+        util::inspection::{
+            Probe, problem_kind,
+            report::{Problem, Report, Subject},
+        },
+    },
+    chrono::{DateTime, Utc},
+    core::time::Duration,
+    futures::future::join_all,
+    mosaik_primitives::Digest,
+    parking_lot::Mutex,
+    std::{
+        path::{Path, PathBuf},
+        sync::Arc,
+    },
+    tokio::time::sleep,
+};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_PERIOD_MS: u64 = 30 * DAY_MS;
@@ -16,6 +38,20 @@ pub(super) struct CredentialsFile {
 
 fn read(path: &Path) -> Result<Credentials, Error> {
     read_text(path).map_err(Error)?.parse()
+}
+
+/// Asks the connected peers whose credentials have just been revoked for their entries, in case gossip has lost their new tickets.
+async fn fetch_new_tickets(access: Arc<Access>, discovery: Discovery) {
+    let mut changed = access.changed.subscribe();
+    while changed.changed().await.is_ok() {
+        let mut peers = discovery.links().connected();
+        peers.retain(|peer| {
+            discovery
+                .entry(peer)
+                .is_some_and(|it| access.is_in_grace(&it))
+        });
+        join_all(peers.iter().map(|peer| discovery.refresh(*peer))).await;
+    }
 }
 
 impl CredentialsFile {
@@ -47,6 +83,10 @@ impl CredentialsFile {
     /// `ticket` is the one in the node's first entry, with the time of its renewal.
     pub(super) fn start(self: Arc<Self>, discovery: &Discovery, ticket: (Ticket, DateTime<Utc>)) {
         discovery.set_access(&self.access);
+        discovery.tasks().spawn(fetch_new_tickets(
+            Arc::clone(&self.access),
+            discovery.clone(),
+        ));
         discovery.links().probes().add(&self);
         discovery
             .tasks()

@@ -19,7 +19,7 @@ use {
         },
     },
     mosaik_jwt::Listener,
-    parking_lot::{Condvar, Mutex},
+    parking_lot::{Condvar, Mutex, MutexGuard},
     std::{
         collections::{HashMap, VecDeque},
         sync::{Arc, OnceLock},
@@ -80,6 +80,8 @@ struct Inner {
     changes: Changes,
     /// Whether a validator may change its verdicts without telling us, so that it must be polled.
     needs_polling: bool,
+    /// Whether all validators are the library's own rules for credentials.
+    is_builtin: bool,
     state: Mutex<State>,
     verdict_ready: Condvar,
     updates: watch::Sender<()>,
@@ -178,6 +180,7 @@ impl Policy {
             validators: validators.to_vec(),
             changes,
             needs_polling,
+            is_builtin: validators.iter().all(TicketValidator::is_builtin),
             state: Mutex::default(),
             verdict_ready: Condvar::new(),
             updates,
@@ -291,6 +294,14 @@ impl Policy {
         let known = state.verdicts.get(peer.id());
         if let Some(answer) = known.filter(|answer| self.0.is_fresh(answer, peer)) {
             return Some(answer.verdict.clone());
+        }
+        if self.0.is_builtin
+            && state.verdicts.len() < MAX_PEERS
+            && let Some(answer) = MutexGuard::unlocked(&mut state, || self.0.admit_at_once(peer))
+        {
+            let verdict = answer.verdict.clone();
+            state.verdicts.insert(*peer.id(), answer);
+            return Some(verdict);
         }
         if self.0.is_stalled(&mut state) {
             let known = state.verdicts.get(peer.id());
@@ -420,6 +431,17 @@ impl Inner {
             until = until.min(validator::judge(&**validator, peer)?);
         }
         Ok(until)
+    }
+
+    /// Admits a peer without the validators' threads, whose low priority would delay every request after a change. Refusals still go there, to be logged.
+    fn admit_at_once(&self, peer: &PeerInfo) -> Option<CachedVerdict> {
+        let changes = self.changes.count();
+        Some(CachedVerdict {
+            verdict: Ok(self.judge(peer).ok()?),
+            entry: peer.update_version(),
+            changes,
+            cached_at: Instant::now(),
+        })
     }
 
     fn answer(&self, peer: &PeerInfo, verdict: &Verdict, changes: u64) {

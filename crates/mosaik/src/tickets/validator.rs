@@ -37,10 +37,10 @@ pub trait TicketValidator: Send + Sync + 'static {
         self.validate(ticket, peer).map_err(Denial::from)
     }
 
-    /// Lets a validator decide on a peer's whole entry, even if that has no ticket. Not a stable API.
+    /// Marks the library's rules for credentials, which never block, and judge a peer's whole entry even if it has no ticket. Not a stable API.
     #[doc(hidden)]
-    fn judge_entry(&self, _peer: &PeerEntry) -> Option<Result<Expiration, Denial>> {
-        None
+    fn is_builtin(&self) -> bool {
+        false
     }
 
     /// Returns a notifier that fires when earlier results may be outdated, such as after a key
@@ -72,8 +72,8 @@ macro_rules! forward {
                 T::judge(self, ticket, peer)
             }
 
-            fn judge_entry(&self, peer: &PeerEntry) -> Option<Result<Expiration, Denial>> {
-                T::judge_entry(self, peer)
+            fn is_builtin(&self) -> bool {
+                T::is_builtin(self)
             }
 
             fn changes(&self) -> Option<Changes> {
@@ -95,10 +95,8 @@ pub(crate) fn judge(
     validator: &dyn TicketValidator,
     peer: &PeerEntry,
 ) -> Result<Expiration, Denial> {
-    if let Some(verdict) =
-        ask("a ticket validator", || validator.judge_entry(peer)).ok_or(PANICKED)?
-    {
-        return verdict;
+    if validator.is_builtin() {
+        return validator.judge(&[], peer);
     }
     let class = ask("a ticket validator", || validator.class()).ok_or(PANICKED)?;
     if peer.tickets_of(class).nth(MAX_TICKETS).is_some() {

@@ -358,7 +358,15 @@ impl Transport {
                 return state.gate.admit(&known).await.is_ok().then_some(known);
             }
             if !state.gate.may_ask(peer) {
-                tokio::time::sleep(gate::REQUEST_INTERVAL).await;
+                // Another task is asking already, or has just done so in vain.
+                let mut catalog = state.watch();
+                drop(
+                    tokio::time::timeout(
+                        gate::REQUEST_INTERVAL,
+                        catalog.wait_for(|it| it.get_signed(&peer).is_some()),
+                    )
+                    .await,
+                );
                 continue;
             }
             let entry = self.who_are_you(peer).await.ok()?;

@@ -1,6 +1,17 @@
 //! A keeper's answers to its clients.
 
-use {super::{Keeper, Named, Obstacle, kept, registry::{Command, MAX_GROUPS}, wire::{MAX_BATCH, Reply, Request, function}}, crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId}, futures::future::BoxFuture, mosaik_primitives::Digest, mosaik_state::cluster::{Fate, Generation, registry::Standing}, std::sync::Arc};
+use {
+    super::{
+        Keeper, Named, Obstacle, kept,
+        registry::{Command, MAX_GROUPS},
+        wire::{MAX_BATCH, Reply, Request, function},
+    },
+    crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId},
+    futures::future::BoxFuture,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::{Fate, Generation, registry::Standing},
+    std::sync::Arc,
+};
 
 /// Several times the number of calls that one peer may make.
 const MAX_CONCURRENT: usize = 8_192;
