@@ -11,6 +11,11 @@ fn pin<T>(released: &str) {
 #[test]
 fn serializable_types_keep_their_names() {
     pin::<mosaik::collections::Token>("mosaik::collections::token::Token");
+    pin::<mosaik::credentials::Holder>("mosaik::credentials::certificate::Holder");
+    pin::<mosaik::keepers::Grant>("mosaik_state::cluster::grants::Grant");
+    pin::<mosaik::keepers::Right>("mosaik_state::cluster::grants::Right");
+    pin::<mosaik::keepers::Grants>("mosaik::keepers::admin::grants::Grants");
+    pin::<mosaik::keepers::Limit>("mosaik::keepers::admin::grants::Limit");
     pin::<mosaik::deployments::Successor>("mosaik::deployments::successor::Successor");
     pin::<mosaik::discovery::Config>("mosaik::discovery::config::Config");
     pin::<mosaik::functions::handler::ClaimedCall>("mosaik::functions::handler::keys::ClaimedCall");

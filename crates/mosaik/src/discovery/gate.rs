@@ -102,6 +102,12 @@ impl Gate {
         }
     }
 
+    pub(super) fn has_just_admitted(&self, peer: &PeerId) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|it| it.policy.has_just_admitted(peer))
+    }
+
     /// Limits requests for an unknown peer's entry to one per [`REQUEST_INTERVAL`].
     pub(super) fn may_ask(&self, peer: PeerId) -> bool {
         let Some(inner) = &self.0 else { return true };

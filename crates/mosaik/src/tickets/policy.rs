@@ -270,6 +270,15 @@ impl Policy {
         self.look_up_tickets(peer, None).filter(is_decided)
     }
 
+    /// Returns whether the peer was admitted a moment ago, and nothing has changed since.
+    pub(crate) fn has_just_admitted(&self, peer: &PeerId) -> bool {
+        self.0.state.lock().verdicts.get(peer).is_some_and(|it| {
+            it.cached_at.elapsed() < VERDICT_TTL
+                && it.changes == self.0.changes.count()
+                && it.verdict.as_ref().is_ok_and(|until| !until.is_expired())
+        })
+    }
+
     /// Notifies when a verdict may have changed.
     pub(crate) fn updates(&self) -> watch::Receiver<()> {
         self.0.updates.subscribe()

@@ -171,7 +171,8 @@ impl Transport {
             greeting,
             Some(Greeting::Message(_) | Greeting::LongMessage { .. })
         );
-        if is_message && !self.admits(peer).await {
+        // A short command's last messages arrive after its departure, when asking for its entry would only delay its exit.
+        if is_message && !self.0.state.gate.has_just_admitted(&peer) && !self.admits(peer).await {
             return incoming.refuse(NotAllowed).await;
         }
         match greeting {

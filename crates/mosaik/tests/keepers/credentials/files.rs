@@ -256,8 +256,8 @@ async fn files_are_read_as_people_save_them_or_refused_with_the_cause() {
     .await;
 }
 
-// Guarantees: R5
 #[cfg(unix)]
+// Guarantees: R5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_stay_closed_without_a_majority_or_their_file_and_a_restore_says_what_it_undoes() {
     use mosaik::network::control;
