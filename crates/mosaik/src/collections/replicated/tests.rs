@@ -111,6 +111,6 @@ async fn servers_check_a_replica_that_ignores_their_refusals() {
     };
     tokio::select! {
         failed = Server::new().run(&server) => panic!("{failed:?}"),
-        done = timeout(testkit::seconds(120), join_all([Right::Read, Right::Write, Right::Work, Right::Manage].map(|it| check(it)))) => drop(done.unwrap()),
+        done = timeout(testkit::seconds(120), join_all([Right::Read, Right::Write, Right::Work, Right::Manage].map(&check))) => drop(done.unwrap()),
     }
 }

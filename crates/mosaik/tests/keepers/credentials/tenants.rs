@@ -184,7 +184,7 @@ async fn a_readers_replica_passes_nothing_on() {
         [&other, &stranger].map(|node| Texts::reader_with_config(node, "payroll", exempt()));
     let (direct, read) = (
         Texts::client_with_config(&caller, "payroll", exempt()),
-        join_all(copies.iter().map(|it| it.refreshed())),
+        join_all(copies.iter().map(mosaik::collections::Map::refreshed)),
     );
     let (direct, read) = tokio::join!(direct.get(&0), read);
     assert!(
