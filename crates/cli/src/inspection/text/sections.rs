@@ -236,7 +236,7 @@ fn of_queue(group: &Group, cell: impl Fn(&QueueReport) -> Span<'static>) -> Span
     group.queue.as_ref().map(cell).unwrap_or_default()
 }
 
-/// Returns a row for each consumer group, and for each topic without one. A topic comes with its network's name.
+/// Returns a row for each consumer group, and for each topic without one.
 /// Each topic comes with its network's name and who may use it, if those are known.
 pub(crate) fn topics<'a>(topics: impl Iterator<Item = ([&'a str; 2], &'a TopicReport)>) -> Table {
     let rows = topics.flat_map(|(network, topic)| {

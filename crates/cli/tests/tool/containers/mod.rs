@@ -11,15 +11,22 @@ use {
     testkit::{Process, or_skip, seconds, until},
 };
 
-fn settings(server: usize) -> String {
-    format!("PORT=4433 ROLE=keeper:3 DATA_DIR=data-{server} IDENTITY=secret-{server}")
+/// Returns the variable for this holder's credentials, if the test has issued them.
+fn credentials(cluster: &Cluster, holder: &str) -> Option<String> {
+    let is_issued = cluster.shell.0.file(holder).exists();
+    is_issued.then(|| format!("CREDENTIALS_FILE={holder}"))
+}
+
+fn settings(cluster: &Cluster, server: usize) -> String {
+    let file = credentials(cluster, "server").unwrap_or_default();
+    format!("PORT=4433 ROLE=keeper:3 DATA_DIR=data-{server} IDENTITY=secret-{server} {file}")
 }
 
 fn server(cluster: &Cluster, number: usize, host: usize) -> Process {
     cluster.start(
         host,
         &format!("s{number}"),
-        &settings(number),
+        &settings(cluster, number),
         "server -n shop",
     )
 }
@@ -34,7 +41,10 @@ fn ready(server: &Process) {
 fn survives_new_addresses(cluster: &Cluster, order: [usize; 3]) {
     // The job runs the tool, which must not inherit the worker's port and identity.
     let job = "queue work -n shop jobs -- sh -c | read -r job; \"$TOOL\" map set -n shop done $job 1 && echo $job";
-    let worker = cluster.start(5, "w", "ROLE=client PORT=4433 IDENTITY=worker", job);
+    let file = credentials(cluster, "worker");
+    let role = file.as_deref().unwrap_or("ROLE=client");
+    let start_worker = || cluster.start(5, "w", &format!("{role} PORT=4433 IDENTITY=worker"), job);
+    let mut worker = start_worker();
     says(&worker, "cannot resolve servers:4433");
     let mut servers = Vec::new();
     for (number, host) in order.into_iter().enumerate() {
@@ -44,23 +54,23 @@ fn survives_new_addresses(cluster: &Cluster, order: [usize; 3]) {
     }
     servers.iter().for_each(ready);
 
-    let mut done = Vec::new();
     // These commands run beside server 0, with its variables.
+    let exec = |host, line: &str| cluster.output(host, "s0", &settings(cluster, 0), line);
+    if file.is_some() {
+        assert!(!worker.wait(seconds(90)).success());
+        says(&worker, "`mosaik grant worker --work jobs");
+        exec(order[0], "grant -n shop worker --work jobs --write done");
+        worker = start_worker();
+    }
+
+    let mut done = Vec::new();
     let mut work = |hosts: [usize; 3]| {
         let job = done.len().to_string();
-        cluster.output(
-            hosts[0],
-            "s0",
-            &settings(0),
-            &format!("queue push -n shop jobs {job}"),
-        );
+        exec(hosts[0], &format!("queue push -n shop jobs {job}"));
         let ran = worker.wait_written(|lines| lines.contains(&job).then_some(()));
         assert!(ran.is_some(), "job {job}: {:#?}", worker.said());
         done.push(format!("{job}\t1"));
-        assert_eq!(
-            cluster.output(hosts[0], "s0", &settings(0), "map ls -n shop done"),
-            done
-        );
+        assert_eq!(exec(hosts[0], "map ls -n shop done"), done);
     };
     let (mut hosts, mut free) = (order, 3);
     work(hosts);
@@ -110,6 +120,24 @@ fn servers_of_one_name_need_no_ipv4() {
     if let Some(cluster) = Cluster::new("servers_of_one_name_need_no_ipv4", true) {
         survives_new_addresses(&cluster, [2, 0, 1]);
     }
+}
+
+// Guarantees: R5
+#[test]
+fn servers_with_credentials_keep_their_grants_when_every_address_changes() {
+    let Some(cluster) = Cluster::new(
+        "servers_with_credentials_keep_their_grants_when_every_address_changes",
+        false,
+    ) else {
+        return;
+    };
+    let shell = &cluster.shell;
+    shell.output("credentials init root");
+    for (file, holder) in [("server", "--server"), ("worker", "--service worker")] {
+        let issued = shell.output(&format!("credentials issue root {holder}"));
+        fs::write(shell.0.file(file), issued.join("\n")).unwrap();
+    }
+    survives_new_addresses(&cluster, [1, 2, 0]);
 }
 
 #[test]
