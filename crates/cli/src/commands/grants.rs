@@ -249,15 +249,44 @@ fn tables(listed: &Grants) -> Vec<String> {
     tables
 }
 
-pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
-    args.client.run_secured(async |cluster| {
-        let mut listed = cluster.grants().await?;
-        let is_chosen = |pattern: &str| args.on.as_ref().is_none_or(|it| overlap(it, pattern) || overlap(it.trim_end_matches(".dead"), pattern));
-        listed.grants.retain(|it| args.service.as_ref().is_none_or(|only| *only == it.service) && is_chosen(&it.objects));
-        listed.limits.retain(|it| is_chosen(&it.prefix));
-        writeln!(io::stdout(), "{}", if args.json { serde_json::json!(listed).to_string() } else { tables(&listed).join("\n\n") })?;
-        if !listed.are_enforced { say!("warning: the server does not enforce the grants, because its file has the line `report-only`"); }
-        if listed.may_be_rolled_back { say!("warning: the cluster has been restored or recovered, which may have rolled back grants and revocations. Repeat those that are missing; any change ends this warning"); }
+impl ListArgs {
+    fn select(&self, listed: &mut Grants) {
+        let covers = |pattern: &str| {
+            self.on.as_ref().is_none_or(|name| {
+                overlap(name, pattern) || overlap(name.trim_end_matches(".dead"), pattern)
+            })
+        };
+        listed.grants.retain(|it| {
+            self.service.as_ref().is_none_or(|only| *only == it.service) && covers(&it.objects)
+        });
+        listed.limits.retain(|it| covers(&it.prefix));
+    }
+
+    fn print(&self, mut listed: Grants) -> Result<(), Failure> {
+        self.select(&mut listed);
+        let text = if self.json {
+            serde_json::json!(listed).to_string()
+        } else {
+            tables(&listed).join("\n\n")
+        };
+        writeln!(io::stdout(), "{text}")?;
+        if !listed.are_enforced {
+            say!(
+                "warning: the server does not enforce the grants, because its file has the line `report-only`"
+            );
+        }
+        if listed.may_be_rolled_back {
+            say!(
+                "warning: the cluster has been restored or recovered, which may have rolled back grants and revocations. \
+                 Repeat those that are missing; any change ends this warning"
+            );
+        }
         Ok(())
-    }).await
+    }
+}
+
+pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
+    args.client
+        .run_secured(async |cluster| args.print(cluster.grants().await?))
+        .await
 }

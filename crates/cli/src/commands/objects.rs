@@ -176,7 +176,11 @@ impl Client {
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        self.network.admission.credentials()?.ok_or_else(|| Failure::usage("this command needs --credentials FILE or MOSAIK_CREDENTIALS_FILE; see `mosaik credentials --help`"))?;
+        if self.network.admission.credentials()?.is_none() {
+            return Err(Failure::usage(
+                "this command needs --credentials FILE or MOSAIK_CREDENTIALS_FILE; see `mosaik credentials --help`",
+            ));
+        }
         meanwhile(self.run(work), "waiting for a server").await
     }
 }

@@ -40,6 +40,16 @@ fn read(path: &Path) -> Result<Credentials, Error> {
     read_text(path).map_err(Error)?.parse()
 }
 
+fn check_start(own: &Credentials, role: Role) -> Result<(), Error> {
+    let holder = own.holder();
+    if *holder != Holder::Server && role != Role::Client {
+        return Err(Error(format!(
+            "these are the credentials of {holder}, but a server needs a file from `mosaik credentials issue --server`"
+        )));
+    }
+    own.check_expiry()
+}
+
 /// Asks the connected peers whose credentials have just been revoked for their entries, in case gossip has lost their new tickets.
 async fn fetch_new_tickets(access: Arc<Access>, discovery: Discovery) {
     let mut changed = access.changed.subscribe();
@@ -65,11 +75,9 @@ impl CredentialsFile {
                 "expected the path of a credentials file, but got its content or nothing".into(),
             ));
         }
-        let own = read(&path).and_then(|own| match own.holder() {
-            holder if *holder != Holder::Server && role != Role::Client => Err(Error(format!("these are the credentials of {holder}, but a server needs a file from `mosaik credentials issue --server`"))),
-            _ => own.check_expiry().map(|()| own),
-        });
-        let own = own.map_err(|why| Error(format!("{}: {why}", path.display())))?;
+        let own = read(&path)
+            .and_then(|own| check_start(&own, role).map(|()| own))
+            .map_err(|why| Error(format!("{}: {why}", path.display())))?;
         let name = network
             .name()
             .map_or_else(|| network.to_string(), |it| it.to_string());

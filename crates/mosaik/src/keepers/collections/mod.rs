@@ -19,7 +19,7 @@ use {
         tickets::{Denial, Policy, TicketValidator},
         util::GroupId,
     },
-    core::{convert::Infallible, time::Duration},
+    core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::grants::Need,
@@ -49,6 +49,8 @@ pub(super) struct Hosting {
     /// Lock this after the registry's state.
     held: Mutex<BTreeMap<GroupId, Held>>,
     sizes: Mutex<Sizes>,
+    /// Whether all objects together exceeded the server's limit at the last review.
+    is_full: AtomicBool,
 }
 
 impl Hosting {
@@ -68,6 +70,7 @@ impl Hosting {
             groups: network.groups().clone(),
             held: Mutex::default(),
             sizes: Mutex::default(),
+            is_full: AtomicBool::new(false),
         });
         *host = Some(Arc::<Self>::downgrade(&hosting));
         Ok(hosting)

@@ -397,6 +397,10 @@ impl Hosting {
             .get(&group)
             .zip(self.object(&group))
             .ok_or_else(changing)?;
+        // Until its first review, each new collection would accept data beyond the limits.
+        if object.standing == Standing::Unwritten && intent == Intent::Write {
+            self.mark_full(&replica).await?;
+        }
         let (own, limit) = (replica.summary(), self.settings.max_collections);
         let is_sealed = own.succession.handover().is_some();
         let keep = async |needs_tombstone| {

@@ -13,7 +13,7 @@ use {
         network::keepers::Obstacle,
         util::{GroupId, inspection::problem_kind},
     },
-    core::{convert::Infallible, time::Duration},
+    core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     futures::future::join_all,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
@@ -62,6 +62,7 @@ impl Hosting {
                 format!("the collections exceed the limit of {max_bytes} bytes, and this is the largest"),
                 "Remove entries or consumer groups, or raise --max-bytes on all servers. Until then, writes that add data fail.",
             )));
+            self.is_full.store(is_full, Relaxed);
             topics.set_full(full.as_ref());
             self.note_usage(&sizes, topics);
             for (id, _, replica) in &open {
@@ -72,19 +73,27 @@ impl Hosting {
                         .map(|(_, finding)| finding),
                 );
             }
-            let reviews = open.iter().map(|one| {
-                let exceeds = one
-                    .2
-                    .shared()
-                    .grants()
-                    .is_some_and(|it| it.access.exceeded(&it.target, 1).is_some());
-                self.review_one(one, &names[&one.1.name()], is_full || exceeds)
-            });
+            let reviews = open
+                .iter()
+                .map(|one| self.review_one(one, &names[&one.1.name()]));
             for error in join_all(reviews).await.into_iter().filter_map(Result::err) {
                 // The group reports why it cannot commit.
                 tracing::debug!(%error, "cannot review a collection");
             }
         }
+    }
+
+    /// Tells a collection whether the server or its prefix has reached a limit on bytes.
+    pub(super) async fn mark_full(&self, replica: &Arc<dyn Replica>) -> Result<(), Obstacle> {
+        let is_full = self.is_full.load(Relaxed)
+            || replica
+                .shared()
+                .grants()
+                .is_some_and(|it| it.access.exceeded(&it.target, 1).is_some());
+        if replica.summary().succession.is_full == is_full {
+            return Ok(());
+        }
+        replica.transition(Transition::Full(is_full)).await
     }
 
     /// Adds up what each prefix with a limit takes, in memory and in topics' files.
@@ -210,7 +219,6 @@ impl Hosting {
         &self,
         (id, description, replica): &Open,
         namesakes: &[&Open],
-        is_full: bool,
     ) -> Result<(), Obstacle> {
         let (own, all): (_, Vec<_>) = (
             replica.summary(),
@@ -222,9 +230,7 @@ impl Hosting {
             self.keeper.touch(id, false);
         }
         if replica.is_leader() {
-            if own.succession.is_full != is_full {
-                replica.transition(Transition::Full(is_full)).await?;
-            }
+            self.mark_full(replica).await?;
             if let Err(obstacle) = self.settle(&own, description, &all).await {
                 tracing::debug!(%obstacle, "cannot settle a name");
             }

@@ -97,7 +97,6 @@ impl Keeper {
             node: Arc::clone(local),
             id: node(&registry.local_id()),
             role,
-
             rule: locator.rule.clone(),
             registry,
             state,

@@ -167,7 +167,13 @@ impl Keeper {
             .take(8)
             .map(|(pattern, _)| format!("{pattern:?}"))
             .collect();
-        (!full.is_empty()).then(|| Obstacle::refusal(format!("writes that add data to {} fail", full.join(", ")), "Remove entries, lower a topic's retention, or raise the limit with `mosaik limit`."))
+        if full.is_empty() {
+            return None;
+        }
+        Some(Obstacle::refusal(
+            format!("writes that add data to {} fail", full.join(", ")),
+            "Remove entries, lower a topic's retention, or raise the limit with `mosaik limit`.",
+        ))
     }
 
     /// Returns why the nodes that are present must not found a registry.

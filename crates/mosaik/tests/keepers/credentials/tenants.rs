@@ -3,6 +3,7 @@
 use {
     super::{
         super::{
+            Running,
             kinds::{Action, Jobs, Kinds, Texts, fails},
             problem, ready,
         },
@@ -14,7 +15,7 @@ use {
     mosaik::{
         CollectionConfig, Datum, SecretKey,
         collections::{Guard, Lock, Locks},
-        keepers::{Cluster, Grant, Right, Role, Selection},
+        keepers::{Cluster, Grant, Right, Role, Selection, Server},
         topics::{Config, Start, Topic},
     },
 };
@@ -129,6 +130,64 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
             .peers()
             .all(|it| !String::from_utf8_lossy(&it.encode().unwrap()).contains("remote-map"))
     );
+}
+
+// Guarantees: R4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_objects_take_no_data_while_their_prefix_or_the_server_is_full() {
+    const MAX_BYTES: u64 = 64 << 10;
+    let check = async |is_of_prefix: bool| {
+        let secured = Secured::new(false).await;
+        let (keeper, server) = (secured.site.keeper("s0", 1), Server::new());
+        let _server = Running::start(
+            keeper.with_credentials_file(secured.file("server")),
+            server.with_max_bytes(if is_of_prefix { u64::MAX } else { MAX_BYTES }),
+        )
+        .await;
+        secured.grant("a", Right::Manage, "*").await;
+        let (cluster, node) = (secured.cluster(), secured.service("a").await);
+        let limit = is_of_prefix.then_some(MAX_BYTES);
+        cluster.limit("*", None, limit).await.unwrap();
+        let filler = Texts::client(&node, "filler");
+        succeeds("room", filler.insert(0, "x".repeat(100 << 10))).await;
+        comes_to(Some("mosaik limit"), async || {
+            filler.insert(1, String::new()).await
+        })
+        .await;
+        // Topics' items are on disk, and do not count towards the server's limit.
+        let new = if is_of_prefix {
+            Kinds::all(&node)
+        } else {
+            Kinds::collections(&node, &CollectionConfig::default())
+        };
+        new.refuse(Action::Write("refused"), "mosaik limit").await;
+        let _guard = succeeds("a lock", Lock::client(&node, "lock").acquire()).await;
+        filler.clear().await.unwrap();
+        new.write("stored").await;
+        new.have(Some("stored")).await;
+    };
+    join_all([true, false].map(&check)).await;
+}
+
+// Guarantees: R4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_wait_until_their_prefix_has_room() {
+    let (secured, servers) = Secured::with_servers(1).await;
+    secured.grant("a", Right::Manage, "a/*").await;
+    let (cluster, node) = (secured.cluster(), secured.service("a").await);
+    let topic = Topic::<String>::new(&node, "a/topic");
+    let (publisher, mut worker) = (topic.publisher(), topic.worker("g").start(Start::First));
+    succeeds("an item", publisher.publish("x".repeat(300 << 10)).send()).await;
+    let job = succeeds("a job", worker.next()).await.unwrap();
+    cluster.limit("a/*", None, Some(100 << 10)).await.unwrap();
+    problem(&servers[0].node, "writes that add data to").await;
+    job.reject("bad").await.unwrap();
+    let stuck = problem(&servers[0].node, "dead letters cannot be moved").await;
+    assert!(stuck.detail.contains("mosaik limit"), "{stuck:?}");
+
+    cluster.limit("a/*", None, None).await.unwrap();
+    let mut letters = topic.dead_letters().reader(Start::First);
+    assert!(succeeds("the dead letter", letters.next()).await.is_some());
 }
 
 // Guarantees: R5
