@@ -358,3 +358,18 @@ fn files_and_grants_are_managed_from_the_shell_and_mistakes_fail_closed() {
         "have been revoked",
     );
 }
+
+// Guarantees: R5
+#[test]
+fn a_strangers_copy_on_the_servers_machine_blocks_no_name() {
+    let (shell, _server) = secured();
+    let strangers = ["map", "queue"].map(|kind| {
+        let stranger = shell.start(&format!("{kind} keep -n shop stock"));
+        says(&stranger, "can be used");
+        stranger
+    });
+    shell.output(&format!("map set {ADMIN} stock tea 1"));
+    shell.output(&format!("queue push {ADMIN} stock job"));
+    assert_eq!(shell.output(&format!("map ls {ADMIN} stock")).len(), 1);
+    drop(strangers);
+}

@@ -84,6 +84,12 @@ impl Member {
             (io.holders.is_thorough, io.holders.scan_at) = (true, io.now);
         }
         let mut holders = io.holders_of(self.config.group_id());
+        // Servers with credentials take no other node's copy, so waiting for one would let it block the name.
+        if let Some(kept) = &self.shared.kept
+            && kept.grants.as_ref().is_some_and(|it| it.access.enforces())
+        {
+            holders.retain(|(peer, _)| kept.lists(peer));
+        }
         // A peer that refuses this node, or is refused by it, will never send a hello. The
         // `refusals` module decides whether such a peer counts.
         holders.retain(|(peer, _)| {
