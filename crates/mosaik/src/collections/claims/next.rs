@@ -14,6 +14,7 @@ use {
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
     },
+    mosaik_state::cluster::grants::Need,
     std::sync::Once,
     tokio::time::Instant,
 };
@@ -130,6 +131,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         );
         // The job is chosen from the local replica, which may lag.
         self.shared.refreshed().await?;
+        // A worker must not seem to be idle until the first job reveals that it may take none.
+        self.shared.gate.check_grant(Need::Work)?;
         if self.is_fenced_out() {
             return Err(Error::Fenced(()));
         }
@@ -257,11 +260,14 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ) -> Result<Claim<P, K, V>, Error<()>> {
         let claiming = async {
             loop {
-                let updated = self.when().updated();
+                let (updated, regranted) = (self.when().updated(), self.shared.gate.regranted());
                 match self.claim_with(lease, policy).await {
                     Ok(Some(claim)) => return Ok(claim),
                     Ok(None) if !self.is_waiting_out(lease) && !self.has_candidate(lease) => {
-                        updated.await;
+                        tokio::select! {
+                            () = updated => {}
+                            () = regranted => {}
+                        }
                     }
                     // A refused claim is itself an update, so waiting for one would not pause.
                     Ok(None)

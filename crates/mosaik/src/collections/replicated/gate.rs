@@ -131,6 +131,20 @@ impl<S: State> Gate<S> {
             .map_or(Ok(()), |why| Err(Error::Denied((), why)))
     }
 
+    /// Resolves once [`Self::check_grant`] may answer otherwise than at the time of this call.
+    pub(crate) fn regranted(&self) -> impl Future<Output = ()> + Send + Sync + use<S> {
+        let shared = self.group.shared();
+        let known = shared.grants().map(|it| it.are_known.subscribe());
+        async move {
+            if let Some(mut known) = known
+                && known.changed().await.is_ok()
+            {
+                return;
+            }
+            core::future::pending::<()>().await;
+        }
+    }
+
     /// Like [`Self::check_grant`], but first waits until the servers have said so.
     pub(crate) async fn check_grants(&self, needs: &[Need]) -> Result<(), Error<()>> {
         if self.group.shared().grants().is_some() {

@@ -351,6 +351,29 @@ async fn losing_a_grant_or_the_credentials_ends_watches_readers_and_leases() {
     }
 }
 
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_workers_learn_that_they_may_only_read() {
+    const LEASE: Duration = Duration::from_hours(1);
+    let (secured, _servers) = Secured::with_servers(1).await;
+    let grants = [Right::Read, Right::Work].map(|right| Grant::new("a", right, "*"));
+    secured.cluster().grant(&grants).await.unwrap();
+    let node = secured.service("a").await;
+    let (replica, remote) = (Jobs::writer(&node, "local"), Jobs::client(&node, "remote"));
+    let mut worker = Topic::<u8>::new(&node, "topic").worker("a");
+    succeeds("a worker", worker.online()).await;
+    assert!(succeeds("no job", replica.claim(LEASE)).await.is_none());
+    assert!(succeeds("no job", remote.claim(LEASE)).await.is_none());
+    tokio::join!(
+        fails(LACKS, replica.claim_next(LEASE)),
+        fails(LACKS, remote.claim_next(LEASE)),
+        fails(LACKS, worker.next()),
+        async { secured.cluster().revoke(&grants[1..]).await.unwrap() }
+    );
+    fails(LACKS, replica.claim(LEASE)).await;
+    fails(LACKS, remote.claim(LEASE)).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streams_and_functions_can_require_a_service() {
     let secured = Secured::new(false).await;
