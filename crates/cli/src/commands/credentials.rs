@@ -10,7 +10,7 @@ use {
         names::parse_service,
         session::say,
     },
-    chrono::{DateTime, Utc},
+    chrono::{DateTime, SubsecRound, Utc},
     clap::{ArgGroup, Args, Subcommand, ValueHint},
     core::{str::FromStr, time::Duration},
     mosaik::{
@@ -42,7 +42,9 @@ No node has to restart:
   1. mosaik credentials rotate shop.root
   2. Issue and replace every file. Old and new ones work together.
   3. mosaik credentials rotate shop.root --finish
-  4. Issue and replace every file again. Each node then stops trusting the old key.";
+  4. Issue and replace every file again. Each node then stops trusting the old key.
+
+Step 3 cannot be undone. A node that has missed step 2 takes a later file only when it restarts.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CredentialsCommand {
@@ -239,9 +241,17 @@ pub(crate) async fn run(command: CredentialsCommand) -> Result<(), Failure> {
             peer,
             expires_in,
         } => {
-            let ticket = parsed::<Credentials>(&file)?
+            let credentials = parsed::<Credentials>(&file)?;
+            let ticket = credentials
                 .ticket(&peer, expires_in)
                 .map_err(|why| in_file(&file, why))?;
+            say!(
+                "the ticket expires at {}, or when the credentials {} are revoked or their root is rotated",
+                expiry(&credentials)
+                    .min(Utc::now() + expires_in)
+                    .trunc_subsecs(0),
+                credentials.id()
+            );
             Ok(writeln!(
                 io::stdout(),
                 "{}",

@@ -108,6 +108,8 @@ fn overlap(one: &str, other: &str) -> bool {
 fn warn_of_mistake(pattern: &str) {
     if pattern.ends_with('/') {
         say!("warning: {pattern:?} is one name; a prefix ends in *");
+    } else if pattern.contains(',') {
+        say!("warning: {pattern:?} is one name; repeat the option for several");
     } else if let Some(topic) = pattern.strip_suffix(".dead") {
         say!("warning: dead letters count as their topic, {topic:?}");
     }

@@ -3,7 +3,7 @@
 use {
     super::{
         Credentials, Error, Holder, Refused,
-        certificate::{Certificate, Presented},
+        certificate::{Certificate, OTHER_ROOT, Presented},
         decisions::Ledger,
         is_credential,
     },
@@ -17,7 +17,10 @@ use {
     },
     bytes::Bytes,
     chrono::{DateTime, Utc},
-    core::time::Duration,
+    core::{
+        sync::atomic::{AtomicBool, Ordering::Relaxed},
+        time::Duration,
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::grants::{MAX_REVOKED, Serial},
     parking_lot::{Mutex, RwLock},
@@ -34,6 +37,7 @@ const TICKET_LIFETIME: Duration = Duration::from_hours(1);
 /// and otherwise they hear in this time why they are refused. Servers refuse their requests at once.
 const GRACE: Duration = Duration::from_millis(1_500);
 const MAX_CACHED: usize = 16_384;
+const MAX_SERVERS: usize = 128;
 /// A node shows two tickets for a moment while it renews one.
 const MAX_TICKETS: usize = 4;
 
@@ -72,8 +76,9 @@ pub(crate) struct Access {
     known: RwLock<Notice>,
     /// The revocations whose [`GRACE`] has not ended, with its end.
     recent: Mutex<BTreeMap<Serial, Instant>>,
-    /// Why the latest server was not admitted, or `Ok` once any has been.
-    servers: Mutex<Option<Result<(), String>>>,
+    /// The latest verdict on each node that offers to serve.
+    servers: Mutex<BTreeMap<PeerId, Result<(), Denial>>>,
+    has_admitted_server: AtomicBool,
     /// Fires when peers must be validated again.
     pub(super) changes: Changes,
     /// Fires then too, and when the grants have changed.
@@ -92,6 +97,7 @@ impl Access {
             known: RwLock::default(),
             recent: Mutex::default(),
             servers: Mutex::default(),
+            has_admitted_server: AtomicBool::new(false),
             changes: Changes::new(),
             changed: watch::Sender::default(),
             ledger: Ledger::default(),
@@ -131,7 +137,7 @@ impl Access {
         }
         if !new.roots().iter().any(|it| old.roots().contains(it)) {
             return Err(Error(
-                "the new credentials are from another root, or skip a step of its rotation".into(),
+                "the new credentials are from another root, or skip a step of its rotation, so the node takes them only when it restarts".into(),
             ));
         }
         *self.own.write() = new;
@@ -171,23 +177,53 @@ impl Access {
         })
     }
 
-    /// Says why this node has admitted none of the servers that it has met.
-    pub(crate) fn foreign_servers(&self) -> Option<Refused> {
-        let why = self.servers.lock().clone()?.err()?;
+    pub(crate) fn has_admitted_server(&self) -> bool {
+        self.has_admitted_server.load(Relaxed)
+    }
+
+    /// Says why this node refused a server when it last saw it.
+    pub(crate) fn refusal_of(&self, server: &PeerId) -> Option<Refused> {
+        let why = self.servers.lock().get(server)?.clone().err()?;
+        let remedy = if why.label() == OTHER_ROOT {
+            "Give this node and its servers files from one root. A node takes a file of another root only when it restarts."
+        } else {
+            "Give the servers a valid file from `mosaik credentials issue --server`."
+        };
         Some(Refused::denied(
             format_args!(
-                "this node's credentials are from the root {}, and it refuses {why}",
-                self.own.read().roots()[0].short()
+                "this node's credentials are from the root {}, and it refuses server {}: {why}",
+                self.own.read().roots()[0].short(),
+                server.fmt_short()
             ),
-            "Give this node and its servers files from one root.",
+            remedy,
         ))
+    }
+
+    /// Says why this node admits none of the servers that it has met.
+    pub(crate) fn foreign_servers(&self) -> Option<Refused> {
+        let servers = self.servers.lock();
+        let first = *servers
+            .keys()
+            .next()
+            .filter(|_| servers.values().all(Result::is_err))?;
+        drop(servers);
+        self.refusal_of(&first)
+    }
+
+    /// Says why credentials keep this node apart from these servers, which may then be running.
+    pub(crate) fn separation(&self, servers: impl IntoIterator<Item = PeerId>) -> Option<Refused> {
+        if !self.enforces() {
+            return None;
+        }
+        let own = self.check_own().err();
+        own.or_else(|| servers.into_iter().find_map(|it| self.refusal_of(&it)))
     }
 
     pub(crate) fn learn(&self, notice: &Notice) {
         let is_running = if self.is_keeper() {
             self.is_confirmed()
         } else {
-            *self.servers.lock() == Some(Ok(()))
+            self.has_admitted_server()
         };
         let mut known = self.known.write();
         let (count, revision) = (known.revoked.len(), known.revision);
@@ -247,7 +283,7 @@ impl Access {
         if !peer.functions().contains(&Digest::hash(b"mosaik.keepers")) {
             return;
         }
-        match verdict {
+        let verdict = match verdict {
             Ok(it) if it.certificate.holder == Holder::Server => {
                 let notice = peer
                     .tickets_of(Notice::class())
@@ -256,16 +292,17 @@ impl Access {
                 if let Some(notice) = notice.filter(|it| it.revoked.len() <= MAX_REVOKED) {
                     self.learn(&notice);
                 }
-                *self.servers.lock() = Some(Ok(()));
+                self.has_admitted_server.store(true, Relaxed);
+                Ok(())
             }
-            Err(why) if self.enforces() => {
-                let mut servers = self.servers.lock();
-                if *servers != Some(Ok(())) {
-                    *servers = Some(Err(format!("server {}: {why}", peer.id().fmt_short())));
-                }
-            }
-            _ => {}
+            Err(why) if self.enforces() => Err(why.clone()),
+            _ => return,
+        };
+        let mut servers = self.servers.lock();
+        if servers.len() >= MAX_SERVERS && !servers.contains_key(peer.id()) {
+            servers.pop_first();
         }
+        servers.insert(*peer.id(), verdict);
     }
 
     fn verify(&self, token: &Bytes) -> Result<Arc<Presented>, Denial> {

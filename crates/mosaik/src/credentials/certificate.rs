@@ -19,6 +19,8 @@ use {
 
 /// A certificate for the newest root, and one for the previous root during a rotation.
 pub(super) const MAX_ROOTS: usize = 2;
+/// The label of the denial of credentials that no trusted root has issued.
+pub(super) const OTHER_ROOT: &str = "other_root";
 const MAX_TICKET_BYTES: usize = 4_096;
 const CERTIFICATE_AUDIENCE: &str = "mosaik certificate";
 const TICKET_AUDIENCE: &str = "mosaik ticket";
@@ -192,7 +194,7 @@ impl Presented {
                 });
             }
             denial = Denial::new(
-                "other_root",
+                OTHER_ROOT,
                 format!(
                     "its credentials are from another root, {}",
                     certificate.root.short()

@@ -50,7 +50,11 @@ fn fields<'a, const N: usize>(
         values[at].push(value.trim());
     }
     if values.iter().all(Vec::is_empty) {
-        return Err(Error("the file is empty".into()));
+        return Err(if strip_bom(text).trim().is_empty() {
+            Error("the file is empty".into())
+        } else {
+            damaged("it has only comments, so its line breaks may be lost")
+        });
     }
     Ok(values)
 }

@@ -39,6 +39,8 @@ pub struct Stall {
     /// Whether this node fails its own [network-wide ticket requirement](crate::network::NetworkBuilder::require_ticket).
     /// The missing members may then be running, and refusing this node.
     pub lacks_ticket: bool,
+    /// Why credentials keep this node apart from the missing voters, with the remedy.
+    pub(crate) refusal: Option<Box<str>>,
     /// Whether the group is in a trust zone, where only the owner can recover it.
     pub(crate) is_guarded: bool,
     /// Whether the group is under keepers.
@@ -60,11 +62,14 @@ impl fmt::Display for Stall {
             );
         }
         f.write_str("the group cannot continue: ")?;
+        if let Some(refusal) = &self.refusal {
+            return write!(f, "{refusal} Do not recover the group before that");
+        }
         if self.lacks_ticket {
             f.write_str(
                 "this node has no valid ticket for its network, so the other members probably refuse \
-                 it. Add one with `Discovery::add_ticket` before you do anything else. If they require \
-                 no ticket: ",
+                 it. Give it valid credentials, or add a ticket with `Discovery::add_ticket`, before you do \
+                 anything else. If they require no ticket: ",
             )?;
         }
         // Name the network too, because groups in different networks can have the same id.
@@ -87,7 +92,7 @@ impl fmt::Display for Stall {
             return write!(
                 f,
                 "process {process} on this machine holds its state but does not answer. If it requires \
-                 tickets, give this node a valid one. It may only be busy, so this node waits for it. \
+                 credentials or tickets, give this node valid ones. It may only be busy, so this node waits for it. \
                  If `ps {process}` shows that it is suspended, send it SIGCONT"
             );
         }

@@ -153,9 +153,14 @@ impl Probe for CredentialsFile {
     fn report(&self, report: &mut Report) {
         let ticket = self.access.ticket_report();
         let mut warn = |kind: &str, detail: String, remedy: &str| {
-            // Views merge the problems of one kind and subject.
+            // Views merge the problems of one kind and subject, but an operator must see each node whose file needs attention.
+            let id = if kind == problem_kind::WOULD_REFUSE {
+                Digest::hash(detail.as_bytes())
+            } else {
+                report.node.id
+            };
             let subject = Subject {
-                id: Digest::hash(detail.as_bytes()),
+                id,
                 name: report.network.label(),
             };
             report.problems.push(Problem {
@@ -172,7 +177,7 @@ impl Probe for CredentialsFile {
             warn(
                 problem_kind::UNUSABLE_CREDENTIALS,
                 format!("{}: {why}", self.path.display()),
-                replace,
+                "Replace the file. If it is meant to have another root or holder, restart the node.",
             );
         }
         // The usual warning about tickets comes too late to fetch a root that is offline.

@@ -21,7 +21,7 @@ use {
         },
         network::{
             Network, Secret,
-            keepers::{ClusterId, Located, Locator},
+            keepers::{ClusterId, Located, Locator, Obstacle},
         },
         util::{Backoff, PeerId, impl_debug},
     },
@@ -85,12 +85,17 @@ pub struct Cluster {
 
 impl_debug! { Cluster { timeout, .. } }
 
+fn silence(error: &CallError<Error>) -> String {
+    Obstacle::of_call(error).map_or_else(
+        || format!("no server answers ({error})"),
+        |why| format!("no server answers: {why}"),
+    )
+}
+
 fn failed(error: CallError<Error>) -> Error {
     match error {
         CallError::Application(error) => error,
-        error if error.has_run() == Some(false) => {
-            Error::Unavailable(format!("no server answers ({error})"))
-        }
+        error if error.has_run() == Some(false) => Error::Unavailable(silence(&error)),
         error => Error::Unknown(format!("the server has not answered ({error})")),
     }
 }
@@ -194,7 +199,8 @@ impl Cluster {
                     Ok(Err(CallError::Application(why))) => {
                         (Rank::Unavailable, Some(why.to_string()))
                     }
-                    _ => (Rank::Silent, Some("no server answers".to_owned())),
+                    Ok(Err(error)) => (Rank::Silent, Some(silence(&error))),
+                    Err(_) => (Rank::Silent, Some("no server answers".to_owned())),
                 }
             })
             .await;

@@ -101,5 +101,8 @@ pub(super) fn summary(rules: &Rules, has_grants: bool) -> String {
                 .collect();
             (!deeds.is_empty()).then(|| format!("{who}: {}", deeds.join(", ")))
         });
-    parts.collect::<Vec<_>>().join("; ")
+    // Otherwise, the text would be that of a topic whose readers may all work.
+    let apart = (!readers.is_empty() && !workers.is_empty())
+        .then(|| "workers need a further ticket".to_owned());
+    parts.chain(apart).collect::<Vec<_>>().join("; ")
 }

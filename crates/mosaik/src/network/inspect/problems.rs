@@ -160,7 +160,7 @@ fn ticket(ticket: &TicketReport, all: &[TicketReport]) -> Option<Problem> {
         name: ticket.name.clone(),
     };
     let span = time(left.unsigned_abs());
-    let remedy = "Issue a new ticket to this node.";
+    let remedy = "Issue a new ticket to this node, or replace its credentials file.";
     if left <= 0 {
         let detail = format!("it expired {span} ago");
         return Some(error(
@@ -207,7 +207,7 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
             Cause::TooSlow if is_same => Some(found(problem_kind::SLOW_CONSUMER, READ_FASTER)),
             Cause::Expired if !is_renewed => Some(found(
                 problem_kind::EXPIRED_TICKET,
-                "Issue a new ticket to the peer.",
+                "Issue a new ticket to the peer, or replace its credentials file.",
             )),
             _ => None,
         };

@@ -263,7 +263,9 @@ impl Locator {
         answers.sort_by_key(|(peer, _)| (Some(*peer) != chosen, *peer));
         let mut since = self.foreign_since.lock();
         *since = since.filter(|_| best == Rank::Silent || is_exempt);
-        let other_root = || {
+        // A node that has been served waits until the servers' file is renewed.
+        let is_final = foreign.is_some() || access.is_none_or(|it| !it.has_admitted_server());
+        let refused = || {
             Some(Obstacle {
                 is_exclusion: false,
                 ..access?.foreign_servers()?.into()
@@ -271,12 +273,12 @@ impl Locator {
         };
         let foreign = foreign
             .map(Obstacle::from)
-            .or_else(other_root)
+            .or_else(refused)
             .filter(|_| best == Rank::Silent);
         Located {
             answers,
             foreign: foreign.map(|why| Obstacle {
-                is_refusal: since.get_or_insert(started).elapsed() >= GRACE,
+                is_refusal: is_final && since.get_or_insert(started).elapsed() >= GRACE,
                 ..why
             }),
         }
@@ -298,7 +300,7 @@ impl Locator {
                 if matches!(error, CallError::Rejected(_)) && self.discovery.access().is_some() {
                     Box::pin(self.discovery.refresh(peer)).await;
                 }
-                return (Rank::Silent, Err(None));
+                return (Rank::Silent, Err(Obstacle::of_call(&error)));
             }
         };
         self.is_verified.send_replace(true);

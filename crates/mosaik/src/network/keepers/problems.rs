@@ -3,6 +3,7 @@
 use {
     super::{Keeper, Obstacle, Role},
     crate::{
+        credentials::Refused,
         groups::{Overview, Standing},
         tickets::Denial,
         util::inspection::{node, problem_kind, report::Problem},
@@ -224,8 +225,22 @@ impl Keeper {
         }
     }
 
+    /// Fails if this node's credentials are invalid, or it has no leader and refuses those of another keeper.
+    fn check_credentials(&self) -> Result<(), Obstacle> {
+        let Some(access) = self.access() else {
+            return Ok(());
+        };
+        let status = self.registry.status();
+        let voters = status.voters().filter(|_| status.leader.is_none());
+        match access.separation(voters.map(|it| it.peer)) {
+            Some(Refused::Denied { detail, remedy }) => Err(Obstacle::waiting(detail, &remedy)),
+            _ => Ok(()),
+        }
+    }
+
     /// Fails if this node does not meet its own rule for keepers, or the others'.
     pub(super) fn check_rule(&self) -> Result<(), Obstacle> {
+        self.check_credentials()?;
         match self
             .is_gated()
             .then(|| self.rule.admit_now(&self.node.discovery.my_info()))

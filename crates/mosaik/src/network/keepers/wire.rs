@@ -3,6 +3,8 @@
 use {
     crate::{
         credentials::{DENIED, Refused},
+        functions::CallError,
+        transport::close::functions::NotAllowed,
         util::{FunctionId, GroupId},
     },
     mosaik_primitives::Digest,
@@ -128,6 +130,16 @@ impl Obstacle {
             format!("{pattern:?} has reached its limit of {max} objects"),
             "Remove unused ones with `mosaik drop`, or raise it with `mosaik limit`.",
         )
+    }
+
+    /// Explains a call that a server has rejected because it does not admit this node to the network. A new ticket may be on its way, so this is no refusal.
+    pub(crate) fn of_call<E>(error: &CallError<E>) -> Option<Self> {
+        matches!(error, CallError::Rejected(close) if NotAllowed == *close).then(|| {
+            Self::waiting(
+                "the servers do not admit this node",
+                "Give it a valid credentials file (--credentials, MOSAIK_CREDENTIALS_FILE), or the network's ticket.",
+            )
+        })
     }
 
     /// Returns whether the client lacks a grant or valid credentials.

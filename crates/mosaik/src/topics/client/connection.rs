@@ -9,7 +9,7 @@ use {
         functions::CallError,
         network::{
             Network,
-            keepers::{Located, Locator},
+            keepers::{Located, Locator, Obstacle},
         },
         topics::{
             Error, Start,
@@ -186,7 +186,10 @@ impl Connection {
         let (stamp, mut reply) = reply.map_err(|error| match error {
             CallError::Application(fault) => fault,
             error if error.has_run() == Some(false) => {
-                Fault::Offline(format!("{SILENT} ({error})"))
+                Fault::Offline(Obstacle::of_call(&error).map_or_else(
+                    || format!("{SILENT} ({error})"),
+                    |why| format!("{SILENT}: {why}"),
+                ))
             }
             error => Fault::Unknown(format!("{SILENT} ({error})")),
         })?;

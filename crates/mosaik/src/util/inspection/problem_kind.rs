@@ -405,7 +405,7 @@ kinds! {
         UNUSABLE_CREDENTIALS = "unusable credentials" {
             severity: "warning",
             meaning: "The credentials file has changed, but the node cannot use it. It keeps the previous credentials until it stops.",
-            remedy: "Replace the file before the node restarts.",
+            remedy: "Replace the file before the node restarts. If it is meant to have another root or holder, restart the node.",
         }
         FULL_TOPIC = "full topic" {
             severity: "error",

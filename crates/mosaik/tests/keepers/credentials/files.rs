@@ -106,6 +106,81 @@ async fn ten_replicas_share_a_file_while_all_keys_and_the_root_are_rotated() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_returns_with_an_outdated_file_names_it_and_advises_no_recovery() {
+    let check = async |cause: &str| {
+        let (mut secured, mut servers) = Secured::with_servers(3).await;
+        let old = secured.read("server");
+        secured.write("outdated", &old);
+        servers.pop().unwrap().stop().await;
+        let steps: &[fn(&mut Root) -> _] = if cause == "another root" {
+            &[Root::begin_rotation, Root::finish_rotation]
+        } else {
+            &[|_| Ok(())]
+        };
+        for step in steps {
+            step(&mut secured.root).unwrap();
+            secured.issue("admin");
+            secured.issue("server");
+            reloaded(&secured.read("admin"), secured.admin()).await;
+            for server in &servers {
+                reloaded(&secured.read("server"), &server.node).await;
+            }
+        }
+        comes_to(None, async || {
+            secured.cluster().revoke_credentials(&old.id()).await
+        })
+        .await;
+        let keeper = secured.site.keeper("s2", 3);
+        let late = start_node(keeper.with_credentials_file(secured.file("outdated"))).await;
+        late.discovery().dial(servers[0].node.local().addr()).await;
+        until(cause, || {
+            let problems = late.inspect().problems;
+            problems
+                .iter()
+                .any(|it| it.detail.contains(cause) && it.remedy.contains("file"))
+                && problems
+                    .iter()
+                    .any(|it| it.remedy.contains(cause) && it.remedy.contains("Do not recover"))
+        })
+        .await;
+        for server in &servers {
+            Server::check_ready(&server.node).unwrap();
+        }
+    };
+    join_all(["another root", "have been revoked"].map(&check)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_are_told_whose_file_is_missing_or_has_expired() {
+    let (secured, servers) = Secured::with_servers(1).await;
+    let stranger = start_node(secured.site.builder().with_role(Role::Client)).await;
+    let server = &servers[0].node;
+    stranger.discovery().dial(server.local().addr()).await;
+    let check = async |node: &Network, advice: &str| {
+        let (limit, _replica) = (Duration::from_secs(2), Texts::reader(node, "map"));
+        let (topic, cluster) = (
+            Topic::<u8>::new(node, "topic").with_timeout(limit),
+            Cluster::new(node).with_timeout(limit),
+        );
+        comes_to(Some(advice), async || topic.status().await).await;
+        comes_to(Some(advice), async || cluster.list("map").await).await;
+        until(advice, || {
+            let problems = node.inspect().problems;
+            problems.iter().any(|it| it.remedy.contains(advice))
+        })
+        .await;
+    };
+    check(&stranger, "Give it a valid credentials file").await;
+
+    let brief = secured.root.issue(&Holder::Server, Duration::from_secs(4));
+    secured.write("server", &brief.unwrap());
+    check(secured.admin(), "Give the servers a valid file").await;
+    secured.issue("server");
+    let map = Texts::client(secured.admin(), "map");
+    comes_to(None, async || map.insert(0, String::new()).await).await;
+}
+
 async fn adopt(has_tickets: bool) {
     let secured = Secured::new(true).await;
     secured
@@ -240,6 +315,7 @@ async fn files_are_read_as_people_save_them_or_refused_with_the_cause() {
         (text[..text.len() - 9].to_owned(), "damaged"),
         (format!("{text}report-only false"), "takes no value"),
         (String::new(), "empty"),
+        (text.replace('\n', " "), "line breaks"),
         ("{}".to_owned(), "no file of"),
         ("#".repeat(1 << 20), "larger than"),
     ] {

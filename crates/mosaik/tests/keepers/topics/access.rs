@@ -167,4 +167,12 @@ async fn a_rule_for_workers_leaves_reading_open_and_protects_groups_and_dead_let
     publish(&ours, [2]).await;
     assert_eq!(read(&theirs, Start::First).await, [1, 2]);
     job(&mut ours.worker("billing")).await.done().await.unwrap();
+
+    let rules = Config::default().require_reader_ticket(Clerks::only());
+    ours.configure(rules.require_worker_ticket(Clerks::only()))
+        .await
+        .unwrap();
+    assert!(shows(
+        "any node: publish; with tickets: read, work in any group, manage; workers need a further ticket"
+    ));
 }

@@ -47,6 +47,11 @@ impl Member {
                             .iter()
                             .any(|voter| peer_id(voter) == Some(it.address.id))
                 }),
+            refusal: io
+                .discovery
+                .access()
+                .and_then(|it| it.separation(stall.missing.iter().filter_map(peer_id)))
+                .map(|why| why.to_string().into()),
             is_guarded: io.warden.is_some(),
             is_kept: self.shared.kept.is_some(),
             role: self.core.status().role.into(),
@@ -95,6 +100,7 @@ impl Member {
                 silent_process: None,
                 needed_bytes: Some(low.needed_bytes),
                 lacks_ticket: false,
+                refusal: None,
                 is_damaged: false,
                 is_guarded: io.warden.is_some(),
                 is_kept: self.shared.kept.is_some(),
