@@ -173,7 +173,7 @@ async fn clients_are_told_whose_file_is_missing_or_has_expired() {
     };
     check(&stranger, "Give it a valid credentials file").await;
 
-    let brief = secured.root.issue(&Holder::Server, Duration::from_secs(4));
+    let brief = secured.root.issue(&Holder::Server, testkit::seconds(8));
     secured.write("server", &brief.unwrap());
     check(secured.admin(), "Give the servers a valid file").await;
     secured.issue("server");
