@@ -74,7 +74,7 @@ pub(crate) enum Load {
     Writes {
         at_leader: bool,
     },
-    /// A client process of three servers. The case's name is the client's role.
+    /// A client process of three servers.
     Client(Task),
     /// Like `Client`, on a topic.
     Topic(TopicTask),
@@ -87,6 +87,8 @@ pub(crate) struct Case {
     pub(crate) what: &'static str,
     pub(crate) load: Load,
     pub(crate) bytes: usize,
+    pub(crate) callers: usize,
+    objects: usize,
 }
 
 impl Case {
@@ -96,10 +98,32 @@ impl Case {
             Load::Writes { .. } => &[Mosaik, Etcd, JetStream],
             Load::Client(Task::Write | Task::Read) => &[Mosaik, Etcd],
             Load::Client(_) => &[Mosaik],
-            Load::Topic(TopicTask::Publish) => &[Mosaik, JetStream, JetStreamSynced],
-            Load::Topic(_) => &[Mosaik, JetStream],
+            Load::Topic(TopicTask::Replay) => &[Mosaik, JetStream],
+            Load::Topic(_) => &[Mosaik, JetStreamSynced, JetStream],
             _ => &[Mosaik, ZenohTls, ZenohQuic, ZenohTcp, Nats],
         }
+    }
+
+    /// Returns the number of objects that `system` is given. JetStream needs no more to show its time for a creation.
+    pub(crate) fn objects(&self, system: System) -> usize {
+        if system == Mosaik {
+            self.objects
+        } else {
+            self.objects.min(300)
+        }
+    }
+
+    /// Returns whether the result is a time, of which less is better.
+    pub(crate) const fn is_time(&self) -> bool {
+        matches!(self.load, Load::Calls | Load::Topic(TopicTask::Create))
+    }
+
+    const fn one_caller(self) -> Self {
+        Self { callers: 1, ..self }
+    }
+
+    const fn with_objects(self, objects: usize) -> Self {
+        Self { objects, ..self }
     }
 
     /// Returns the warm-up and the length of the measurement, given that of a case on loopback.
@@ -112,6 +136,9 @@ impl Case {
             | Load::Topic(TopicTask::Replay | TopicTask::Work { .. }) => {
                 (Duration::ZERO, Duration::from_mins(2))
             }
+            Load::Client(Task::Idle) | Load::Topic(TopicTask::Create) => {
+                (Duration::from_secs(10), Duration::from_mins(15))
+            }
             _ => (Duration::from_millis(500), window),
         }
     }
@@ -123,11 +150,13 @@ const fn case(name: &'static str, what: &'static str, load: Load, bytes: usize) 
         what,
         load,
         bytes,
+        callers: 64,
+        objects: 1,
     }
 }
 
 #[rustfmt::skip]
-pub(crate) const CASES: [Case; 18] = [
+pub(crate) const CASES: [Case; 23] = [
     case("long-clean", "1 KiB items, 80 ms round trip", Load::LongStream { loss: 0.0 }, 1 << 10),
     case("long-loss-0.1", "1 KiB items, 80 ms, 0.1 % loss", Load::LongStream { loss: 0.001 }, 1 << 10),
     case("long-loss-1", "1 KiB items, 80 ms, 1 % loss", Load::LongStream { loss: 0.01 }, 1 << 10),
@@ -138,12 +167,17 @@ pub(crate) const CASES: [Case; 18] = [
     case("writes-leader", "256 B durable writes at the leader", Load::Writes { at_leader: true }, 256),
     case("writes-follower", "256 B durable writes at a follower", Load::Writes { at_leader: false }, 256),
     case("client-write", "256 B durable writes of a client", Load::Client(Task::Write), 256),
+    case("client-write-1", "256 B durable writes of one caller", Load::Client(Task::Write), 256).one_caller(),
     case("client-read", "256 B linearizable reads of a client", Load::Client(Task::Read), 256),
     case("client-watch", "time until 2,000 watchers have a change", Load::Client(Task::Watch), 256),
     case("client-migrate", "pause to migrate a million entries", Load::Client(Task::Migrate), 8),
     case("topic-publish", "256 B publishes to a topic", Load::Topic(TopicTask::Publish), 256),
     case("topic-publish-4k", "4 KiB publishes to a topic", Load::Topic(TopicTask::Publish), 4 << 10),
-    case("topic-replay", "replay of 256 B items", Load::Topic(TopicTask::Replay), 256),
+    case("topic-publish-many", "256 B publishes to 64 topics", Load::Topic(TopicTask::Publish), 256).with_objects(64),
+    case("topic-publish-1", "256 B publishes of one caller", Load::Topic(TopicTask::Publish), 256).one_caller(),
     case("topic-work", "four workers, 64 items each at a time", Load::Topic(TopicTask::Work { at_once: 64 }), 256),
     case("topic-work-1", "four workers, one item each at a time", Load::Topic(TopicTask::Work { at_once: 1 }), 256),
+    case("topic-create", "a new topic beside 5,000 (JetStream: 300)", Load::Topic(TopicTask::Create), 8).with_objects(5_000),
+    case("topic-replay", "replay of 256 B items", Load::Topic(TopicTask::Replay), 256),
+    case("idle", "10,000 idle topics and maps, each server", Load::Client(Task::Idle), 8).with_objects(10_000),
 ];

@@ -13,6 +13,7 @@ mod options;
 mod processes;
 mod report;
 mod trial;
+mod usage;
 
 use {
     job::Result,
@@ -62,7 +63,7 @@ fn compare(options: &Options) -> Result<()> {
                 );
                 let outcome = trial::run(case, cell.system, options, round);
                 match &outcome {
-                    Ok(measured) => eprintln!("{}", report::figure(case, *measured)),
+                    Ok(round) => eprintln!("{}", report::figure(case, round.measured)),
                     Err(error) => eprintln!("failed: {error}"),
                 }
                 cell.rounds.push(outcome.map_err(|error| error.to_string()));

@@ -1,7 +1,11 @@
 //! The processes of one measurement.
 
 use {
-    crate::job::{Measured, READY, Result},
+    crate::{
+        job::{BEGUN, ENDED, READY, Result},
+        report::Round,
+        usage::Usage,
+    },
     std::{
         fs::{self, File},
         path::{Path, PathBuf},
@@ -42,6 +46,7 @@ pub(crate) struct Processes {
     deadline: Instant,
     sender: SyncSender<Event>,
     events: Receiver<Event>,
+    has_result: bool,
 }
 
 impl Processes {
@@ -53,6 +58,7 @@ impl Processes {
             deadline,
             sender,
             events,
+            has_result: false,
         }
     }
 
@@ -90,15 +96,43 @@ impl Processes {
 
     /// Waits until a process says that it is ready.
     pub(crate) fn ready(&mut self) -> Result<()> {
-        self.wait(|line| (line == READY).then_some(()))
+        self.printed(READY)
     }
 
-    /// Waits until a process prints a result.
-    pub(crate) fn measured(&mut self) -> Result<Measured> {
-        self.wait(|line| serde_json::from_str(line).ok())
+    pub(crate) fn printed(&mut self, wanted: &str) -> Result<()> {
+        self.wait(|line| (line == wanted).then_some(()))
     }
 
-    /// Waits for a line that `find` accepts. Fails at the deadline, or if any process ends first.
+    /// Kills the first process that was started.
+    pub(crate) fn kill_first(&mut self) -> Result<()> {
+        self.children[0].process.kill()?;
+        self.children[0].process.wait()?;
+        Ok(())
+    }
+
+    /// Waits until a process prints a result. The first `servers` processes are observed during the measurement.
+    pub(crate) fn measured(&mut self, servers: usize) -> Result<Round> {
+        let (mut before, mut usage) = (Vec::new(), None);
+        loop {
+            let line = self.wait(|line| Some(line.to_owned()))?;
+            let observed = self.children[..servers].iter();
+            let mut now = observed.map(|child| Usage::of(child.process.id()));
+            if line == BEGUN {
+                before = now.by_ref().collect::<Result<_>>()?;
+            } else if line == ENDED && servers > 0 {
+                usage = Some(Usage::between(&before, &now.collect::<Result<Vec<_>>>()?));
+            } else if let Ok(measured) = serde_json::from_str(&line) {
+                self.has_result = true;
+                return Ok(Round {
+                    measured,
+                    usage,
+                    restart: None,
+                });
+            }
+        }
+    }
+
+    /// Waits for a line that `find` accepts. Fails at the deadline, or if any process ends before the result.
     fn wait<T>(&mut self, find: impl Fn(&str) -> Option<T>) -> Result<T> {
         loop {
             let left = self.deadline.saturating_duration_since(Instant::now());
@@ -108,6 +142,7 @@ impl Processes {
                         return Ok(found);
                     }
                 }
+                Ok(Event::Ended(_)) if self.has_result => {}
                 Ok(Event::Ended(index)) => {
                     let child = &mut self.children[index];
                     let status = child.process.wait()?;

@@ -6,9 +6,10 @@ use {
     crate::{
         cases::{Case, Load, ROUND_TRIP, System},
         clients,
-        job::{Measured, Result},
+        job::{Result, Task, TopicTask, VOTING},
         options::Options,
         processes::Processes,
+        report::Round,
     },
     std::{
         env,
@@ -35,7 +36,7 @@ fn cluster_address(member: SocketAddr) -> SocketAddr {
     loopback(member.port() + 100)
 }
 
-pub(crate) fn run(case: &Case, system: System, options: &Options, round: u64) -> Result<Measured> {
+pub(crate) fn run(case: &Case, system: System, options: &Options, round: u64) -> Result<Round> {
     // The system's temporary directory may be in memory, where syncing costs nothing.
     let directory = tempfile::tempdir_in(&options.out)?;
     let (warm_up, window) = case.timing(options.window);
@@ -63,6 +64,9 @@ pub(crate) fn run(case: &Case, system: System, options: &Options, round: u64) ->
             [(&host()?, Ipv4Addr::LOCALHOST); 2],
         ),
         Load::Calls => trial.pair(["serve", "call"], [(&host()?, Ipv4Addr::LOCALHOST); 2]),
+        Load::Topic(TopicTask::Publish) => trial.cluster("topic-publish", &host()?),
+        Load::Client(Task::Write) => trial.cluster("client-write", &host()?),
+        Load::Client(Task::Idle) => trial.cluster("client-idle", &host()?),
         Load::Topic(_) | Load::Client(_) => trial.cluster(case.name, &host()?),
         Load::Writes { at_leader: true } => trial.cluster("write-leader", &host()?),
         Load::Writes { at_leader: false } => trial.cluster("write-follower", &host()?),
@@ -86,7 +90,7 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     /// Runs two ends. The second connects to the first, or to a NATS server beside the first.
-    fn pair(mut self, roles: [&str; 2], ends: [(&Namespace, Ipv4Addr); 2]) -> Result<Measured> {
+    fn pair(mut self, roles: [&str; 2], ends: [(&Namespace, Ipv4Addr); 2]) -> Result<Round> {
         let [(first, first_ip), (second, second_ip)] = ends;
         let listener = SocketAddr::from((first_ip, 4_001));
         let mut server = None;
@@ -104,11 +108,11 @@ impl Trial<'_> {
         self.start_end(roles[0], first, listener, server.as_slice())?;
         self.processes.ready()?;
         self.start_end(roles[1], second, (second_ip, 4_002).into(), &[listener])?;
-        self.processes.measured()
+        self.processes.measured(0)
     }
 
     /// Runs three members. The callers are in a fourth process, except for mosaik's writes at a member.
-    fn cluster(mut self, role: &str, host: &Namespace) -> Result<Measured> {
+    fn cluster(mut self, role: &str, host: &Namespace) -> Result<Round> {
         if self.system == System::Mosaik {
             let has_client = matches!(self.case.load, Load::Client(_) | Load::Topic(_));
             for (index, member) in MEMBERS.into_iter().enumerate() {
@@ -123,7 +127,17 @@ impl Trial<'_> {
             if has_client {
                 self.start_end(role, host, loopback(4_000), &MEMBERS)?;
             }
-            return self.processes.measured();
+            let mut round = self.processes.measured(MEMBERS.len())?;
+            if self.case.load == Load::Client(Task::Idle) {
+                let usage = round.usage.ok_or("the servers were not observed")?;
+                round.measured.value = usage.processor_us / round.measured.operations as f64 / 1e6;
+                self.processes.kill_first()?;
+                let killed = Instant::now();
+                self.start_end("keep", host, MEMBERS[0], &MEMBERS[1..])?;
+                self.processes.printed(VOTING)?;
+                round.restart = Some(killed.elapsed());
+            }
+            return Ok(round);
         }
         for member in MEMBERS {
             let data = self.directory.join(member.port().to_string());
@@ -142,7 +156,7 @@ impl Trial<'_> {
                 .start(&format!("server {member}"), host, &server)?;
         }
         self.start_end(role, host, loopback(4_000), &MEMBERS)?;
-        self.processes.measured()
+        self.processes.measured(MEMBERS.len())
     }
 
     fn start_end(
@@ -164,6 +178,8 @@ impl Trial<'_> {
         command
             .args([role, "--bind", &bind.to_string()])
             .args(["--bytes", &self.case.bytes.to_string()])
+            .args(["--callers", &self.case.callers.to_string()])
+            .args(["--objects", &self.case.objects(self.system).to_string()])
             .args(["--warm-up", &warm_up.as_secs_f64().to_string()])
             .args(["--seconds", &window.as_secs_f64().to_string()])
             .arg("--directory")

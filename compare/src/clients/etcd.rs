@@ -30,11 +30,11 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
     let mut members = members.into_iter();
     let member = members.find(|(_, id, leader)| (id == leader) == at_leader);
     let (mut client, _, leader) = member.ok_or("no server has that role")?;
-    for key in method::read_keys() {
+    for key in method::read_keys(job) {
         client.put(key, method::payload(job.bytes), None).await?;
     }
     let keys = client.kv_client();
-    let measured = method::writes(job, move |key, value| {
+    let measured = method::writes(job, move |_, key, value| {
         let mut keys = keys.clone();
         async move {
             if reads {

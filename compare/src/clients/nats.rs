@@ -107,7 +107,7 @@ async fn call(client: &Client, job: &Job) -> Result<Measured> {
 /// Appends to a stream, with the key in the subject.
 async fn write(client: Client, job: &Job, at_leader: bool) -> Result<Measured> {
     with_stream(client, job, at_leader, async |context| {
-        append(context, job, |key| format!("keys.{key}").into()).await
+        append(context, job, |_, key| format!("keys.{key}").into()).await
     })
     .await
 }
@@ -115,16 +115,36 @@ async fn write(client: Client, job: &Job, at_leader: bool) -> Result<Measured> {
 async fn append(
     context: jetstream::Context,
     job: &Job,
-    subject: fn(String) -> Subject,
+    subject: fn(usize, String) -> Subject,
 ) -> Result<Measured> {
-    method::writes(job, move |key, value| {
+    method::writes(job, move |stream, key, value| {
         let context = context.clone();
         async move {
-            context.publish(subject(key), value).await?.await?;
+            context.publish(subject(stream, key), value).await?.await?;
             Ok(())
         }
     })
     .await
+}
+
+fn numbered(stream: usize) -> Subject {
+    format!("topic.{stream}").into()
+}
+
+/// Creates a stream with three replicas, and publishes one item.
+async fn create(context: &jetstream::Context, number: usize) -> Result<()> {
+    let config = stream::Config {
+        name: format!("topic-{number}"),
+        subjects: vec![numbered(number).into_string()],
+        num_replicas: 3,
+        ..stream::Config::default()
+    };
+    context.create_stream(config).await?;
+    context
+        .publish(numbered(number), method::payload(8))
+        .await?
+        .await?;
+    Ok(())
 }
 
 async fn topic(client: Client, job: &Job, task: TopicTask) -> Result<Measured> {
@@ -144,7 +164,20 @@ async fn topic(client: Client, job: &Job, task: TopicTask) -> Result<Measured> {
             }
         }
         match task {
-            TopicTask::Publish => append(context, job, |_| TOPIC).await,
+            TopicTask::Publish => {
+                for number in 1..job.objects {
+                    eventually(async || create(&context, number).await).await;
+                }
+                let subject = |stream, _| if stream == 0 { TOPIC } else { numbered(stream) };
+                append(context, job, subject).await
+            }
+            TopicTask::Create => {
+                // The cluster refuses some of many concurrent creations.
+                for number in 0..job.objects {
+                    eventually(async || create(&context, number).await).await;
+                }
+                method::creations(job, async |number| create(&context, number).await).await
+            }
             TopicTask::Replay => {
                 tokio::time::sleep(CACHE_EXPIRY).await;
                 let started = Instant::now();

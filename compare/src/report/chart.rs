@@ -2,7 +2,7 @@
 
 use {
     super::{Row, results::LOST_ITEMS},
-    crate::cases::{Load, System},
+    crate::cases::System,
 };
 
 const COLUMNS: usize = 3;
@@ -39,9 +39,10 @@ pub(crate) fn chart(rows: &[Row]) -> String {
 fn panel(row: &Row, x: usize, mut y: usize) -> String {
     let medians = row.cells.iter().filter_map(|cell| cell.median().ok());
     let largest = medians.fold(f64::MIN_POSITIVE, |most, median| most.max(median.value));
-    let title = match row.case.load {
-        Load::Calls => format!("{} (less is better)", row.case.what),
-        _ => row.case.what.to_owned(),
+    let title = if row.case.is_time() {
+        format!("{} (less is better)", row.case.what)
+    } else {
+        row.case.what.to_owned()
     };
     let mut svg = format!("<text x=\"{x}\" y=\"{y}\" font-weight=\"bold\">{title}</text>\n");
     for cell in &row.cells {

@@ -1,6 +1,7 @@
 //! The results of a run, as a Markdown table and as a chart.
 
 mod chart;
+mod costs;
 mod machine;
 mod results;
 mod table;
@@ -8,6 +9,6 @@ mod table;
 pub(crate) use {
     chart::chart,
     machine::Machine,
-    results::{Cell, Row, figure},
+    results::{Cell, Round, Row, figure},
     table::table,
 };

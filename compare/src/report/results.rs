@@ -1,8 +1,12 @@
 //! Medians and ratios of the measurements, and how they are written.
 
-use crate::{
-    cases::{Case, Load, System},
-    job::{Measured, Task},
+use {
+    crate::{
+        cases::{Case, Load, System},
+        job::{Measured, Task, TopicTask},
+        usage::Usage,
+    },
+    std::time::Duration,
 };
 
 /// Explains the mark that [`figure`] adds.
@@ -19,9 +23,10 @@ impl Row {
     pub(super) fn against_best(&self, among: &[System]) -> Option<(System, f64)> {
         let speed = |cell: &Cell| {
             let median = cell.median().ok().filter(|median| !median.lost_items)?;
-            Some(match self.case.load {
-                Load::Calls => median.value.recip(),
-                _ => median.value,
+            Some(if self.case.is_time() {
+                median.value.recip()
+            } else {
+                median.value
             })
         };
         let is_ours = |cell: &&Cell| cell.system == System::Mosaik;
@@ -33,10 +38,20 @@ impl Row {
     }
 }
 
+/// One measurement.
+#[derive(Clone, Copy)]
+pub(crate) struct Round {
+    pub(crate) measured: Measured,
+    /// What each server used meanwhile.
+    pub(crate) usage: Option<Usage>,
+    /// How long a killed server took to be ready again.
+    pub(crate) restart: Option<Duration>,
+}
+
 /// The measurements of one system in one case.
 pub(crate) struct Cell {
     pub(crate) system: System,
-    pub(crate) rounds: Vec<Result<Measured, String>>,
+    pub(crate) rounds: Vec<Result<Round, String>>,
 }
 
 impl Cell {
@@ -48,13 +63,20 @@ impl Cell {
     /// Returns the median of the rounds, or the first failure. A loss in any round is kept.
     pub(crate) fn median(&self) -> Result<Measured, &String> {
         let rounds = self.rounds.iter().map(Result::as_ref);
-        let mut rounds = rounds.collect::<Result<Vec<_>, _>>()?;
-        rounds.sort_by(|a, b| a.value.total_cmp(&b.value));
-        let (lower, upper) = (rounds[(rounds.len() - 1) / 2], rounds[rounds.len() / 2]);
+        let rounds = rounds.collect::<Result<Vec<_>, _>>()?;
+        let value = self.median_of(|round| Some(round.measured.value));
         Ok(Measured {
-            value: lower.value.midpoint(upper.value),
-            lost_items: rounds.iter().any(|round| round.lost_items),
+            lost_items: rounds.iter().any(|round| round.measured.lost_items),
+            ..Measured::new(value.expect("a run has at least one round"))
         })
+    }
+
+    /// Returns the median of a figure over the rounds that have it.
+    pub(super) fn median_of(&self, figure: impl Fn(&Round) -> Option<f64>) -> Option<f64> {
+        let mut values: Vec<_> = self.rounds.iter().flatten().filter_map(figure).collect();
+        values.sort_by(f64::total_cmp);
+        let upper = values.get(values.len() / 2)?;
+        Some(upper.midpoint(values[(values.len() - 1) / 2]))
     }
 
     pub(super) fn text(&self, case: &Case) -> String {
@@ -68,10 +90,16 @@ pub(crate) fn figure(case: &Case, measured: Measured) -> String {
         Load::LongStream { .. } => (measured.value * case.bytes as f64 / 1e6, "MB/s"),
         Load::Client(Task::Watch | Task::Migrate) => (measured.value / 1e6, "s"),
         Load::Calls => (measured.value, "µs"),
+        Load::Topic(TopicTask::Create) => (measured.value / 1e3, "ms"),
+        Load::Client(Task::Idle) => (measured.value * 100.0, "% of a processor"),
         _ if measured.value >= 1e6 => (measured.value / 1e6, "M/s"),
         _ => (measured.value / 1e3, "k/s"),
     };
-    let decimals = usize::from(value < 100.0) + usize::from(value < 10.0);
     let mark = if measured.lost_items { " †" } else { "" };
-    format!("{value:.decimals$} {unit}{mark}")
+    format!("{} {unit}{mark}", rounded(value))
+}
+
+pub(super) fn rounded(value: f64) -> String {
+    let decimals = usize::from(value < 100.0) + usize::from(value < 10.0);
+    format!("{value:.decimals$}")
 }

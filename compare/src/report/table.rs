@@ -1,7 +1,7 @@
 //! The report in Markdown.
 
 use {
-    super::{Machine, Row, results::LOST_ITEMS},
+    super::{Machine, Row, costs::costs, results::LOST_ITEMS},
     crate::{cases::System, options::Options},
 };
 
@@ -29,6 +29,7 @@ pub(crate) fn table(rows: &[Row], machine: &Machine, options: &Options) -> Strin
         lines.push(String::new());
     }
 
+    lines.extend(costs(rows));
     lines.push("- A ratio above 1 means that mosaik is faster, for times as well as rates.".into());
     let mut cells = rows.iter().flat_map(|row| &row.cells);
     if cells.any(|cell| cell.median().is_ok_and(|median| median.lost_items)) {

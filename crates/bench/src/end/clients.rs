@@ -2,7 +2,7 @@
 
 use {
     super::{
-        job::{Job, Measured, Result, Task},
+        job::{BEGUN, ENDED, Job, Measured, Result, Task},
         method,
     },
     mosaik::{
@@ -19,17 +19,21 @@ const WATCHERS_PER_NODE: usize = 100;
 const CHANGES: usize = 20;
 const ENTRIES: u32 = 1_000_000;
 const BATCH: u32 = 50_000;
+const IDLE_TIME: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(network: &Network, job: &Job, task: Task) -> Result<Measured> {
+    if task == Task::Idle {
+        return idle(network, job).await;
+    }
     let map = Map::<String, Bytes>::client(network, "compare");
     map.online().await?;
-    map.extend(method::read_keys().map(|key| (key, method::payload(job.bytes))))
+    map.extend(method::read_keys(job).map(|key| (key, method::payload(job.bytes))))
         .await?;
     let time = match task {
         Task::Watch => watch(network, job).await?,
         Task::Migrate => migrate(network).await?,
-        Task::Write | Task::Read => {
-            return method::writes(job, move |key, value| {
+        _ => {
+            return method::writes(job, move |_, key, value| {
                 let map = map.clone();
                 async move {
                     if task == Task::Write {
@@ -44,6 +48,29 @@ pub(super) async fn run(network: &Network, job: &Job, task: Task) -> Result<Meas
         }
     };
     Ok(Measured::new(time.as_secs_f64() * 1e6))
+}
+
+/// Gives the servers as many topics as maps, with one value each. The runner measures the servers.
+async fn idle(network: &Network, job: &Job) -> Result<Measured> {
+    super::topics::populate(job, async |number| {
+        if number % 2 == 0 {
+            return super::topics::create(network, number).await;
+        }
+        let map = Map::<String, u64>::client(network, format!("map-{number}").as_str());
+        map.online().await?;
+        map.insert("key".to_owned(), 1).await?;
+        Ok(())
+    })
+    .await?;
+    tokio::time::sleep(job.warm_up).await;
+    println!("{BEGUN}");
+    tokio::time::sleep(IDLE_TIME).await;
+    println!("{ENDED}");
+    // One operation is one second, so that its processor time is a share.
+    Ok(Measured {
+        operations: IDLE_TIME.as_secs(),
+        ..Measured::new(0.0)
+    })
 }
 
 async fn watch(network: &Network, job: &Job) -> Result<Duration> {

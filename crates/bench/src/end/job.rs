@@ -12,6 +12,12 @@ pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error + S
 /// The line that a publisher or a server prints once the other end can connect.
 pub(crate) const READY: &str = "ready";
 
+/// The line that a server prints once it is an up-to-date voter.
+pub(crate) const VOTING: &str = "voting";
+/// The lines that enclose a measurement, at which the runner looks at the servers.
+pub(crate) const BEGUN: &str = "begun";
+pub(crate) const ENDED: &str = "ended";
+
 pub(crate) const USAGE: &str = "\
 end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
 
@@ -20,17 +26,21 @@ end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
   subscribe         prints the items received per second
   call              prints the median time of a call in microseconds
   write-leader, write-follower
-                    print the durable writes per second of 64 callers at that member
+                    print the durable writes per second at that member
   client-write, client-read
                     print the same for a client of three `keep` processes, or its linearizable reads
   client-watch      prints the longest time in microseconds until 2,000 watchers have a change
   client-migrate    prints for how many microseconds a migration of a million entries pauses writes
   topic-publish, topic-replay, topic-work, topic-work-1
                     print the items per second of a topic's client
+  topic-create      prints the median time in microseconds to create a topic and publish once
+  client-idle       creates topics and maps, and leaves them idle
   large-topic       starts three servers on the next ports, fills a topic with --bytes, and reports on it
 
   --bytes N         the size of an item, a request or a value, at least 8 (64)
   --answer-bytes N  the size of the answers of `serve` (that of a request)
+  --callers N       the number of concurrent callers (64)
+  --objects N       the topics to publish to or to create beforehand, or the idle objects (1)
   --warm-up S       the time between the first success and the measurement (0.5)
   --seconds S       the length of the measurement (2)
   --directory DIR   where this process finds and keeps files (.)
@@ -52,6 +62,7 @@ pub(crate) enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TopicTask {
     Publish,
+    Create,
     Replay,
     Work { at_once: usize },
 }
@@ -60,7 +71,7 @@ impl TopicTask {
     /// Returns how many items the topic has when the measurement begins.
     pub(crate) const fn items(self) -> usize {
         match self {
-            Self::Publish => 1_000,
+            Self::Publish | Self::Create => 1_000,
             Self::Replay => 500_000,
             Self::Work { at_once: 1 } => 5_000,
             Self::Work { .. } => 100_000,
@@ -74,6 +85,7 @@ pub(crate) enum Task {
     Read,
     Watch,
     Migrate,
+    Idle,
 }
 
 #[derive(Clone, Debug)]
@@ -83,6 +95,8 @@ pub(crate) struct Job {
     pub(crate) peers: Vec<SocketAddr>,
     pub(crate) bytes: usize,
     pub(crate) answer_bytes: usize,
+    pub(crate) callers: usize,
+    pub(crate) objects: usize,
     pub(crate) warm_up: Duration,
     pub(crate) window: Duration,
     pub(crate) directory: PathBuf,
@@ -104,6 +118,8 @@ impl Job {
             "client-watch" => Role::Client(Task::Watch),
             "client-migrate" => Role::Client(Task::Migrate),
             "topic-publish" | "topic-publish-4k" => Role::Topic(TopicTask::Publish),
+            "client-idle" => Role::Client(Task::Idle),
+            "topic-create" => Role::Topic(TopicTask::Create),
             "topic-replay" => Role::Topic(TopicTask::Replay),
             "topic-work" => Role::Topic(TopicTask::Work { at_once: 64 }),
             "topic-work-1" => Role::Topic(TopicTask::Work { at_once: 1 }),
@@ -112,12 +128,15 @@ impl Job {
         };
         let (mut bind, mut peers, mut bytes, mut answer_bytes) = (None, Vec::new(), 64, None);
         let (mut warm_up, mut window, mut directory) = (0.5, 2.0, PathBuf::from("."));
+        let (mut callers, mut objects) = (64, 1);
         while let Some(option) = words.next() {
             match option.as_str() {
                 "--bind" => bind = Some(value(&option, words.next())?),
                 "--peer" => peers.push(value(&option, words.next())?),
                 "--bytes" => bytes = value(&option, words.next())?,
                 "--answer-bytes" => answer_bytes = Some(value(&option, words.next())?),
+                "--callers" => callers = value(&option, words.next())?,
+                "--objects" => objects = value(&option, words.next())?,
                 "--warm-up" => warm_up = value(&option, words.next())?,
                 "--seconds" => window = value(&option, words.next())?,
                 "--directory" => directory = value(&option, words.next())?,
@@ -127,8 +146,13 @@ impl Job {
         if bytes < size_of::<u64>() {
             return Err("--bytes must be at least 8".into());
         }
+        if callers == 0 || objects == 0 {
+            return Err("--callers and --objects must be at least 1".into());
+        }
         Ok(Self {
             role,
+            callers,
+            objects,
             bind: bind.ok_or("--bind is required")?,
             peers,
             bytes,
@@ -153,6 +177,10 @@ pub(crate) struct Measured {
     pub(crate) value: f64,
     /// Whether a subscriber missed items.
     pub(crate) lost_items: bool,
+    /// The operations between [`BEGUN`] and [`ENDED`].
+    pub(crate) operations: u64,
+    /// The median and the 99th percentile of their times, in microseconds.
+    pub(crate) latencies: Option<[f64; 2]>,
 }
 
 impl Measured {
@@ -160,6 +188,8 @@ impl Measured {
         Self {
             value,
             lost_items: false,
+            operations: 0,
+            latencies: None,
         }
     }
 

@@ -2,10 +2,8 @@
 
 use {
     super::{
-        job::{Job, Measured, Result},
-        method,
-        roles::VOTING,
-        topics,
+        job::{Job, Measured, Result, VOTING},
+        method, topics,
     },
     mosaik::{Bytes, Network, collections::Map},
     std::{

@@ -3,12 +3,12 @@
 //! The other systems' clients in `compare/` include this file, so all are measured by the same code.
 
 use {
-    super::job::{Job, Measured, Result},
+    super::job::{BEGUN, ENDED, Job, Measured, Result},
     bytes::Bytes,
     futures::{Stream, TryStreamExt},
     std::{
         sync::{
-            Arc,
+            Arc, Mutex,
             atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
         },
         time::{Duration, Instant},
@@ -23,7 +23,8 @@ const NUMBERS: u64 = 4_093;
 pub(crate) const WORKERS: usize = 4;
 /// How many publishes are in flight while a topic is filled.
 pub(crate) const FILL_BATCH: usize = 1_000;
-const CALLERS: usize = 64;
+/// How many creations are timed.
+const CREATIONS: usize = 40;
 const KEYS_PER_CALLER: usize = 1_000;
 
 /// Returns the items that a publisher sends in a cycle. Each starts with its number.
@@ -47,8 +48,8 @@ pub(crate) fn read_key(key: &str) -> &str {
 }
 
 /// Returns every [`read_key`].
-pub(crate) fn read_keys() -> impl Iterator<Item = String> {
-    (0..CALLERS).map(|caller| format!("k{caller}"))
+pub(crate) fn read_keys(job: &Job) -> impl Iterator<Item = String> + use<> {
+    (0..job.callers).map(|caller| format!("k{caller}"))
 }
 
 /// Counts received items or acknowledged writes.
@@ -56,6 +57,14 @@ pub(crate) fn read_keys() -> impl Iterator<Item = String> {
 pub(crate) struct Meter {
     count: AtomicU64,
     lost_items: AtomicBool,
+    times: Mutex<Vec<Duration>>,
+}
+
+/// Returns the median and the 99th percentile in microseconds.
+fn latencies(mut times: Vec<Duration>) -> Option<[f64; 2]> {
+    times.sort_unstable();
+    let at = |percent: usize| Some(times.get(times.len() * percent / 100)?.as_secs_f64() * 1e6);
+    Some([at(50)?, at(99)?])
 }
 
 impl Meter {
@@ -71,12 +80,24 @@ impl Meter {
         self.lost_items.store(true, Relaxed);
     }
 
+    fn timed(&self, started: Instant) {
+        self.count.fetch_add(1, Relaxed);
+        let mut times = self.times.lock().expect("no holder panics");
+        times.push(started.elapsed());
+    }
+
+    fn take_times(&self) -> Vec<Duration> {
+        std::mem::take(&mut self.times.lock().expect("no holder panics"))
+    }
+
     /// Waits for the first count and the warm-up, and measures the rate.
     pub(crate) async fn rate(&self, job: &Job) -> Result<Measured> {
         while self.count.load(Relaxed) == 0 {
             sleep(Duration::from_millis(5)).await;
         }
         sleep(job.warm_up).await;
+        println!("{BEGUN}");
+        self.take_times();
         let (before, started) = (self.count.load(Relaxed), Instant::now());
         sleep(job.window).await;
         let count = self.count.load(Relaxed) - before;
@@ -85,7 +106,13 @@ impl Meter {
             return Err("there was no progress during the measurement".into());
         }
         let value = count as f64 / started.elapsed().as_secs_f64();
-        Ok(Measured { value, lost_items })
+        println!("{ENDED}");
+        Ok(Measured {
+            value,
+            lost_items,
+            operations: count,
+            latencies: latencies(self.take_times()),
+        })
     }
 
     /// Measures the rate while the calling task runs `receive`, which returns if the stream ends.
@@ -119,20 +146,23 @@ pub(crate) async fn calls(job: &Job, call: impl AsyncFn() -> Result<()>) -> Resu
     Ok(Measured::new(times[times.len() / 2].as_secs_f64() * 1e6))
 }
 
-/// Measures the rate of concurrent callers that each wait for one write of a key and a value.
+/// Measures the rate of concurrent callers that each wait for one write of a key and a value. The
+/// first argument of `write` is one of the job's objects, which each caller takes in turn.
 pub(crate) async fn writes<W, F>(job: &Job, write: W) -> Result<Measured>
 where
-    W: Fn(String, Bytes) -> F + Clone + Send + 'static,
+    W: Fn(usize, String, Bytes) -> F + Clone + Send + 'static,
     F: Future<Output = Result<()>> + Send,
 {
     let meter = Arc::new(Meter::default());
     let mut callers = JoinSet::<Result<()>>::new();
-    for caller in 0..CALLERS {
+    for caller in 0..job.callers {
         let (write, meter, value) = (write.clone(), Arc::clone(&meter), payload(job.bytes));
+        let objects = job.objects;
         callers.spawn(async move {
             for key in (0..KEYS_PER_CALLER).cycle() {
-                write(format!("k{caller}-{key}"), value.clone()).await?;
-                meter.count.fetch_add(1, Relaxed);
+                let (object, started) = ((caller + key) % objects, Instant::now());
+                write(object, format!("k{caller}-{key}"), value.clone()).await?;
+                meter.timed(started);
             }
             Ok(())
         });
@@ -141,6 +171,28 @@ where
         rate = meter.rate(job) => rate,
         Some(ended) = callers.join_next() => ended?.and(Err("a caller stopped".into())),
     }
+}
+
+/// Measures the median time to create further objects, one after another.
+pub(crate) async fn creations(
+    job: &Job,
+    create: impl AsyncFn(usize) -> Result<()>,
+) -> Result<Measured> {
+    sleep(job.warm_up).await;
+    println!("{BEGUN}");
+    let mut times = Vec::new();
+    for number in job.objects..job.objects + CREATIONS {
+        let started = Instant::now();
+        create(number).await?;
+        times.push(started.elapsed());
+    }
+    println!("{ENDED}");
+    let latencies = latencies(times);
+    Ok(Measured {
+        operations: CREATIONS as u64,
+        latencies,
+        ..Measured::new(latencies.ok_or("nothing was timed")?[0])
+    })
 }
 
 /// Measures how fast workers finish `items`. Each yields acknowledgements, and waits for `at_once` of them to be confirmed.
@@ -153,6 +205,7 @@ where
     S: Stream<Item = Result<F>> + Send + 'static,
     F: Future<Output = Result<()>> + Send + 'static,
 {
+    println!("{BEGUN}");
     let (meter, started, mut tasks) = (Arc::new(Meter::default()), Instant::now(), JoinSet::new());
     for worker in workers {
         let meter = Arc::clone(&meter);
@@ -171,9 +224,11 @@ where
         }
         sleep(Duration::from_millis(2)).await;
     }
-    Ok(Measured::new(
-        items as f64 / started.elapsed().as_secs_f64(),
-    ))
+    println!("{ENDED}");
+    Ok(Measured {
+        operations: items as u64,
+        ..Measured::new(items as f64 / started.elapsed().as_secs_f64())
+    })
 }
 
 #[cfg(test)]

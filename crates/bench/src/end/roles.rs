@@ -2,7 +2,7 @@
 
 use {
     super::{
-        job::{Job, Measured, READY, Result, Role},
+        job::{Job, Measured, READY, Result, Role, VOTING},
         method::{self, Meter},
     },
     iroh::EndpointAddr,
@@ -13,8 +13,6 @@ use {
     std::{collections::BTreeSet, future::pending, net::SocketAddr, sync::Arc, time::Duration},
 };
 
-/// The line that a server prints once it is an up-to-date voter.
-pub(super) const VOTING: &str = "voting";
 /// How often a member checks whether it is the one to write.
 const ROLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -136,7 +134,7 @@ async fn write(network: &Network, job: &Job, at_leader: bool) -> Result<Measured
         }
     };
     let writer = Arc::clone(&map);
-    let measured = method::writes(job, move |key, value| {
+    let measured = method::writes(job, move |_, key, value| {
         let map = Arc::clone(&writer);
         async move {
             map.insert(key, value).await?;

@@ -7,11 +7,22 @@ use {
     },
     mosaik::{
         Bytes, Network,
-        futures::future::try_join_all,
+        futures::{StreamExt, TryStreamExt, future::try_join_all, stream},
         topics::{Config, Start, Topic},
     },
-    std::time::Instant,
+    std::{sync::Arc, time::Instant},
 };
+
+const CREATED_AT_ONCE: usize = 64;
+
+/// Creates the job's objects, numbered from 0.
+pub(super) async fn populate(job: &Job, create: impl AsyncFn(usize) -> Result<()>) -> Result<()> {
+    let created = stream::iter(0..job.objects).map(|number| create(number));
+    created
+        .buffer_unordered(CREATED_AT_ONCE)
+        .try_collect()
+        .await
+}
 
 pub(super) fn open(network: &Network) -> Topic<Bytes> {
     Topic::with_config(
@@ -19,6 +30,13 @@ pub(super) fn open(network: &Network) -> Topic<Bytes> {
         "compare",
         Config::default().with_max_bytes(1 << 40),
     )
+}
+
+/// Creates a topic by publishing one item.
+pub(super) async fn create(network: &Network, number: usize) -> Result<()> {
+    let topic = Topic::<Bytes>::new(network, &format!("topic-{number}"));
+    topic.publisher().publish(method::payload(8)).await?;
+    Ok(())
 }
 
 pub(super) async fn fill(topic: &Topic<Bytes>, items: usize, bytes: usize) -> Result<()> {
@@ -47,18 +65,25 @@ pub(super) async fn run(network: &Network, job: &Job, task: TopicTask) -> Result
     fill(&topic, task.items(), job.bytes).await?;
     match task {
         TopicTask::Publish => {
-            let publisher = topic.publisher();
-            method::writes(job, move |_, value| {
-                let sent = publisher.publish(value).send();
+            let others = (1..job.objects).map(|it| Topic::new(network, &format!("topic-{it}")));
+            let publishers: Arc<[_]> = others.chain([topic]).map(|it| it.publisher()).collect();
+            try_join_all(publishers.iter().map(|it| it.publish(Bytes::new()).send())).await?;
+            method::writes(job, move |topic, _, value| {
+                let sent = publishers[topic].publish(value).send();
                 async move { Ok(sent.await.map(drop)?) }
             })
             .await
+        }
+        TopicTask::Create => {
+            let create = async |number| create(network, number).await;
+            populate(job, create).await?;
+            method::creations(job, create).await
         }
         TopicTask::Replay => Ok(Measured::new(replay(&topic, task.items()).await?)),
         TopicTask::Work { at_once } => {
             let worker = || {
                 let worker = topic.worker("workers").with_prefetch(at_once as u32);
-                futures::stream::try_unfold(worker, |mut worker| async move {
+                stream::try_unfold(worker, |mut worker| async move {
                     Ok(worker
                         .next()
                         .await?
