@@ -6,7 +6,7 @@
 use {
     super::{
         database::{Database, guard},
-        group::{Attempt, Tables},
+        group::{Attempt, Tables, compacted_through},
         journal::Replay,
         lock::{failed, sync_directory},
         medium::{Medium, TABLES},
@@ -350,11 +350,13 @@ impl Applier {
             let mut tables = Tables::open(database, &txn)?;
             // Skip frames that are already in the tables, as some may be after reopening the file.
             let applied = self.node.applied;
+            let mut batches = Vec::new();
             for frame in self.waiting.iter().filter(|frame| frame.sequence > applied) {
-                for batch in &frame.batches {
-                    attempt.apply_checked(&mut tables, &self.groups, batch, &self.shared)?;
-                }
+                batches.extend(&frame.batches);
                 attempt.node.applied = frame.sequence;
+            }
+            for batch in batches.iter().copied().zip(compacted_through(&batches)) {
+                attempt.apply_checked(&mut tables, &self.groups, batch, &self.shared)?;
             }
             attempt.finish(&mut tables, garbage)?;
         }

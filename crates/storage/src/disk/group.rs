@@ -3,7 +3,9 @@
 use {
     super::{
         database::{Database, META, MetaTable, RECORDS, RecordTable, group_record},
-        record::{self, GARBAGE_KEYS, Garbage, GroupRecord, NODE_KEY, NodeRecord, Space},
+        record::{
+            self, GARBAGE_KEYS, Garbage, GroupRecord, NODE_KEY, NodeRecord, RecordKey, Space,
+        },
         shared::Shared,
     },
     mosaik_protocol::store::{Chunk, Entry, GroupId, GroupState, StoreError, WriteBatch},
@@ -16,6 +18,20 @@ pub(super) struct Tables<'t> {
     meta: MetaTable<'t>,
     records: RecordTable<'t>,
     buffer: Vec<u8>,
+    /// The terms of the entries that were left out, because this transaction also compacts them.
+    skipped: BTreeMap<RecordKey, u64>,
+}
+
+/// Returns for each batch the index through which it, or a later batch, compacts its group's log.
+pub(super) fn compacted_through(batches: &[&WriteBatch]) -> Vec<u64> {
+    let (mut later, mut indices) = (BTreeMap::new(), vec![0; batches.len()]);
+    for (batch, index) in batches.iter().zip(&mut indices).rev() {
+        // A group that is removed or created in between loses the earlier entries anyway.
+        let through = later.entry(batch.group).or_insert(0);
+        *through = batch.compact_through.unwrap_or(0).max(*through);
+        *index = *through;
+    }
+    indices
 }
 
 impl<'t> Tables<'t> {
@@ -34,6 +50,7 @@ impl<'t> Tables<'t> {
             meta,
             records,
             buffer: Vec::new(),
+            skipped: BTreeMap::new(),
         })
     }
 
@@ -44,6 +61,9 @@ impl<'t> Tables<'t> {
 
     fn term_at(&self, group: GroupId, log: Space, index: u64) -> Result<u64, StoreError> {
         let key = (log.0, index);
+        if let Some(term) = self.skipped.get(&key) {
+            return Ok(*term);
+        }
         let damaged = |what| self.database.corrupt_record(group, key, what);
         let value = self.records.get(key).map_err(self.error())?;
         let value = value.ok_or_else(|| damaged("the entry is missing"))?;
@@ -167,14 +187,16 @@ impl Attempt {
     }
 
     /// Applies a batch from the journal. If its group's data is corrupt, stops just that group.
+    ///
+    /// The entries up to `compacted` are left out. The same transaction must compact them.
     pub(super) fn apply_checked(
         &mut self,
         tables: &mut Tables<'_>,
         cache: &BTreeMap<GroupId, GroupRecord>,
-        batch: &WriteBatch,
+        (batch, compacted): (&WriteBatch, u64),
         shared: &Shared,
     ) -> Result<(), StoreError> {
-        match self.apply(tables, cache, batch)? {
+        match self.apply(tables, cache, batch, compacted)? {
             Ok(()) => Ok(()),
             Err(error @ StoreError::Corrupt { .. }) => {
                 shared.stop_group(batch.group, &error);
@@ -192,6 +214,7 @@ impl Attempt {
         tables: &mut Tables<'_>,
         cache: &BTreeMap<GroupId, GroupRecord>,
         batch: &WriteBatch,
+        compacted: u64,
     ) -> Result<Result<(), StoreError>, StoreError> {
         let group = batch.group;
         let before = match (self.groups.get(&group), cache.get(&group)) {
@@ -222,7 +245,7 @@ impl Attempt {
             Some(state) => {
                 let mut record = self.surviving(tables, before, batch)?;
                 self.apply_chunks(tables, &mut record, batch)?;
-                self.apply_log(tables, &mut record, &state, &change.kept, batch)?;
+                self.apply_log(tables, &mut record, &state, &change.kept, batch, compacted)?;
                 record.state = state;
                 Some(record)
             }
@@ -292,6 +315,7 @@ impl Attempt {
         state: &GroupState,
         kept: &RangeInclusive<u64>,
         batch: &WriteBatch,
+        compacted: u64,
     ) -> Result<(), StoreError> {
         let stored = record.state.base.index + 1..=record.state.last.index;
         if !stored.is_empty() && kept.is_empty() {
@@ -317,7 +341,13 @@ impl Attempt {
             .iter()
             .filter(|entry| entry.index > state.base.index)
         {
-            tables.put_entry(record.log, entry)?;
+            if entry.index <= compacted {
+                tables
+                    .skipped
+                    .insert((record.log.0, entry.index), entry.term);
+            } else {
+                tables.put_entry(record.log, entry)?;
+            }
         }
         Ok(())
     }

@@ -271,6 +271,16 @@ impl Journal {
         self.files[1 - self.active].last
     }
 
+    /// Returns the size of one file.
+    pub(super) const fn capacity(&self) -> u64 {
+        self.capacity
+    }
+
+    /// Returns whether a checkpoint that starts later might not end before the files are switched.
+    pub(super) const fn is_nearly_full(&self) -> bool {
+        self.position >= self.capacity - self.capacity / 4
+    }
+
     /// Writes a frame, makes it durable, and returns its sequence number. [`StoreError::NoSpace`]
     /// leaves the journal unchanged. After any other error, the file must not be used again.
     pub(super) fn append(&mut self, frame: &mut FrameBuilder) -> Result<u64, StoreError> {

@@ -20,9 +20,14 @@ const BACKLOG_BYTES: usize = 32 << 20;
 
 /// How long the applier collects journaled batches before it commits them to the tables, unless a
 /// read is waiting. A commit of one batch costs about as much as a commit of a hundred.
-const BATCH_LINGER: Duration = Duration::from_millis(10);
-/// Once this many journaled bytes are waiting, they are committed to the database without delay.
-const FLUSH_BYTES: usize = BACKLOG_BYTES / 8;
+const BATCH_LINGER: Duration = Duration::from_secs(1);
+/// Once this many batches or bytes are waiting, they are committed without delay. Larger commits
+/// would keep a processor from the groups for too long.
+const FLUSH_BATCHES: usize = 1_024;
+const FLUSH_BYTES: usize = 1 << 20;
+/// Replaces `FLUSH_BYTES` while a compaction is expected. Entries that are compacted while they
+/// wait never reach the tables.
+const HELD_BYTES: usize = BACKLOG_BYTES / 2;
 
 /// A commit in the journal that is not in the tables yet.
 #[derive(Debug)]
@@ -42,6 +47,9 @@ pub(super) struct Pipeline {
 struct State {
     frames: VecDeque<Frame>,
     order: Option<(Order, Done)>,
+    /// The number of batches in `frames`.
+    batches: usize,
+    expects_compaction: bool,
     backlog_bytes: usize,
     journaled: u64,
     applied: u64,
@@ -67,11 +75,17 @@ pub(super) struct Work {
 
 impl State {
     fn is_urgent(&self) -> bool {
+        let flush_bytes = if self.expects_compaction {
+            HELD_BYTES
+        } else {
+            FLUSH_BYTES
+        };
         self.waiters > 0
             || self.order.is_some()
             || self.closed
             || self.wanted_checkpoint > self.checkpointed
-            || self.backlog_bytes > FLUSH_BYTES
+            || self.batches >= FLUSH_BATCHES
+            || self.backlog_bytes > flush_bytes
     }
 }
 
@@ -92,8 +106,10 @@ impl Pipeline {
     /// Queues a journaled frame for the applier thread, and blocks while the backlog is too
     /// large. Does not block while an error stalls the applier. In that case, the journal's
     /// size limits the backlog.
-    pub(super) fn push(&self, frame: Frame) {
+    pub(super) fn push(&self, frame: Frame, expects_compaction: bool) {
         let mut state = lock(&self.state);
+        state.expects_compaction = expects_compaction;
+        state.batches += frame.batches.len();
         state.journaled = frame.sequence;
         state.backlog_bytes += frame.bytes;
         state.frames.push_back(frame);
@@ -190,6 +206,7 @@ impl Pipeline {
             let waited = self.changed.wait_timeout(state, left);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
+        state.batches = 0;
         Work {
             frames: mem::take(&mut state.frames).into(),
             order: state.order.take(),

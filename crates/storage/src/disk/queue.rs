@@ -181,6 +181,11 @@ struct QueueState {
     batches: usize,
     bytes: usize,
     closed: bool,
+    /// While the writer sleeps, the number of batches that it waits for. Signalling a condition
+    /// variable is a system call even if no thread waits.
+    awaited: Option<usize>,
+    /// The number of threads that wait for capacity.
+    pushers: usize,
     /// While batches wait for disk space, how much they need beyond a whole reserve.
     blocked_bytes: Option<u64>,
 }
@@ -235,10 +240,12 @@ impl Queue {
             if state.blocked_bytes.is_some() {
                 return false;
             }
+            state.pushers += 1;
             state = self
                 .freed
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
+            state.pushers -= 1;
         }
         self.push_into(state, pending);
         true
@@ -262,8 +269,12 @@ impl Queue {
         state.batches += 1;
         state.bytes += pending.bytes;
         state.waiting.push_back(pending);
+        let count = state.waiting.len();
+        let is_awaited = state.awaited.take_if(|it| *it <= count).is_some();
         drop(state);
-        self.arrived.notify_one();
+        if is_awaited {
+            self.arrived.notify_one();
+        }
     }
 
     /// Takes all queued batches, in order. Blocks for the first batch, then waits up to `linger`
@@ -277,6 +288,7 @@ impl Queue {
             if may_be_empty || state.wipe.is_some() {
                 break;
             }
+            state.awaited = Some(1);
             state = self
                 .arrived
                 .wait(state)
@@ -288,9 +300,11 @@ impl Queue {
             if left.is_zero() {
                 break;
             }
+            state.awaited = Some(wanted);
             let waited = self.arrived.wait_timeout(state, left);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
+        state.awaited = None;
         Taken::Batches(mem::take(&mut state.waiting).into())
     }
 
@@ -310,15 +324,18 @@ impl Queue {
 
     /// Releases the queue capacity of these batches and delivers their results in submission order.
     pub(super) fn answer(&self, ended: Vec<(Pending, Result<(), StoreError>)>) {
-        {
+        let has_pushers = {
             let mut state = lock(&self.state);
             state.batches -= ended.len();
             state.bytes -= ended
                 .iter()
                 .map(|(pending, _)| pending.bytes)
                 .sum::<usize>();
+            state.pushers > 0
+        };
+        if has_pushers {
+            self.freed.notify_all();
         }
-        self.freed.notify_all();
         // If consecutive results go to the same mailbox, wake its owner once, after the last.
         let mut to_wake: Option<Arc<Mailbox>> = None;
         for (mut pending, result) in ended {

@@ -44,6 +44,8 @@ pub(super) struct Writer {
     journal: Journal,
     groups: BTreeMap<GroupId, Ahead>,
     frame: FrameBuilder,
+    /// The bytes that have been journaled since a log was last compacted.
+    since_compaction: u64,
 }
 
 impl Writer {
@@ -53,6 +55,7 @@ impl Writer {
             journal,
             groups: BTreeMap::new(),
             frame: FrameBuilder::new(),
+            since_compaction: u64::MAX,
         }
     }
 
@@ -210,15 +213,26 @@ impl Writer {
             let empty = WriteBatch::new(pending.batch.group);
             mem::replace(&mut pending.batch, empty)
         };
-        let batches = accepted.into_iter().map(take).collect();
-        pipeline.push(Frame {
+        let batches: Vec<_> = accepted.into_iter().map(take).collect();
+        let compacts = batches.iter().any(|it| it.compact_through.is_some());
+        self.since_compaction = if compacts {
+            0
+        } else {
+            self.since_compaction.saturating_add(self.frame.len())
+        };
+        let expects_compaction = self.since_compaction < self.journal.capacity();
+        let frame = Frame {
             sequence,
             batches,
             bytes,
-        });
+        };
+        pipeline.push(frame, expects_compaction);
         // The journal alternates between two files, and can reuse one only after its frames are
-        // durable in the tables. Request that now, so that the next switch need not wait.
-        pipeline.want_checkpoint(self.journal.idle_file_last());
+        // durable in the tables. Request that early, so that the next switch need not wait. A
+        // checkpoint has least to write right after a compaction.
+        if compacts || !expects_compaction || self.journal.is_nearly_full() {
+            pipeline.want_checkpoint(self.journal.idle_file_last());
+        }
         Ok(())
     }
 
