@@ -94,6 +94,11 @@ impl Cx<'_> {
         self.keeping.is_some_and(|keeping| keeping.lists(member))
     }
 
+    /// Returns whether `member` is a keeper without a link. No timer replaces it, and its return wakes the leader.
+    fn is_away(&self, member: &Member) -> bool {
+        self.is_keeper(member) && !self.links.contains(&member.peer)
+    }
+
     pub(crate) fn me(&self) -> Member {
         self.storing.hard().member
     }
@@ -396,7 +401,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether no work is pending and all members have caught up.
+    /// Returns whether no work is pending and all members have caught up, except for a minority of
+    /// keepers that are away.
     pub(crate) fn is_idle(&self, cx: &Cx<'_>) -> bool {
         let last = cx.log.last_index();
         let member = |peer: &PeerKey| {
@@ -410,8 +416,17 @@ impl Leader {
             && self.rounds.is_empty()
             && cx.seal().is_none()
             && !cx.storing.is_busy()
-            && self.peers.values().all(|progress| progress.matched == last)
+            && self.all_present(cx, |progress| progress.matched == last)
+            && cx
+                .log
+                .membership()
+                .is_quorum(|voter| *voter == cx.me() || !cx.is_away(voter))
             && cx.links.iter().all(member)
+    }
+
+    fn all_present(&self, cx: &Cx<'_>, holds: impl Fn(&Progress) -> bool) -> bool {
+        let mut peers = self.peers.iter();
+        peers.all(|(member, progress)| holds(progress) || cx.is_away(member))
     }
 }
 
@@ -478,7 +493,7 @@ impl Core {
         // Followers trust the reported fault tolerance only from the second heartbeat on, so send
         // it twice before pausing heartbeats.
         let announced = leader.strength_sent >= 2 && leader.strength == leader.strength_now(&cx);
-        if idle && announced && leader.peers.values().all(|progress| progress.quiesced) {
+        if idle && announced && leader.all_present(&cx, |progress| progress.quiesced) {
             leader.quiet = true;
             for progress in leader.peers.values_mut() {
                 progress.shrink();
