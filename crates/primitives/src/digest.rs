@@ -155,6 +155,7 @@ impl AsRef<[u8]> for Digest {
 }
 
 impl PartialEq for Digest {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.as_bytes() == other.as_bytes()
     }
@@ -181,14 +182,19 @@ impl Hash for Digest {
 }
 
 impl PartialOrd for Digest {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl Ord for Digest {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.as_bytes().cmp(other.as_bytes())
+        // The first bytes nearly always decide, and comparing them needs no call to `memcmp`.
+        let (ours, theirs) = (self.0.as_bytes(), other.0.as_bytes());
+        let head = |bytes: &[u8; 32]| bytes.first_chunk().copied().map(u64::from_be_bytes);
+        head(ours).cmp(&head(theirs)).then_with(|| ours.cmp(theirs))
     }
 }
 

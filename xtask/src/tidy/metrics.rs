@@ -20,10 +20,11 @@ const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 13] = [
+const NOT_METRICS: [&str; 14] = [
     "mosaik.clients.call",
     "mosaik.clients.scan",
     "mosaik.clients.topics",
+    "mosaik.clients.topics.bundles",
     "mosaik.servers.admin",
     "mosaik.servers.cluster",
     "mosaik.servers.disks",

@@ -62,7 +62,7 @@ pub(crate) struct ServerArgs {
     /// collections, the server needs such a ticket itself.
     #[arg(long, value_name = "RULE")]
     validator: Vec<Rule>,
-    /// Refuse new collections and topics beyond this number [default: 1000]
+    /// Refuse new collections and topics beyond this number [default: 10000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     max_collections: Option<u32>,
     /// Refuse writes that add data while all keys, values and topics' state exceed this many bytes [default: 4294967296]

@@ -196,6 +196,12 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
+    /// See [`Naming::is_unlisted`].
+    pub(crate) const fn unlisted(mut self, is_unlisted: bool) -> Self {
+        self.naming.is_unlisted = is_unlisted;
+        self
+    }
+
     /// Adds a collection's secret to the key, which is only its name.
     pub(crate) const fn with_secret(mut self, secret: GroupSecret) -> Self {
         self.secret = secret;

@@ -107,11 +107,6 @@ impl Kept {
         })
     }
 
-    pub(super) fn propose(&self, genesis: Bytes) {
-        *self.genesis.lock() = Some(genesis);
-        self.signals.proposed.notify_one();
-    }
-
     pub(super) fn request(&self, peer: PeerId, intent: Intent) {
         let mut requests = self.requests.lock();
         if requests.len() < MAX_REQUESTS {
@@ -127,6 +122,15 @@ impl Kept {
 }
 
 impl Shared {
+    /// Asks the node's role to record `genesis`.
+    pub(super) fn propose(&self, genesis: Bytes) {
+        if let Some(kept) = &self.kept {
+            *kept.genesis.lock() = Some(genesis);
+            self.note_change();
+            kept.signals.proposed.notify_one();
+        }
+    }
+
     pub(crate) fn terms(&self) -> Option<Terms> {
         *self.kept.as_ref()?.terms.lock()
     }

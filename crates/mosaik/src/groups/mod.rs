@@ -37,6 +37,7 @@ mod manage;
 mod metrics;
 pub(crate) mod naming;
 pub(crate) mod origins;
+pub(crate) mod patrol;
 mod query;
 mod registry;
 mod replica;

@@ -9,6 +9,8 @@ pub(crate) const SCAN: &str = "mosaik.clients.scan";
 
 /// The function through which all topics are used.
 pub(crate) const TOPICS: &str = "mosaik.clients.topics";
+/// The function that takes several requests to topics at once.
+pub(crate) const BUNDLES: &str = "mosaik.clients.topics.bundles";
 /// The function through which servers ask each other about their disks and files.
 pub(crate) const DISKS: &str = "mosaik.servers.disks";
 /// The function through which servers ask each other about their clusters.
@@ -28,6 +30,8 @@ pub(crate) struct Naming {
     pub(crate) earlier_kinds: Option<fn(&str) -> Vec<String>>,
     /// Whether a server or a migration has opened the group. These expect others of the same name.
     pub(crate) is_internal: bool,
+    /// Whether the group stays out of the node's discovery entry, because its members are those of the keepers' registry.
+    pub(crate) is_unlisted: bool,
     /// The groups that the program is to migrate from.
     pub(crate) predecessors: Vec<GroupId>,
 }

@@ -24,6 +24,7 @@ use {
         machine::{LeadershipPreference, StateMachine},
         manage::ManageError,
         metrics::Metrics,
+        patrol::{Changes, Scope},
         replica::{MachineFactory, Outlet, Replica},
         secrets,
         status::is_forming,
@@ -46,7 +47,7 @@ use {
     mosaik_storage::DiskStore,
     parking_lot::Mutex,
     std::{
-        collections::HashMap,
+        collections::BTreeMap,
         io,
         sync::{
             Arc, OnceLock, Weak,
@@ -67,6 +68,8 @@ const CACHE_BYTES: usize = 24 << 20;
 /// How long this node tolerates an older process with the same key before it ends its own groups.
 /// The older process may be about to exit, as in a rolling restart.
 const DUPLICATE_GRACE_PERIOD: Duration = Duration::from_secs(5);
+
+const PAUSE_PER_GROUP: Duration = Duration::from_micros(200);
 
 const EMPTY_SECRET: &str = "the collection's secret is empty";
 const OTHER_MACHINE: &str = "this node has joined the group with a state machine of another type";
@@ -141,7 +144,8 @@ struct Inner {
     role: OnceLock<NodeRole>,
     token_floor: Option<Arc<TokenFloor>>,
     /// Joined groups, so that joining twice returns the same group.
-    joined: Mutex<HashMap<GroupId, Joined>>,
+    joined: Mutex<BTreeMap<GroupId, Joined>>,
+    changes: Changes,
     /// Whether this node has ever joined a group. Receivers are notified of each new group.
     joins: watch::Sender<bool>,
     /// Weak, because handles may outlive the node, and must not keep its directory locked.
@@ -149,7 +153,7 @@ struct Inner {
 }
 
 /// A joined group, valid while handles to it exist.
-struct Joined {
+pub(super) struct Joined {
     group: Weak<dyn Any + Send + Sync>,
     managed: Weak<dyn Managed>,
     is_observer: bool,
@@ -296,6 +300,7 @@ impl Groups {
             role: OnceLock::new(),
             token_floor,
             joined: Mutex::default(),
+            changes: Changes::default(),
             joins: watch::Sender::new(false),
             disk: Arc::downgrade(&held),
         }));
@@ -319,8 +324,25 @@ impl Groups {
 
     /// Returns the groups that the application has handles to, including halted ones.
     pub(crate) fn overview(&self) -> Vec<Overview> {
+        self.overview_of(&Scope::All)
+    }
+
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.0.changes
+    }
+
+    pub(super) fn with_joined<T>(&self, look: impl FnOnce(&BTreeMap<GroupId, Joined>) -> T) -> T {
+        look(&self.0.joined.lock())
+    }
+
+    /// Returns how long to pause after a pass over all groups, so that such passes take little of the time.
+    pub(crate) fn pause_after_pass(&self) -> Duration {
+        PAUSE_PER_GROUP * self.0.joined.lock().len() as u32
+    }
+
+    pub(crate) fn overview_of(&self, scope: &Scope) -> Vec<Overview> {
         let joined = self.0.joined.lock();
-        let existing = joined.values().filter_map(|joined| {
+        let existing = scope.of(&joined).filter_map(|(_, joined)| {
             let shared = joined.shared.upgrade()?;
             Some(Overview {
                 config: Arc::clone(&joined.config),
@@ -475,7 +497,10 @@ impl Groups {
         let group = Arc::new(self.start_group(config, machine, factory, storage, (view, refusal)));
         if !refused {
             let known: Arc<dyn Any + Send + Sync> = Arc::clone(&group) as _;
-            joined.retain(|_, joined| joined.group.strong_count() > 0);
+            // On a large node, only some of the joins pay for a pass over all groups.
+            if (group.slot as usize).is_multiple_of(joined.len() / 64 + 1) {
+                joined.retain(|_, joined| joined.group.strong_count() > 0);
+            }
             let existing = Joined {
                 group: Arc::downgrade(&known),
                 managed: Arc::<GroupInner<M>>::downgrade(&group),
@@ -486,6 +511,7 @@ impl Groups {
                 since: Instant::now(),
             };
             joined.insert(id, existing);
+            self.0.changes.note([id]);
             self.0.joins.send_replace(true);
         }
         Group(group)
@@ -513,6 +539,7 @@ impl Groups {
             label("group", &id),
         ]));
         shared.kept = self.0.role.get().and_then(|role| Kept::new(role, &config));
+        shared.changes = Some(self.0.changes.of(id));
         shared.predecessors = Mutex::new(config.naming.predecessors.clone());
         let shared = Arc::new(shared);
         let applier = Arc::new(

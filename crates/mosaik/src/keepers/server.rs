@@ -51,7 +51,7 @@ impl Default for Server {
     fn default() -> Self {
         Self {
             validators: Validators::default(),
-            max_collections: 1_000,
+            max_collections: 10_000,
             max_bytes: 4 << 30,
         }
     }
@@ -71,7 +71,7 @@ impl Server {
     }
 
     /// Sets the number of collections and topics beyond which new ones are refused. Collections that were never
-    /// written do not count. Default: 1,000.
+    /// written do not count. Default: 10,000.
     pub const fn with_max_collections(mut self, max: u32) -> Self {
         self.max_collections = max;
         self

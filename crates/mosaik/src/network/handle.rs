@@ -79,6 +79,8 @@ pub struct Network {
     data_dir: Option<PathBuf>,
     /// What the collections share. Its type belongs to their layer.
     pub(crate) collections: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// The same for the handles of topics.
+    pub(crate) topics: OnceLock<Arc<dyn Any + Send + Sync>>,
     pub(crate) keepers: Option<Arc<keepers::Client>>,
     pub(crate) locator: Arc<keepers::Locator>,
     set_aside: Option<PathBuf>,
@@ -272,6 +274,7 @@ impl Network {
             channels,
             data_dir: config.data_dir.clone().filter(|_| config.guard.is_none()),
             collections: OnceLock::new(),
+            topics: OnceLock::new(),
             keepers: client,
             locator,
             set_aside,

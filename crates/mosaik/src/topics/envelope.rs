@@ -21,6 +21,12 @@ pub(crate) enum Envelope<T> {
 }
 
 impl<T> Envelope<T> {
+    pub(crate) const fn message(&self) -> &T {
+        match self {
+            Self::Bare(message) | Self::Stamped(_, message) => message,
+        }
+    }
+
     pub(crate) fn open(self) -> (Option<Stamp>, T) {
         match self {
             Self::Bare(message) => (None, message),

@@ -27,6 +27,15 @@ use {
 /// How long a keeper waits for items before it answers that there are none.
 pub(crate) const POLL: Duration = Duration::from_secs(2);
 
+/// The most requests in one bundle.
+pub(crate) const MAX_BUNDLED: usize = 128;
+/// Larger requests gain nothing from sharing a call.
+const MAX_BUNDLED_BYTES: usize = 16 << 10;
+const MAX_BUNDLED_SETTLEMENTS: usize = 32;
+
+/// The encoded [`Envelope`]s that answer a bundle of them, in its order.
+pub(crate) type Replies = Vec<Result<Bytes, Fault>>;
+
 pub(crate) type Calls = Caller<Envelope<Call>, Envelope<Reply>, Fault>;
 
 pub(crate) fn caller(functions: &Functions) -> Calls {
@@ -92,6 +101,18 @@ pub(crate) enum Request {
         from: u64,
         len: u32,
     },
+}
+
+impl Request {
+    /// Returns whether the request is small, and takes one commit that may be repeated.
+    pub(crate) fn fits_a_bundle(&self) -> bool {
+        match self {
+            Self::Execute(_, Operation::Publish(drafts)) => drafts.len() <= MAX_BUNDLED_BYTES,
+            Self::Execute(_, Operation::Settle(_, all)) => all.len() <= MAX_BUNDLED_SETTLEMENTS,
+            Self::Claim(..) => true,
+            _ => false,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]

@@ -69,7 +69,7 @@ static WAITING: Mutex<Waiting> = Mutex::new(Waiting {
     histograms: None,
 });
 
-type Handles<T> = Option<HashMap<Key, Weak<Handle<T>>>>;
+type Handles<T> = Option<HashMap<Arc<Key>, Weak<Handle<T>>>>;
 
 struct Waiting {
     counters: Handles<Counter>,
@@ -127,7 +127,7 @@ fn in_use<T>(handles: Handles<T>) -> impl Iterator<Item = Arc<Handle<T>>> {
 
 /// A metric handle that buffers its value until a recorder is installed.
 struct Handle<T> {
-    key: Key,
+    key: Arc<Key>,
     /// The handle from the recorder that was current at registration, possibly a no-op.
     under: T,
     real: OnceLock<T>,
@@ -145,12 +145,12 @@ impl<T> Handle<T> {
             handles.retain(|_, handle| handle.strong_count() > 0);
         }
         let handle = Arc::new(Self {
-            key: key.clone(),
+            key: Arc::new(key.clone()),
             under,
             real: OnceLock::new(),
             buffered: AtomicU64::new(0),
         });
-        handles.insert(key.clone(), Arc::downgrade(&handle));
+        handles.insert(Arc::clone(&handle.key), Arc::downgrade(&handle));
         handle
     }
 

@@ -6,6 +6,7 @@ use {
     crate::collections::{Declared, Raw, Schema},
     bytes::Bytes,
     mosaik_primitives::Digest,
+    mosaik_storage::segments::Record,
     serde::{Deserialize, Serialize},
 };
 
@@ -167,6 +168,17 @@ impl<'a> Draft<'a> {
             )))
         } else {
             Ok(())
+        }
+    }
+
+    pub(super) const fn record(&self, offset: u64, time: u64) -> Record<'a> {
+        Record {
+            offset,
+            time,
+            schema: self.schema,
+            key: self.key.0,
+            note: self.note.0,
+            value: self.value.0,
         }
     }
 

@@ -27,7 +27,6 @@ pub use {
 };
 use {
     mosaik_primitives::Digest,
-    mosaik_storage::segments::Record,
     repeats::{Ids, Sessions},
     serde::{Deserialize, Serialize},
     std::collections::{BTreeMap, VecDeque},
@@ -308,12 +307,12 @@ impl State {
             group.progressed_at = self.now;
         }
         let mut runs: Vec<(u64, u32)> = Vec::new();
+        let mut left = drafts.iter().map(|it| it.record(0, 0).size()).sum();
         for draft in drafts {
             let known = draft.id.and_then(|id| self.ids.get(id));
-            match (
-                known.map_or_else(|| self.append(&draft, out), Ok),
-                runs.last_mut(),
-            ) {
+            let offset = known.map_or_else(|| self.append(&draft, left, out), Ok);
+            left -= draft.record(0, 0).size();
+            match (offset, runs.last_mut()) {
                 (Ok(offset), Some((first, count))) if *first + u64::from(*count) == offset => {
                     *count += 1;
                 }
@@ -324,16 +323,15 @@ impl State {
         Ok(Outcome::Published(runs, None))
     }
 
-    fn append(&mut self, draft: &Draft<'_>, out: &mut Vec<Appended>) -> Result<u64, Refusal> {
+    /// `left` is the size of the batch's records from this one on.
+    fn append(
+        &mut self,
+        draft: &Draft<'_>,
+        left: usize,
+        out: &mut Vec<Appended>,
+    ) -> Result<u64, Refusal> {
         let (at, time, max) = (self.end, self.now, self.settings.max_bytes());
-        let record = Record {
-            offset: at.offset,
-            time,
-            schema: draft.schema,
-            key: draft.key.0,
-            note: draft.note.0,
-            value: draft.value.0,
-        };
+        let record = draft.record(at.offset, time);
         let bytes = record.size() as u64;
         if bytes > max {
             return Err(Refusal::TooLarge { bytes, max });
@@ -370,7 +368,7 @@ impl State {
             out.push(Appended {
                 segment: segment.id(),
                 position: at.position,
-                records: Vec::new(),
+                records: Vec::with_capacity(left.min((max / SEGMENTS_PER_LIMIT) as usize)),
             });
         }
         segment.checksum = record.encode(
@@ -414,6 +412,20 @@ impl State {
                 .values_mut()
                 .for_each(|group| group.skip(0, oldest.end));
         }
+    }
+
+    /// Returns the time from which the state needs a tick, unless a command comes first.
+    pub fn next_tick(&self) -> Option<u64> {
+        let expiry = self.segments.front().map(|oldest| {
+            let last_kept = oldest.last_time.saturating_add(self.settings.max_age_ms());
+            last_kept.saturating_add(1)
+        });
+        let trim = [0]
+            .into_iter()
+            .chain(expiry)
+            .find(|at| self.can_trim(0, *at));
+        let times = self.groups.values().map(Consumers::due).chain(trim);
+        times.min().filter(|at| *at < u64::MAX)
     }
 
     pub fn needs_tick(&self, now: u64) -> bool {

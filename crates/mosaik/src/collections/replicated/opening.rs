@@ -166,6 +166,7 @@ impl<S: Served> Blueprint<S> {
             .filter(|_| !opening.config.is_without_keepers)
             .map(|_| site.locator.is_verified.subscribe());
         let naming = Naming {
+            is_unlisted: false,
             // Servers compare their collections by content, and a lock has none to leave behind.
             name: (!opening.is_internal && !S::IS_LOCK).then(|| opening.store.derive(S::KIND)),
             is_internal: opening.is_internal,

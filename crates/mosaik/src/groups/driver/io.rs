@@ -4,7 +4,7 @@ use {
     super::{
         inbox::{Action, Command, Inbox, Slot},
         membership::{holders::Holders, peers::Peers},
-        timers::Timers,
+        timers::{Timer, Timers},
     },
     crate::{
         discovery::{Discovery, Presence},
@@ -39,6 +39,7 @@ pub(super) struct Io {
     /// The disk space that the store lacked at the start of this iteration.
     pub(super) shortage: Option<Shortage>,
     pub(super) space_timer: Option<Instant>,
+    flush_timer: Option<Instant>,
     /// The groups that expect more calls as soon as other tasks have run.
     pub(super) gathering: Vec<Slot>,
     /// Scratch space for a core's outputs.
@@ -80,6 +81,7 @@ impl Io {
             disk,
             shortage: None,
             space_timer: None,
+            flush_timer: None,
             gathering: Vec::new(),
             outputs: Outputs::new(),
             presence: None,
@@ -148,6 +150,15 @@ impl Io {
             // time out.
             drop(running.await);
         });
+    }
+
+    /// Starts the round's writes. The lanes come first, because a follower has to receive and store.
+    pub(super) fn flush(&mut self) {
+        let due = self.peers.flush(self.now);
+        self.timers.set(Timer::Flush, &mut self.flush_timer, due);
+        if let Some(disk) = &mut self.disk {
+            disk.flush();
+        }
     }
 
     pub(super) fn local(&self) -> PeerId {

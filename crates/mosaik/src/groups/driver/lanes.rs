@@ -301,7 +301,7 @@ impl Driver {
         }
         self.dirty.insert(slot);
         let member = self.members.get_mut(&slot);
-        Ok(member.map(|member| (member, &mut self.io)))
+        Ok(member.map(|member| (&mut **member, &mut self.io)))
     }
 
     /// Calls `what` for every group that has or wants a bond with the peer.

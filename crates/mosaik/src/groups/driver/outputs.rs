@@ -55,11 +55,7 @@ impl Member {
                     }
                 }
                 Output::SetAside => self.set_aside(io),
-                Output::RecordGenesis(genesis) => {
-                    if let Some(kept) = &self.shared.kept {
-                        kept.propose(genesis);
-                    }
-                }
+                Output::RecordGenesis(genesis) => self.shared.propose(genesis),
                 Output::AskPermit { permit, token } => io.ask_permit(Request {
                     slot: self.slot,
                     group: *self.config.group_id(),

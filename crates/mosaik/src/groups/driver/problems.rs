@@ -23,6 +23,7 @@ impl Shared {
             problems.retain(|known| known.kind != problem.kind);
             problems.push(problem);
         });
+        self.note_change();
     }
 
     /// Returns whether this member's state is known to be wrong, so that it must not be served.

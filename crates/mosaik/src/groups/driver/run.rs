@@ -15,6 +15,7 @@ use {
         groups::{
             Config,
             error::Halted,
+            keeping::Custody,
             store::{self, Disk, Done, Opened, Store},
         },
         transport::links::Links,
@@ -52,7 +53,9 @@ impl Opening {
 
 pub(crate) struct Driver {
     pub(super) io: Io,
-    pub(super) members: HashMap<Slot, Member>,
+    pub(super) members: HashMap<Slot, Box<Member>>,
+    /// The id of the keepers' registry, if this node is a member.
+    pub(super) registry: Option<Digest>,
     /// Maps each group id to its slot, the number that identifies the group within this driver.
     pub(super) by_id: HashMap<Digest, Slot>,
     /// Joins that wait for this node to finish leaving the same group.
@@ -116,6 +119,7 @@ impl Driver {
             catalog: discovery.catalog_watch(),
             io,
             members: HashMap::new(),
+            registry: None,
             by_id: HashMap::new(),
             waiting: HashMap::new(),
             settling: HashMap::new(),
@@ -198,7 +202,7 @@ impl Driver {
             self.fire();
             self.finish_round();
             self.watch_space();
-            self.io.peers.flush();
+            self.io.flush();
         }
     }
 
@@ -433,10 +437,16 @@ impl Driver {
         match started {
             Ok(mut member) => {
                 member.on_shortage(&self.io);
-                self.io.list(id, member.membership.observes());
-                self.members.insert(slot, member);
+                if matches!(member.config.custody, Custody::Registry(_)) {
+                    self.registry = Some(id);
+                }
+                let listed_as = self.registry.filter(|_| member.config.naming.is_unlisted);
+                if listed_as.is_none() {
+                    self.io.list(id, member.membership.observes());
+                }
+                self.members.insert(slot, Box::new(member));
                 self.dirty.insert(slot);
-                self.read_catalog_for(slot, &id);
+                self.read_catalog_for(slot, &listed_as.unwrap_or(id));
             }
             Err((join, why)) => {
                 join.refuse(Some(why));
@@ -489,6 +499,8 @@ impl Driver {
                 Timer::Probe(slot) => self.on_probe_timer(slot),
                 Timer::Pacing(slot) => self.with(slot, Member::on_pacing_timer),
                 Timer::Lane(peer) => self.io.peers.on_timer(peer),
+                // The lanes are flushed at the end of each round.
+                Timer::Flush => {}
                 Timer::Space => self.on_space_timer(),
             }
         }
@@ -499,7 +511,9 @@ impl Driver {
             let Some(member) = self.members.get_mut(&slot) else {
                 continue;
             };
-            if member.finish_round(&mut self.io) {
+            let runs = member.finish_round(&mut self.io);
+            member.shared.note_change();
+            if runs {
                 continue;
             }
             let over = member.over.clone().unwrap_or(EndReason::Left);

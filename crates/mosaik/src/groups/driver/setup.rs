@@ -190,6 +190,7 @@ pub(crate) struct Shared {
     pub(crate) merged_at: Mutex<Option<Instant>>,
     /// The collections whose content has moved into this one, or is to.
     pub(crate) predecessors: Mutex<Vec<GroupId>>,
+    pub(crate) changes: Option<crate::groups::patrol::OwnChanges>,
     /// Set if the group is under keepers.
     pub(crate) kept: Option<Kept>,
     /// Set when the group has ended on this node.
@@ -215,6 +216,7 @@ impl Shared {
             is_outvoted: false.into(),
             merged_at: Mutex::default(),
             predecessors: Mutex::default(),
+            changes: None,
             kept: None,
             ended: watch::Sender::new(false),
         }
@@ -232,6 +234,14 @@ impl Shared {
         drop(status);
         self.notify(why.map_or(Event::Left, Event::Halted));
         self.ended.send_replace(true);
+        self.note_change();
+    }
+
+    /// Has the node's periodic duties look at the group.
+    pub(crate) fn note_change(&self) {
+        if let Some(changes) = &self.changes {
+            changes.note();
+        }
     }
 
     /// Records in the group's status which member, if any, refuses to admit this node.

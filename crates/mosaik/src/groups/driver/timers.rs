@@ -19,6 +19,8 @@ pub(super) enum Timer {
     Pacing(Slot),
     /// The next attempt to open a lane.
     Lane(PeerId),
+    /// When a lane's deferred frames are due.
+    Flush,
     /// The next review of the store's disk space.
     Space,
 }

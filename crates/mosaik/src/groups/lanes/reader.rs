@@ -17,6 +17,8 @@ const COPY_BYTES: usize = 16 << 10;
 const KEPT_BYTES: usize = 64 << 10;
 /// Maximum payload frame size until the peer has proven that it holds a group key.
 const UNPROVEN_BYTES: usize = 4 << 10;
+/// The most room that is made for a frame before it has arrived.
+const RESERVED_BYTES: usize = 512 << 10;
 const PAYLOAD_BYTES: usize = limits::MESSAGE_BYTES + 64;
 
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +103,7 @@ impl Reader {
     }
 }
 
-/// Splits received bytes into frames. Never allocates based on an announced length.
+/// Splits received bytes into frames. An announced length allocates at most `RESERVED_BYTES`.
 #[derive(Debug, Default)]
 struct Parser {
     buffer: BytesMut,
@@ -125,6 +127,11 @@ impl Parser {
                 return Ok(false);
             }
             if self.buffer.len() < 4 + len {
+                // Growing with each chunk would copy a large frame several times.
+                if len > COPY_BYTES {
+                    let missing = 4 + len - self.buffer.len();
+                    self.buffer.reserve(missing.min(RESERVED_BYTES));
+                }
                 break;
             }
             self.buffer.advance(4);

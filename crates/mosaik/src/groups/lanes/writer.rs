@@ -8,8 +8,10 @@ use {
         future::{Future, poll_fn},
         pin::pin,
         task::{Context, Poll, Waker},
+        time::Duration,
     },
     iroh::endpoint::VarInt,
+    mosaik_primitives::time::Instant,
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::sync::Notify,
@@ -19,6 +21,8 @@ use {
 const COPY_BYTES: usize = 16 << 10;
 /// Size at which the buffer of coalesced frames is queued as a chunk and a new one is started.
 const SEAL_BYTES: usize = 64 << 10;
+/// Deferred frames wait until this long after their lane's previous write.
+const DEFERRAL: Duration = Duration::from_millis(4);
 
 /// The frame was not queued because the peer reads too slowly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +34,11 @@ struct Queue {
     open: BytesMut,
     /// Bytes queued but not yet written to the stream.
     bytes: usize,
+    /// Whether the lane is in [`Flushes`].
+    is_listed: bool,
+    /// Whether all frames since the last flush are deferred.
+    is_deferred: bool,
+    flushed_at: Instant,
     /// New frames are rejected, but queued frames are still written.
     finished: bool,
     /// If set, the stream is reset immediately with this code.
@@ -138,11 +147,22 @@ impl Shared {
 pub(crate) struct Flushes(Arc<Mutex<Vec<Arc<Shared>>>>);
 
 impl Flushes {
-    pub(crate) fn flush(&self) {
-        let lanes = std::mem::take(&mut *self.0.lock());
-        for lane in lanes {
+    /// Returns when the frames that stay deferred are due.
+    pub(crate) fn flush(&self, now: Instant) -> Option<Instant> {
+        let (mut lanes, mut next) = (self.0.lock(), None);
+        lanes.retain(|lane| {
+            let mut queue = lane.queue.lock();
+            let due = queue.flushed_at + DEFERRAL;
+            if queue.is_deferred && now < due {
+                next = Some(next.map_or(due, |next| due.min(next)));
+                return true;
+            }
+            (queue.is_listed, queue.flushed_at) = (false, now);
+            drop(queue);
             lane.flush();
-        }
+            false
+        });
+        next
     }
 }
 
@@ -193,6 +213,15 @@ impl LaneSender {
     ///
     /// An eighth of the capacity is reserved for control frames, which are rare and never resent.
     pub(crate) fn send(&self, frame: Frame) -> Result<(), Full> {
+        self.queue(frame, false)
+    }
+
+    /// Queues a frame that may wait briefly for the lane's next write. Frames keep their order.
+    pub(crate) fn defer(&self, frame: Frame) -> Result<(), Full> {
+        self.queue(frame, true)
+    }
+
+    fn queue(&self, frame: Frame, is_deferred: bool) -> Result<(), Full> {
         let payload = matches!(frame, Frame::Core { .. } | Frame::Sync { .. });
         let mut queue = self.shared.queue.lock();
         let capacity = self.shared.max_bytes
@@ -207,9 +236,11 @@ impl LaneSender {
         }
         let idle = queue.is_empty();
         queue.push(frame);
+        let was_listed = core::mem::replace(&mut queue.is_listed, true);
+        queue.is_deferred = is_deferred && (queue.is_deferred || !was_listed);
         drop(queue);
         match &self.shared.flushes {
-            Some(flushes) if idle => flushes.0.lock().push(Arc::clone(&self.shared)),
+            Some(flushes) if !was_listed => flushes.0.lock().push(Arc::clone(&self.shared)),
             None if idle => self.shared.wake.notify_one(),
             _ => {}
         }
@@ -325,6 +356,25 @@ mod tests {
     }
 
     #[test]
+    fn only_deferred_frames_wait_and_only_on_a_busy_lane() {
+        let flushes = Flushes::default();
+        let (sender, _writer) = LaneSender::new(1 << 20, Some(flushes.clone()));
+        let mut now = Instant::from_millis(1_000);
+        sender.defer(core(1)).expect("room");
+        assert_eq!(flushes.flush(now), None, "the lane was idle");
+        for _ in 0..3 {
+            sender.defer(core(1)).expect("room");
+            assert_eq!(flushes.flush(now), Some(now + DEFERRAL));
+        }
+        now = now + DEFERRAL;
+        assert_eq!(flushes.flush(now), None, "the frames were due");
+        for urgent in 0..3 {
+            (0..3).for_each(|it| sender.queue(core(1), it != urgent).expect("room"));
+            assert_eq!(flushes.flush(now), None, "frame {urgent} was urgent");
+        }
+    }
+
+    #[test]
     fn small_frames_are_coalesced_and_large_ones_are_not_copied() {
         let flushes = Flushes::default();
         let (sender, writer) = LaneSender::new(1 << 20, Some(flushes.clone()));
@@ -334,7 +384,7 @@ mod tests {
         sender.send(core(COPY_BYTES + 1)).expect("room");
         sender.send(BYE).expect("room");
         assert_eq!(flushes.0.lock().len(), 1, "a lane is written once");
-        flushes.flush();
+        assert_eq!(flushes.flush(Instant::ZERO), None);
         let mut queue = writer.0.queue.lock();
         queue.seal();
         let lens: Vec<_> = queue.sealed.iter().map(Bytes::len).collect();

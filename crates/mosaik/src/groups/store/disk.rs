@@ -51,8 +51,8 @@ struct Waiting {
 pub(crate) struct Disk {
     store: NodeStore,
     waiting: HashMap<u64, Waiting>,
-    /// Batches waiting for capacity in the store's queue.
-    overflow: VecDeque<(WriteBatch, Waiting)>,
+    /// Batches that wait for the end of the driver's round, or for capacity in the store's queue.
+    queued: VecDeque<(WriteBatch, Waiting)>,
     /// Batches that the store rejected on submission.
     refused: Vec<Done>,
     /// Groups whose snapshot is being written through a separate handle to the store.
@@ -64,7 +64,7 @@ impl Disk {
         Self {
             store: store.map(DiskStore::essential),
             waiting: HashMap::new(),
-            overflow: VecDeque::new(),
+            queued: VecDeque::new(),
             refused: Vec::new(),
             saving: Vec::new(),
         }
@@ -83,10 +83,10 @@ impl Disk {
     }
 
     pub(crate) fn is_writing(&self) -> bool {
-        !self.waiting.is_empty() || !self.saving.is_empty()
+        !self.waiting.is_empty() || !self.queued.is_empty() || !self.saving.is_empty()
     }
 
-    /// Submits writes that the consensus core requested. [`Disk::done`] reports the result.
+    /// Queues writes that the consensus core requested. [`Disk::done`] reports the result.
     pub(crate) fn persist(
         &mut self,
         log: &mut DiskLog,
@@ -126,8 +126,8 @@ impl Disk {
 
     /// Returns whether the group's log or snapshot is being written, so a read could be outdated.
     pub(crate) fn is_busy(&self, group: &Digest) -> bool {
-        let overflow = self.overflow.iter().map(|(_, waiting)| waiting);
-        let mut all = self.waiting.values().chain(overflow);
+        let queued = self.queued.iter().map(|(_, waiting)| waiting);
+        let mut all = self.waiting.values().chain(queued);
         all.any(|waiting| waiting.group == *group) || self.saving.contains(group)
     }
 
@@ -154,14 +154,17 @@ impl Disk {
     }
 
     fn submit(&mut self, batch: WriteBatch, waiting: Waiting) {
-        if self.overflow.is_empty() {
-            self.try_submit(batch, waiting);
-        } else {
-            self.overflow.push_back((batch, waiting));
-        }
+        self.queued.push_back((batch, waiting));
     }
 
-    /// Submits a batch. If the store is full, puts the batch in `overflow` and returns `false`.
+    /// Passes the queued batches to the store. Batches that arrive together share an fsync.
+    pub(crate) fn flush(&mut self) {
+        while let Some((batch, waiting)) = self.queued.pop_front()
+            && self.try_submit(batch, waiting)
+        {}
+    }
+
+    /// Submits a batch. If the store is full, puts the batch back and returns `false`.
     fn try_submit(&mut self, batch: WriteBatch, waiting: Waiting) -> bool {
         match self.store.submit(batch) {
             Ok(token) => {
@@ -169,7 +172,7 @@ impl Disk {
                 true
             }
             Err(SubmitError::Full(batch)) => {
-                self.overflow.push_front((*batch, waiting));
+                self.queued.push_front((*batch, waiting));
                 false
             }
             Err(refused) => {
@@ -190,7 +193,7 @@ impl Disk {
         }
     }
 
-    /// Waits for batches to complete.
+    /// Waits for flushed batches to complete.
     pub(crate) async fn done(&mut self, now: impl Fn() -> Instant) -> Vec<Done> {
         let mut completions = Vec::new();
         poll_fn(|cx| {
@@ -222,11 +225,6 @@ impl Disk {
                 took: now.since(waiting.since),
             })
         }));
-        while let Some((batch, waiting)) = self.overflow.pop_front() {
-            if !self.try_submit(batch, waiting) {
-                break;
-            }
-        }
         done
     }
 }

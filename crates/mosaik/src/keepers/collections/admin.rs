@@ -74,7 +74,7 @@ impl Hosting {
     }
 
     pub(super) async fn named(&self, store: Digest, client: &PeerInfo) -> Vec<Named> {
-        let (mut open, mut named) = (self.open(), Vec::new());
+        let (mut open, mut named) = (self.open(&crate::groups::patrol::Scope::All), Vec::new());
         open.retain(|(id, description, _)| {
             description.store == store
                 && self.keeper.is_listed(id)

@@ -10,7 +10,12 @@ use {
     crate::{
         collections::description::{Description, validators},
         discovery::Discovery,
-        groups::{Groups, naming::TOPIC_PREFIX, terms::Intent},
+        groups::{
+            Groups,
+            naming::TOPIC_PREFIX,
+            patrol::{Patrol, Scope},
+            terms::Intent,
+        },
         network::{
             Network,
             keepers::{Host, Keeper, Named, Obstacle, RoleError},
@@ -26,10 +31,7 @@ use {
     parking_lot::Mutex,
     replica::{Opener, Opens, Replica},
     review::{Open, Sizes},
-    std::{
-        collections::{BTreeMap, BTreeSet},
-        sync::Arc,
-    },
+    std::{collections::BTreeMap, sync::Arc},
     tokio::time::sleep,
 };
 
@@ -51,6 +53,7 @@ pub(super) struct Hosting {
     sizes: Mutex<Sizes>,
     /// Whether all objects together exceeded the server's limit at the last review.
     is_full: AtomicBool,
+    unopened: Mutex<Patrol>,
 }
 
 impl Hosting {
@@ -71,6 +74,7 @@ impl Hosting {
             held: Mutex::default(),
             sizes: Mutex::default(),
             is_full: AtomicBool::new(false),
+            unopened: Mutex::default(),
         });
         *host = Some(Arc::<Self>::downgrade(&hosting));
         Ok(hosting)
@@ -79,8 +83,13 @@ impl Hosting {
     pub(super) async fn run(&self, network: &Network, topics: &topics::Host) -> Infallible {
         let (mut state, mut copies) = (self.keeper.state.clone(), self.keeper.changed.subscribe());
         let opening = async {
+            let mut patrol = Patrol::default();
             loop {
-                self.open_recorded(network).await;
+                let scope = patrol.next(&self.groups);
+                self.open_recorded(network, &scope).await;
+                for (id, _) in scope.of(&self.held.lock()).filter(|(_, it)| it.is_err()) {
+                    patrol.again(*id);
+                }
                 tokio::select! {
                     Ok(()) = state.changed() => {}
                     Ok(()) = copies.changed() => {}
@@ -103,30 +112,30 @@ impl Hosting {
         Description::decode(self.keeper.state.borrow().descriptions.get(group)?).ok()
     }
 
-    fn open(&self) -> Vec<Open> {
+    fn open(&self, scope: &Scope) -> Vec<Open> {
         let held = self.held.lock();
-        let open = held
-            .iter()
+        let open = scope
+            .of(&held)
             .filter_map(|(id, held)| held.clone().ok().map(|(it, replica)| (*id, it, replica)));
         open.collect()
     }
 
-    async fn open_recorded(&self, network: &Network) {
+    async fn open_recorded(&self, network: &Network, scope: &Scope) {
         {
             let state = self.keeper.state.borrow();
-            self.held.lock().retain(|id, held| {
+            let mut held = self.held.lock();
+            scope.retain(&mut held, |id, held| {
                 held.as_ref()
                     .map_or(state.descriptions.contains_key(id), |(_, replica)| {
                         !replica.shared().is_dropped()
                     })
             });
+            scope.retain(&mut self.sizes.lock(), |id, _| held.contains_key(id));
         }
-        let open: BTreeSet<_> = self.held.lock().keys().copied().collect();
-        self.sizes.lock().retain(|id, _| open.contains(id));
         let is_open = |id: &GroupId, bytes: &[u8]| {
             bytes.starts_with(TOPIC_PREFIX) || matches!(self.held.lock().get(id), Some(Ok(_)))
         };
-        for (group, bytes) in self.keeper.openable(is_open) {
+        for (group, bytes) in self.keeper.openable(scope, is_open) {
             let opener = async {
                 let description = Description::decode(&bytes)?;
                 Ok((self.opener(&group, &description).await?, description))
@@ -271,23 +280,32 @@ impl Host for Hosting {
     }
 
     fn failure(&self) -> Option<Obstacle> {
-        let (state, held) = (self.keeper.state.borrow(), self.held.lock());
-        state.descriptions.iter().find_map(|(id, description)| {
-            if self.keeper.is_new(&state, id) {
-                return None;
-            }
-            let mut obstacle = match held.get(id) {
-                Some(held) => held.as_ref().err()?.clone(),
-                None if description.starts_with(TOPIC_PREFIX) && self.groups.has_joined(id) => {
-                    return None;
-                }
+        let all = || {
+            self.keeper
+                .state
+                .borrow()
+                .descriptions
+                .keys()
+                .copied()
+                .collect()
+        };
+        let mut found = self.unopened.lock().find(&self.groups, all, 1, |id| {
+            let (state, held) = (self.keeper.state.borrow(), self.held.lock());
+            let is_topic = state.descriptions.get(id)?.starts_with(TOPIC_PREFIX);
+            let obstacle = match held.get(id) {
+                Some(held) => Some(held.as_ref().err()?.clone()),
+                None if is_topic && self.groups.has_joined(id) => return None,
                 None => state
                     .origins
                     .get(id)
-                    .map(|_| Obstacle::passing("the server is starting"))?,
+                    .map(|_| Obstacle::passing("the server is starting")),
             };
-            obstacle.detail = format!("group {} is not open: {}", id.short(), obstacle.detail);
-            Some(obstacle)
-        })
+            let due = obstacle.filter(|_| !self.keeper.is_new(&state, id));
+            Some(Vec::from_iter(due.map(|it| Obstacle {
+                detail: format!("group {} is not open: {}", id.short(), it.detail),
+                ..it
+            })))
+        });
+        found.pop()
     }
 }

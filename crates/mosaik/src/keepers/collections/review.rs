@@ -8,7 +8,10 @@ use {
             description::Description,
             state::succession::{Phase, Seal, Transition},
         },
-        groups::NoOp,
+        groups::{
+            NoOp,
+            patrol::{Patrol, Scope},
+        },
         keepers::topics,
         network::keepers::Obstacle,
         util::{GroupId, inspection::problem_kind},
@@ -21,7 +24,10 @@ use {
         namesakes::{Conflict, Summary},
         registry::{Command, Standing},
     },
-    std::{collections::BTreeMap, sync::Arc},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
     tokio::time::sleep,
 };
 
@@ -30,6 +36,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) type Open = (GroupId, Arc<Description>, Arc<dyn Replica>);
 /// The size of each collection, with the version at which it was measured.
 pub(super) type Sizes = BTreeMap<GroupId, (u64, u64)>;
+/// The bytes of each object in memory, and those of its items on disk.
+type Usage = BTreeMap<GroupId, (u64, u64)>;
 
 impl Hosting {
     pub(super) async fn measure(&self, id: GroupId, replica: &Arc<dyn Replica>) -> u64 {
@@ -47,24 +55,50 @@ impl Hosting {
     }
 
     pub(super) async fn review(&self, topics: &topics::Host) -> Infallible {
-        let max_bytes = self.settings.max_bytes;
+        let (max_bytes, mut patrol) = (self.settings.max_bytes, Patrol::default());
+        let (mut sizes, mut names) = (Usage::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        let (mut counted_at, mut limits) = (None, (None, None));
         loop {
             sleep(INTERVAL).await;
-            let (open, mut sizes) = (self.open(), topics.sizes());
-            let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            for one @ (id, description, replica) in &open {
-                names.entry(description.name()).or_default().push(one);
-                sizes.push((*id, self.measure(*id, replica).await));
+            let mut scope = patrol.next(&self.groups);
+            if scope == Scope::All {
+                (sizes, names, counted_at) = Default::default();
             }
-            let is_full = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>() > max_bytes;
-            let full = sizes.iter().max_by_key(|(_, bytes)| bytes).filter(|_| is_full).map(|(largest, _)| (*largest, (
+            let mut measured = topics.sizes(&scope);
+            for (id, description, replica) in self.open(&scope) {
+                names.entry(description.store).or_default().insert(id);
+                if !replica.shared().is_dropped() {
+                    measured.push((id, (self.measure(id, &replica).await, 0)));
+                }
+            }
+            for (id, size) in measured {
+                if sizes.insert(id, size) != Some(size) {
+                    counted_at = None;
+                }
+            }
+            let index = self.keeper.state.borrow().directory.index;
+            if counted_at.replace(index) != Some(index) {
+                self.note_usage(&sizes);
+            }
+            let is_full = sizes.values().map(|(bytes, _)| bytes).sum::<u64>() > max_bytes;
+            let largest = is_full
+                .then(|| sizes.iter().max_by_key(|(_, (bytes, _))| bytes))
+                .flatten();
+            let full = largest.map(|(largest, _)| (*largest, (
                 problem_kind::FULL_SERVER,
                 format!("the collections exceed the limit of {max_bytes} bytes, and this is the largest"),
                 "Remove entries or consumer groups, or raise --max-bytes on all servers. Until then, writes that add data fail.",
             )));
             self.is_full.store(is_full, Relaxed);
             topics.set_full(full.as_ref());
-            self.note_usage(&sizes, topics);
+            let reached = (
+                full.as_ref().map(|(id, _)| *id),
+                self.keeper.full_prefixes(),
+            );
+            if core::mem::replace(&mut limits, reached) != limits {
+                scope = Scope::All;
+            }
+            let open = self.open(&scope);
             for (id, _, replica) in &open {
                 replica.show(
                     problem_kind::FULL_SERVER,
@@ -73,12 +107,23 @@ impl Hosting {
                         .map(|(_, finding)| finding),
                 );
             }
-            let reviews = open
-                .iter()
-                .map(|one| self.review_one(one, &names[&one.1.name()]));
-            for error in join_all(reviews).await.into_iter().filter_map(Result::err) {
-                // The group reports why it cannot commit.
-                tracing::debug!(%error, "cannot review a collection");
+            let reviews = open.iter().map(async |one| {
+                let ids = names.get(&one.1.store).into_iter().flatten().copied();
+                let mut namesakes = self.open(&Scope::Only(ids.chain([one.0]).collect()));
+                namesakes.retain(|it| it.1.name() == one.1.name());
+                let reviewed = self.review_one(one, &namesakes).await;
+                if let Err(error) = &reviewed {
+                    // The group reports why it cannot commit.
+                    tracing::debug!(%error, "cannot review a collection");
+                }
+                let is_settled = reviewed.is_ok()
+                    && namesakes.len() == 1
+                    && self.is_bound(&one.0)
+                    && one.2.summary().succession.seal.is_none();
+                (!is_settled).then_some(one.0)
+            });
+            for id in join_all(reviews).await.into_iter().flatten() {
+                patrol.again(id);
             }
         }
     }
@@ -97,11 +142,11 @@ impl Hosting {
     }
 
     /// Adds up what each prefix with a limit takes, in memory and in topics' files.
-    fn note_usage(&self, sizes: &[(GroupId, u64)], topics: &topics::Host) {
+    fn note_usage(&self, sizes: &Usage) {
         let Some(access) = self.keeper.access() else {
             return;
         };
-        let (items, state) = (topics.item_bytes(), self.keeper.state.borrow());
+        let state = self.keeper.state.borrow();
         let has_slot = |id| {
             state
                 .directory
@@ -111,10 +156,8 @@ impl Hosting {
         };
         let objects = sizes
             .iter()
-            .filter(|(id, _)| has_slot(id))
-            .filter_map(|(id, bytes)| {
-                Some((state.target(id)?, bytes + items.get(id).unwrap_or(&0)))
-            });
+            .filter(|(id, _)| has_slot(*id))
+            .filter_map(|(id, (bytes, items))| Some((state.target(id)?, bytes + items)));
         access.set_usage(state.grants.usage(objects));
     }
 
@@ -218,7 +261,7 @@ impl Hosting {
     async fn review_one(
         &self,
         (id, description, replica): &Open,
-        namesakes: &[&Open],
+        namesakes: &[Open],
     ) -> Result<(), Obstacle> {
         let (own, all): (_, Vec<_>) = (
             replica.summary(),

@@ -64,11 +64,17 @@ impl Disks {
         }
     }
 
-    pub(super) fn note(&self, topic: &str, trouble: Option<String>) {
+    /// Returns whether the topic's trouble has changed.
+    pub(super) fn note(&self, topic: &str, trouble: Option<String>) -> bool {
         self.own.send_if_modified(|all| match trouble {
             Some(why) => all.insert(topic.to_owned(), why.clone()) != Some(why),
             None => all.remove(topic).is_some(),
-        });
+        })
+    }
+
+    /// Returns how many of this server's topics cannot store items.
+    pub(super) fn troubled(&self) -> usize {
+        self.own.borrow().len()
     }
 
     pub(super) async fn ask(

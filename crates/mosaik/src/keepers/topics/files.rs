@@ -23,6 +23,10 @@ use {
 /// The space that topics leave free. Without it, no command could commit, including one that deletes items.
 const HEADROOM_BYTES: u64 = 128 << 20;
 
+const LOW_SPACE: &str = "less than 128 MiB of the disk are free";
+/// A segment is verified in parts of this size, because fresh memory for a whole one costs more than the check.
+const CHECKED_BYTES: usize = 96 << 10;
+
 /// The topic's directory, that of all topics, and the data directory.
 const DEPTH: usize = 3;
 
@@ -196,15 +200,20 @@ impl Files {
             .write_queued(&mut self.writer.lock())
             .err()
             .map(|error| format!("writing items fails: {error}"));
-        let is_low = self.free_bytes().is_some_and(|free| free < HEADROOM_BYTES);
-        *self.trouble.lock() = failure.or_else(|| {
-            is_low.then(|| {
-                format!(
-                    "less than {} MiB of the disk are free",
-                    HEADROOM_BYTES >> 20
-                )
-            })
-        });
+        let trouble = failure.or_else(|| self.low_space());
+        *self.trouble.lock() = trouble;
+    }
+
+    fn low_space(&self) -> Option<String> {
+        (self.free_bytes()? < HEADROOM_BYTES).then(|| LOW_SPACE.to_owned())
+    }
+
+    /// Updates `trouble` from the free space, unless it has another cause. Does not wait for a running write.
+    pub(super) fn measure(&self) {
+        let (low, mut trouble) = (self.low_space(), self.trouble.lock());
+        if trouble.as_deref().is_none_or(|why| why == LOW_SPACE) {
+            *trouble = low;
+        }
     }
 
     /// Makes all records durable.
@@ -276,6 +285,26 @@ impl Files {
             read.inspect_err(|error| tracing::debug!(%error, "a topic's segment cannot be read"));
         read.ok()
             .filter(|bytes| segments::verify(bytes) == (segment.len(), segment.checksum))
+    }
+
+    pub(super) fn is_intact(&self, segment: &Segment) -> bool {
+        let (mut at, mut checksum, mut step) = (segment.id(), 0, CHECKED_BYTES);
+        while let left @ 1.. = (segment.end.position - at) as usize {
+            let bytes = match self.read(segment.id(), at, left.min(step)) {
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    tracing::debug!(%error, "a topic's segment cannot be read");
+                    return false;
+                }
+            };
+            match segments::intact(&bytes, checksum).last() {
+                Some((len, next)) => (at, checksum) = (at + len as u64, next),
+                // The next record may be longer than the part.
+                None if step < left => step *= 4,
+                None => return false,
+            }
+        }
+        checksum == segment.checksum
     }
 
     pub(super) fn is_sealed(&self, segment: &Segment) -> bool {

@@ -1,7 +1,12 @@
 //! The duties of a topic's leader: advancing the clock, moving dead letters, and handing over if it cannot store items.
 
 use {
-    super::{Host, machine::wall_clock, replica::Replica, upkeep::INTERVAL},
+    super::{
+        Host,
+        machine::wall_clock,
+        replica::Replica,
+        resting::{INTERVAL, Rest},
+    },
     crate::{
         collections::state::Raw,
         topics::{
@@ -14,7 +19,7 @@ use {
     core::time::Duration,
     mosaik_storage::segments::Record,
     std::sync::Weak,
-    tokio::time::{Instant, sleep},
+    tokio::time::Instant,
 };
 
 /// Creating the topic of dead letters normally takes less than this.
@@ -41,10 +46,18 @@ fn ahead(time: u64, clock: u64) -> Option<String> {
 }
 
 impl Replica {
+    /// Returns how long the topic needs no tick, unless a command comes.
+    fn time_to_tick(&self) -> Option<Duration> {
+        let (state, now) = (self.store.state.read(), wall_clock());
+        let left = Duration::from_millis(state.next_tick()?.saturating_sub(now));
+        Some(if now < state.now { INTERVAL } else { left })
+    }
+
     pub(super) async fn tick(&self) {
-        let mut ticked_at = Instant::now();
+        let (mut ticked_at, mut rest) = (Instant::now(), Rest::new(&self.store));
         loop {
-            sleep(INTERVAL).await;
+            let limit = self.time_to_tick().filter(|_| self.group.is_leader());
+            rest.wait(INTERVAL, limit).await;
             let is_due = {
                 let (state, now) = (self.store.state.read(), wall_clock());
                 // If an earlier leader's clock was ahead, only a command shows how far the group's time has come.
@@ -64,12 +77,12 @@ impl Replica {
     }
 
     pub(super) async fn review_leading(&self) {
-        let mut attempts = 0;
+        let (mut attempts, mut is_busy, mut rest) = (0, true, Rest::new(&self.store));
         loop {
-            sleep(REVIEW_INTERVAL).await;
+            rest.pause(REVIEW_INTERVAL, is_busy).await;
             let leads = self.group.is_leader();
-            if leads
-                && self.store.files.trouble.lock().is_some()
+            let is_unfit = leads && self.store.files.trouble.lock().is_some();
+            if is_unfit
                 && let Some(successor) =
                     self.others_with_room().iter().cycle().nth(attempts % 1_024)
             {
@@ -81,17 +94,14 @@ impl Replica {
                 .map(|it| it.now);
             let remedy = "Correct the servers' clocks. Times never decrease, so the difference shrinks by only 3 hours a day. \
                       Meanwhile start readers by offset, or copy the items to a topic with another name and delete this one.";
-            self.show(
-                problem_kind::CLOCK_AHEAD,
-                false,
-                time.and_then(|time| ahead(time, wall_clock())),
-                remedy,
-            );
+            let detail = time.and_then(|time| ahead(time, wall_clock()));
+            is_busy = is_unfit || detail.is_some();
+            self.show(problem_kind::CLOCK_AHEAD, false, detail, remedy);
         }
     }
 
     pub(super) async fn move_dead_letters(&self, host: &Weak<Host>) {
-        let mut worked_at = Instant::now();
+        let (mut failing_since, mut rest) = (None, Rest::new(&self.store));
         loop {
             let mut failure = None;
             while failure.is_none()
@@ -99,13 +109,13 @@ impl Replica {
                 && let Some((group, letters)) = self.dead_letters()
                 && let Some(host) = host.upgrade()
             {
-                failure = self.bury(&host, group, letters).await.err();
+                failure = Box::pin(self.bury(&host, group, letters)).await.err();
             }
-            if failure.is_none() {
-                worked_at = Instant::now();
-            }
+            failing_since = failure
+                .as_ref()
+                .and(failing_since.or_else(|| Some(Instant::now())));
             let detail = failure
-                .filter(|_| worked_at.elapsed() > GRACE)
+                .filter(|_| failing_since.is_some_and(|at| at.elapsed() > GRACE))
                 .map(|fault| {
                     format!(
                         "dead letters cannot be moved to their topic: {}",
@@ -118,7 +128,7 @@ impl Replica {
                 detail,
                 "Remove the cause. Until then, they count as unacknowledged.",
             );
-            sleep(INTERVAL).await;
+            rest.pause(INTERVAL, failing_since.is_some()).await;
         }
     }
 

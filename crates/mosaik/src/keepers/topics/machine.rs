@@ -9,7 +9,7 @@ use {
             wire::unix_ms,
         },
     },
-    core::sync::atomic::{AtomicBool, Ordering},
+    core::sync::atomic::{AtomicBool, AtomicU64, Ordering},
     mosaik_primitives::Digest,
     parking_lot::{Mutex, RwLock},
     std::{collections::BTreeMap, io, path::PathBuf, sync::Arc, time::SystemTime},
@@ -43,7 +43,10 @@ pub(super) struct Store {
     pub(super) doubts: Mutex<BTreeMap<u64, Doubt>>,
     /// Whether the state has caught up since it was last replaced. Until then, it may be arbitrarily old.
     pub(super) is_current: AtomicBool,
+    /// Signals each command, and anything else that a waiting request or a background duty must look at.
     pub(super) changed: watch::Sender<()>,
+    /// How often the server has asked for the files to be reviewed.
+    pub(super) reviews: AtomicU64,
     pub(super) should_flush: Notify,
 }
 
@@ -56,8 +59,13 @@ impl Store {
             doubts: Mutex::default(),
             is_current: AtomicBool::new(false),
             changed: watch::Sender::new(()),
+            reviews: AtomicU64::new(0),
             should_flush: Notify::new(),
         }
+    }
+
+    pub(super) fn wake(&self) {
+        self.changed.send_replace(());
     }
 
     pub(super) fn is_current(&self) -> bool {
@@ -82,7 +90,9 @@ impl Store {
             .map_or(0, |doubt| doubt.upto)
             .max(segment.end.position);
         if is_intact && upto == segment.end.position || state.segment(segment.id()).is_none() {
-            doubts.remove(&segment.id());
+            if doubts.remove(&segment.id()).is_some() {
+                self.wake();
+            }
         } else if !is_intact {
             if !doubts.contains_key(&segment.id()) {
                 tracing::warn!(file = %self.files.path(segment.id()).display(), "a topic's file is damaged or missing; check the disk");
@@ -94,6 +104,7 @@ impl Store {
                     is_missing: true,
                 },
             );
+            self.wake();
         }
     }
 
@@ -110,7 +121,7 @@ impl Store {
         }
         *state = new;
         self.marks.clear();
-        self.changed.send_replace(());
+        self.wake();
     }
 }
 

@@ -5,6 +5,7 @@
 
 use {
     crate::topics::state::{Place, Segment},
+    bytes::Bytes,
     core::ops::Range,
     mosaik_storage::segments,
     parking_lot::Mutex,
@@ -14,6 +15,7 @@ use {
 const SPACING_BYTES: u64 = 8 << 10;
 /// Enough for readers in 32 different segments.
 const MAX_MARKS: usize = 16_384;
+const MAX_KEPT_BYTES: usize = 4 * SPACING_BYTES as usize;
 
 /// A place in a segment, and the checksum of the segment's records before it.
 #[derive(Clone, Copy, PartialEq)]
@@ -24,12 +26,16 @@ pub(super) struct Mark {
 
 /// The marks inside recently read segments, by offset.
 #[derive(Default)]
-pub(super) struct Marks(Mutex<BTreeMap<u64, Mark>>);
+pub(super) struct Marks {
+    marks: Mutex<BTreeMap<u64, Mark>>,
+    /// A verified part. Workers that claim one item at a time would read each part many times.
+    kept: Mutex<Option<(Range<Mark>, Bytes)>>,
+}
 
 impl Marks {
     /// Returns the part of `segment` to read for the record at `offset`, and about `len` bytes.
     pub(super) fn around(&self, segment: &Segment, offset: u64, len: usize) -> Range<Mark> {
-        let marks = self.0.lock();
+        let marks = self.marks.lock();
         let inside = |offsets| {
             let marks = marks.range(offsets).map(|(_, mark)| *mark);
             marks.filter(|it: &Mark| {
@@ -65,7 +71,7 @@ impl Marks {
         if last != part.end {
             return false;
         }
-        let mut marks = self.0.lock();
+        let mut marks = self.marks.lock();
         if marks.len() + found.len() > MAX_MARKS {
             marks.clear();
         }
@@ -73,7 +79,22 @@ impl Marks {
         true
     }
 
+    /// Keeps a verified part in place of the last one, if it is small.
+    pub(super) fn keep_part(&self, part: Range<Mark>, bytes: &Bytes) {
+        *self.kept.lock() = (bytes.len() <= MAX_KEPT_BYTES).then(|| (part, bytes.clone()));
+    }
+
+    pub(super) fn kept_part(&self, part: &Range<Mark>) -> Option<Bytes> {
+        let kept = self.kept.lock();
+        Some(kept.as_ref().filter(|(it, _)| it == part)?.1.clone())
+    }
+
+    pub(super) fn forget_part(&self) {
+        *self.kept.lock() = None;
+    }
+
     pub(super) fn clear(&self) {
-        self.0.lock().clear();
+        self.forget_part();
+        self.marks.lock().clear();
     }
 }

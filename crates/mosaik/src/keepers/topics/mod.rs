@@ -4,6 +4,7 @@
 //! records for the `files`. Clients do not join that group: they send `requests`.
 
 mod admin;
+mod bundles;
 mod disks;
 mod files;
 mod grants;
@@ -16,6 +17,7 @@ mod reading;
 mod replica;
 mod report;
 mod requests;
+mod resting;
 mod shares;
 pub(crate) mod stored;
 mod upkeep;
@@ -27,7 +29,8 @@ use {
         functions::Functions,
         groups::{
             Groups,
-            naming::{DISKS, TOPIC_PREFIX, TOPICS},
+            naming::{BUNDLES, DISKS, TOPIC_PREFIX, TOPICS},
+            patrol::{Patrol, Scope},
         },
         network::{
             Network,
@@ -49,7 +52,7 @@ use {
     parking_lot::Mutex,
     replica::Replica,
     std::{
-        collections::{BTreeMap, BTreeSet},
+        collections::BTreeMap,
         path::PathBuf,
         sync::{Arc, Weak},
     },
@@ -59,6 +62,8 @@ use {
 
 /// Each waiting reader or worker is one call.
 const MAX_CALLS: usize = 8_192;
+/// A client whose bundle is refused sends the requests one by one.
+const MAX_BUNDLES: usize = 256;
 const MAX_DISK_READS: usize = 8;
 
 /// What the topics of one server share.
@@ -88,10 +93,12 @@ pub(super) struct Host {
     topics: Mutex<BTreeMap<String, Running>>,
 }
 
-fn topic_names(descriptions: &BTreeMap<Digest, Vec<u8>>) -> Vec<String> {
+fn topic_names<'a>(
+    descriptions: impl IntoIterator<Item = (&'a Digest, &'a Vec<u8>)>,
+) -> Vec<String> {
     let names = descriptions
-        .values()
-        .filter_map(|it| it.strip_prefix(TOPIC_PREFIX));
+        .into_iter()
+        .filter_map(|(_, it)| it.strip_prefix(TOPIC_PREFIX));
     names
         .map(|name| String::from_utf8_lossy(name).into_owned())
         .collect()
@@ -180,9 +187,22 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
                 let host = weak.upgrade();
                 async move {
                     let host = host.ok_or_else(stopping)?;
-                    Box::pin(host.reply(call, context.caller_info())).await
+                    Box::pin(host.reply(call, context.caller_info(), true)).await
                 }
             });
+    let (weak, bundles) = (
+        Arc::downgrade(host),
+        network.functions().handler().with_function_id(BUNDLES),
+    );
+    let bundles = bundles
+        .with_max_concurrent(MAX_BUNDLES)
+        .serve(move |calls, context| {
+            let host = weak.upgrade();
+            async move {
+                let host = host.ok_or_else(stopping)?;
+                host.reply_to_all(calls, context.caller_info()).await
+            }
+        });
     let weak = Arc::downgrade(host);
     let disks =
         network
@@ -201,14 +221,17 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
             });
     let _handlers = handler
         .ok()
+        .zip(bundles.ok())
         .zip(disks.ok())
         .ok_or_else(|| RoleError("the node already runs a server".into()))?;
     let (mut registry, mut following) = (keeper.state.clone(), Box::pin(host.follow_disks()));
-    let mut copies = keeper.changed.subscribe();
+    let (mut copies, mut reviewing) = (keeper.changed.subscribe(), Box::pin(host.review_in_turn()));
+    let mut patrol = Patrol::default();
     loop {
-        host.open_recorded().await;
+        host.open_recorded(&patrol.next(&host.node.groups)).await;
         tokio::select! {
             never = &mut following => match never {},
+            never = &mut reviewing => match never {},
             Ok(()) = copies.changed() => {}
             changed = registry.changed() => if changed.is_err() {
                 return Err(RoleError(keeper.stopped().await));
@@ -218,31 +241,28 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
 }
 
 impl Host {
-    async fn open_recorded(&self) {
+    async fn open_recorded(&self, scope: &Scope) {
         let _custody = self.node.keeper.custody.lock().await;
-        self.open_in_custody();
+        self.open_in_custody(scope);
     }
 
-    fn open_in_custody(&self) {
-        self.topics
-            .lock()
-            .retain(|_, (replica, _)| !replica.group.shared().is_dropped());
-        let open: BTreeSet<_> = self
-            .topics
-            .lock()
-            .values()
-            .map(|(replica, _)| *replica.group.id())
-            .collect();
-        let closed = self
-            .node
-            .keeper
-            .openable(|id, bytes| open.contains(id) || !bytes.starts_with(TOPIC_PREFIX));
-        for name in topic_names(&closed.into_iter().collect()) {
+    fn open_in_custody(&self, scope: &Scope) {
+        let is_dropped = |(replica, _): &Running| replica.group.shared().is_dropped();
+        if *scope == Scope::All {
+            self.topics.lock().retain(|_, it| !is_dropped(it));
+        }
+        let keeper = &self.node.keeper;
+        let listed = keeper.openable(scope, |_, bytes| !bytes.starts_with(TOPIC_PREFIX));
+        for name in topic_names(listed.iter().map(|(id, bytes)| (id, bytes))) {
+            if self.topics.lock().get(&name).is_some_and(is_dropped) {
+                self.topics.lock().remove(&name);
+            }
             self.topics.lock().entry(name).or_insert_with_key(|name| {
                 let replica = Arc::new(Replica::open(&self.node, name));
                 let (own, host) = (Arc::clone(&replica), self.this.clone());
                 let task = self.node.discovery.tasks().spawn_owned(async move {
                     tokio::join!(
+                        own.follow_leadership(),
                         own.keep_files(),
                         own.tick(),
                         own.review_leading(),
@@ -283,7 +303,7 @@ impl Host {
         let (id, mut copies) = (replica::group_id(name), keeper.changed.subscribe());
         let opened = timeout(wire::POLL, async {
             while keeper.state.borrow().descriptions.contains_key(&id) {
-                self.open_recorded().await;
+                self.open_recorded(&Scope::Only([id].into())).await;
                 if let Some(replica) = self.get(name) {
                     return Some(replica);
                 }

@@ -88,7 +88,13 @@ impl Replica {
         })
     }
 
-    pub(super) async fn claim(&self, turn: Turn, claim: Claim) -> Result<Answer, Fault> {
+    /// Unless the claim `may_wait`, `Nothing` only means that no item is ready at this keeper.
+    pub(super) async fn claim(
+        &self,
+        turn: Turn,
+        claim: Claim,
+        may_wait: bool,
+    ) -> Result<Answer, Fault> {
         let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
         let (mut waking, mut is_confirmed) = (None, false);
         let from = loop {
@@ -99,7 +105,7 @@ impl Replica {
             waking = None;
             match step {
                 Step::Drained if is_confirmed => return Ok(Answer::Drained),
-                _ if is_confirmed => return Ok(Answer::Nothing),
+                _ if is_confirmed || !may_wait => return Ok(Answer::Nothing),
                 Step::Wait
                     if Instant::now() < deadline
                         && timeout_at(deadline, changed.changed()).await.is_ok() =>

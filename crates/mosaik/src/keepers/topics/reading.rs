@@ -162,10 +162,18 @@ impl Replica {
         let is_trusted = !self.store.doubts.lock().contains_key(&segment.id());
         let part = self.store.marks.around(&segment, at.offset, len);
         let (from, upto) = (part.start.at.position, part.end.at.position);
+        let is_claim = len < PAGE_BYTES;
+        if is_claim && let Some(bytes) = self.store.marks.kept_part(&part) {
+            return Ok(excerpt(&bytes, from, at.offset, len));
+        }
         if is_trusted
             && let Ok(bytes) = self.bytes(segment.id(), from, (upto - from) as usize).await
             && self.store.marks.verify(&part, &bytes)
         {
+            let bytes = Bytes::from(bytes);
+            if is_claim {
+                self.store.marks.keep_part(part, &bytes);
+            }
             return Ok(excerpt(&bytes, from, at.offset, len));
         }
         let whole = self.whole(segment, true).await;

@@ -86,6 +86,8 @@ impl Replica {
             .with_key(key(name))
             .with_name(name)
             .with_kind("topic", Default::default())
+            // Servers of 0.6.0 find each other's topics only in their discovery entries.
+            .unlisted(local.keeper.state.borrow().is_upgraded())
             .with_consensus_config(consensus())
             .with_state_machine(Machine::new(Arc::clone(&store)))
             .join_gated(&local.keeper.rules);
@@ -158,7 +160,9 @@ impl Replica {
             .query((), Consistency::Strong)
             .await
             .map_err(|_| Fault::Offline(self.offline()))?;
-        self.store.is_current.store(true, Ordering::Release);
+        if !self.store.is_current.swap(true, Ordering::AcqRel) {
+            self.store.wake();
+        }
         Ok(())
     }
 
@@ -178,6 +182,11 @@ impl Replica {
         if matches!(operation, Operation::Publish(_))
             && turn.is_none_or(|turn| self.store.state.read().sessions.recall(&turn).is_none())
         {
+            // An idle topic may not have noticed yet that the disk has filled up, or been freed.
+            if self.node.disks.troubled() > 0 {
+                self.blocking(|store| store.files.measure()).await;
+                self.show_trouble();
+            }
             self.check_room()?;
         }
         // If no intact copy of a segment is left, new items in it would be lost with the old ones.
@@ -200,7 +209,8 @@ impl Replica {
 
     /// Executes a keeper's own command, which is safe to repeat.
     pub(super) async fn commit(&self, operation: Operation) -> Result<(), Fault> {
-        match self.execute(None, operation).await? {
+        // Boxed, so that the duties of an idle topic do not carry the size of this future.
+        match Box::pin(self.execute(None, operation)).await? {
             Outcome::Refused(error) | Outcome::Published(_, Some(error)) => Err(error.into()),
             Outcome::Undeclared => Err(Fault::Offline("the topic's types have changed".to_owned())),
             _ => Ok(()),

@@ -152,10 +152,12 @@ impl Host {
             .try_for_each(|it| self.policy(it).map(drop))
     }
 
+    /// A claim waits for items only if the call `is_alone`, and so holds up no other.
     pub(super) async fn reply(
         &self,
         call: Envelope<Call>,
         client: &PeerInfo,
+        is_alone: bool,
     ) -> Result<Envelope<Reply>, Fault> {
         let peer = client.id();
         let is_bare = matches!(call, Envelope::Bare(_));
@@ -227,7 +229,7 @@ impl Host {
             .stamp(Some(group), history, is_greeting)
             .map_err(|it| super::fault(&it))?;
         keeper.touch(group, matches!(request, Request::Fetch { .. }));
-        let answer = self.answer(&replica, request, client).await?;
+        let answer = self.answer(&replica, request, client, is_alone).await?;
         if waits {
             permit().await?;
         }
@@ -253,6 +255,7 @@ impl Host {
         replica: &Replica,
         request: Request,
         client: &PeerInfo,
+        is_alone: bool,
     ) -> Result<Answer, Fault> {
         let peer = client.id();
         let require = async |right| {
@@ -293,7 +296,7 @@ impl Host {
             Request::Claim(turn, claim) => {
                 require(Right::Work).await?;
                 replica.check_session(&turn, peer)?;
-                let answer = replica.claim(turn, claim).await?;
+                let answer = replica.claim(turn, claim, is_alone).await?;
                 require(Right::Work).await?;
                 answer
             }
@@ -430,7 +433,7 @@ impl Host {
                 && self.node.keeper.allows(peer, Need::See, replica.group.id())
         });
         let reports = replicas.iter().map(async |replica| {
-            match self.answer(replica, Request::Status, peer).await {
+            match self.answer(replica, Request::Status, peer, true).await {
                 Ok(Answer::Topics(reports)) => Ok(reports),
                 Ok(_) | Err(Fault::Refused(_)) => Ok(Vec::new()),
                 Err(fault) => Err(fault),

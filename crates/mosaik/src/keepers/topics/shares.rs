@@ -1,9 +1,10 @@
 //! Limits what one client can take of a topic's sessions, and what topics can take of a server's memory.
 
 use {
-    super::{Host, replica::Replica},
+    super::{Host, replica::Replica, topic_names},
     crate::{
         collections::replicated::duties::Finding,
+        groups::patrol::Scope,
         topics::{
             Error,
             state::{Consumers, MAX_CLAIMED, Operation, Turn},
@@ -13,7 +14,7 @@ use {
     },
     core::{sync::atomic::Ordering::Relaxed, time::Duration},
     mosaik_state::cluster::grants::Target,
-    std::collections::{BTreeMap, HashMap},
+    std::collections::HashMap,
     tokio::time::Instant,
 };
 
@@ -83,22 +84,15 @@ impl Replica {
 }
 
 impl Host {
-    /// Returns the memory that each topic's state takes.
-    pub(in crate::keepers) fn sizes(&self) -> Vec<(GroupId, u64)> {
-        self.topics
-            .lock()
-            .values()
-            .map(|(it, _)| (*it.group.id(), it.store.state.read().memory_bytes()))
-            .collect()
-    }
-
-    /// Returns the size of each topic's items.
-    pub(in crate::keepers) fn item_bytes(&self) -> BTreeMap<GroupId, u64> {
-        self.topics
-            .lock()
-            .values()
-            .map(|(it, _)| (*it.group.id(), it.store.state.read().bytes()))
-            .collect()
+    /// Returns the memory that each topic's state takes, and the size of its items.
+    pub(in crate::keepers) fn sizes(&self, scope: &Scope) -> Vec<(GroupId, (u64, u64))> {
+        let names = topic_names(scope.of(&self.node.keeper.state.borrow().descriptions));
+        let sizes = names.iter().filter_map(|name| {
+            let replica = self.get(name)?;
+            let state = replica.store.state.read();
+            Some((*replica.group.id(), (state.memory_bytes(), state.bytes())))
+        });
+        sizes.collect()
     }
 
     /// `full` has the largest object and the problem to show there, while the server is full.

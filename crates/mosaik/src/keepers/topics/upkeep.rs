@@ -1,7 +1,11 @@
 //! Keeps a topic's files equal to its state: writes, seals, checks, fetches and removes segments.
 
 use {
-    super::{machine::Store, replica::Replica},
+    super::{
+        machine::Store,
+        replica::Replica,
+        resting::{INTERVAL, Rest},
+    },
     crate::{
         topics::{
             Error,
@@ -11,12 +15,11 @@ use {
     },
     core::{pin::pin, time::Duration},
     std::{io, sync::Arc},
-    tokio::time::{Instant, sleep, timeout},
+    tokio::time::{sleep, timeout},
 };
 
-pub(super) const INTERVAL: Duration = Duration::from_millis(250);
-/// How often the directory is listed, and the free space is measured.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+/// How many of a server's topics look every `INTERVAL` whether their trouble has ended. More look less often.
+const POLLING_TOPICS: usize = 16;
 /// How often a server verifies one more segment. Its topics take turns.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
 /// How long writing may take before other servers get the items.
@@ -74,7 +77,7 @@ impl Store {
             .get(&segment.id())
             .is_some_and(|doubt| doubt.is_missing);
         let is_sealed = !is_missing && self.files.is_sealed(segment);
-        let is_intact = is_sealed || self.files.read_whole(segment).is_some();
+        let is_intact = is_sealed || self.files.is_intact(segment);
         self.judge(segment, is_intact);
         let is_complete = {
             let state = self.state.read();
@@ -101,6 +104,7 @@ impl Store {
 impl Replica {
     pub(super) async fn keep_files(&self) {
         tokio::join!(
+            self.catch_up(),
             self.write(),
             self.tidy(),
             self.scrub(),
@@ -109,11 +113,32 @@ impl Replica {
         );
     }
 
+    async fn catch_up(&self) {
+        let mut changed = self.store.changed.subscribe();
+        loop {
+            if self.store.is_current() || self.group.leader().is_none() {
+                // `self` keeps the channel open.
+                let _ = changed.changed().await;
+            } else if Box::pin(self.refresh()).await.is_err() {
+                sleep(INTERVAL).await;
+            }
+            if self.store.is_current() {
+                // Or each command would wake this task.
+                sleep(INTERVAL).await;
+            }
+        }
+    }
+
     /// An old state would miss the files that retention has removed, and remove those that it does not know yet.
     async fn caught_up(&self) {
-        while !self.store.is_current() && self.refresh().await.is_err() {
-            sleep(INTERVAL).await;
-        }
+        // `self` keeps the channel open.
+        drop(
+            self.store
+                .changed
+                .subscribe()
+                .wait_for(|()| self.store.is_current())
+                .await,
+        );
     }
 
     async fn seal(&self, segment: Segment) {
@@ -137,18 +162,20 @@ impl Replica {
                 .into_iter()
                 .find_map(|id| self.store.state.read().segment_from(id));
             if let Some(segment) = segment {
-                self.verify(segment).await;
+                Box::pin(self.verify(segment)).await;
                 self.seal(segment).await;
                 next = segment.end.position;
             }
         }
     }
 
-    fn show_trouble(&self) {
+    pub(super) fn show_trouble(&self) {
         let files = &self.store.files;
         let trouble = files.trouble.lock().clone();
         let failure = files.failure.get().cloned();
-        self.node.disks.note(&self.name, trouble.clone());
+        if self.node.disks.note(&self.name, trouble.clone()) {
+            self.store.wake();
+        }
         self.show(
             problem_kind::NO_ROOM_FOR_ITEMS,
             true,
@@ -164,11 +191,11 @@ impl Replica {
     }
 
     async fn write(&self) {
-        let (files, mut review_at) = (&self.store.files, Instant::now());
+        let (files, mut rest) = (&self.store.files, Rest::new(&self.store));
         loop {
-            if files.unwritten_bytes() > 0
+            if rest.takes_review(&self.store)
+                || files.unwritten_bytes() > 0
                 || files.trouble.lock().is_some()
-                || review_at <= Instant::now()
             {
                 let mut flushed = pin!(self.blocking(|store| store.files.flush()));
                 if timeout(WRITE_TIMEOUT, &mut flushed).await.is_err() {
@@ -177,18 +204,21 @@ impl Replica {
                     self.show_trouble();
                     flushed.await;
                 }
-                review_at = Instant::now() + REVIEW_INTERVAL;
                 self.show_trouble();
             }
-            // Records are written in either case.
-            let _ = timeout(INTERVAL, self.store.should_flush.notified()).await;
+            let is_troubled = files.trouble.lock().is_some();
+            let rounds = self.node.disks.troubled().div_ceil(POLLING_TOPICS);
+            tokio::select! {
+                () = rest.wait(INTERVAL, is_troubled.then(|| INTERVAL * rounds as u32)) => {}
+                () = self.store.should_flush.notified() => {}
+            }
         }
     }
 
     async fn tidy(&self) {
         let mut swept = 0;
         let mut sealed = 0;
-        let mut review_at = Instant::now();
+        let mut rest = Rest::new(&self.store);
         loop {
             self.caught_up().await;
             let mut unchecked = self.store.doubted(false);
@@ -210,7 +240,10 @@ impl Replica {
                     .await
                     .err());
             }
-            let is_review = review_at <= Instant::now();
+            let is_review = rest.takes_review(&self.store);
+            if is_review {
+                self.store.marks.forget_part();
+            }
             // A running backup may still need the files of removed items.
             if (is_review || first != swept)
                 && let Ok(hold) = Arc::clone(&self.node.keeper.item_files).try_read_owned()
@@ -228,18 +261,22 @@ impl Replica {
                     outcome.map(|error| format!("the topic's files cannot be maintained: {error}")),
                     DISK,
                 );
-                review_at = Instant::now() + REVIEW_INTERVAL;
             }
-            sleep(INTERVAL).await;
+            let is_busy = first != swept || !self.store.doubted(false).is_empty();
+            rest.pause(INTERVAL, is_busy).await;
         }
     }
 
     async fn repair(&self) {
-        let mut had_failed = false;
+        let (mut had_failed, mut rest) = (false, Rest::new(&self.store));
         loop {
             self.caught_up().await;
             let missing = self.store.doubted(true);
             let mut lost = Vec::new();
+            if !missing.is_empty() {
+                // The server is not ready meanwhile.
+                self.group.shared().note_change();
+            }
             if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
                 tracing::warn!(
                     topic = self.name,
@@ -251,7 +288,7 @@ impl Replica {
                 if self.store.files.trouble.lock().is_some() {
                     break;
                 }
-                match self.whole(segment, false).await {
+                match Box::pin(self.whole(segment, false)).await {
                     Ok(_) => self.seal(segment).await,
                     Err(_) if self.store.state.read().segment(segment.id()).is_none() => {}
                     Err(error) => lost.push((error, segment)),
@@ -268,12 +305,15 @@ impl Replica {
                 failure.filter(|_| has_lasted),
                 remedy,
             );
-            sleep(if had_failed { 8 * INTERVAL } else { INTERVAL }).await;
+            let pause = if had_failed { 8 * INTERVAL } else { INTERVAL };
+            let is_busy = had_failed || !self.store.doubted(true).is_empty();
+            rest.pause(pause, is_busy).await;
         }
     }
 
     /// Tells the other keepers whether this one has every item.
     async fn announce(&self) {
+        let mut rest = Rest::new(&self.store);
         loop {
             self.caught_up().await;
             let own = (
@@ -289,15 +329,15 @@ impl Replica {
                     doubts.is_empty()
                 }
             };
-            if has_changed
-                && self.group.leader().is_some()
+            let is_due = has_changed && self.group.leader().is_some();
+            if is_due
                 && let Err(fault) = self
                     .commit(Operation::Holds(own.0, (!is_listed).then_some(own.1)))
                     .await
             {
                 tracing::debug!(?fault, "cannot tell the keepers about this copy");
             }
-            sleep(INTERVAL).await;
+            rest.pause(INTERVAL, is_due).await;
         }
     }
 }

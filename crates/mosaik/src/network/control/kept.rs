@@ -87,7 +87,10 @@ pub(super) async fn maintain(socket: PathBuf, directory: PathBuf, groups: Groups
                 );
             }
         }
-        if let Ok(Err(_)) = tokio::time::timeout(REFRESH_INTERVAL, joins.changed()).await {
+        let pause = groups.pause_after_pass();
+        tokio::time::sleep(pause).await;
+        let interval = REFRESH_INTERVAL.max(10 * pause);
+        if let Ok(Err(_)) = tokio::time::timeout(interval, joins.changed()).await {
             return;
         }
     }

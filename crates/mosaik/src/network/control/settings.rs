@@ -185,6 +185,7 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
             Ok((names, unused, found))
         };
         (names, unused, found) = blocking(tasks, check).await?;
+        tokio::time::sleep(groups.pause_after_pass()).await;
     }
     Ok(())
 }

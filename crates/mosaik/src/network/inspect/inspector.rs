@@ -75,6 +75,7 @@ impl Inspector {
             naming::CALL.into(),
             naming::SCAN.into(),
             naming::TOPICS.into(),
+            naming::BUNDLES.into(),
             naming::DISKS.into(),
             naming::CLUSTER.into(),
             naming::ADMIN.into(),

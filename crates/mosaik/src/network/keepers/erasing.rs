@@ -7,7 +7,11 @@ use {
         registry::{Command, State},
     },
     crate::{
-        groups::{Overview, keeping::Custody},
+        groups::{
+            Overview,
+            keeping::Custody,
+            patrol::{Patrol, Scope},
+        },
         util::{GroupId, inspection::problem_kind},
     },
     core::time::Duration,
@@ -96,9 +100,17 @@ impl Keeper {
     }
 
     pub(super) async fn follow_objects(&self) {
-        let (mut state, mut had_failed) = (self.state.clone(), false);
+        let (mut state, mut had_failed, mut patrol) =
+            (self.state.clone(), false, Patrol::default());
         loop {
-            let failure = self.reconcile().await.err();
+            let outcome = match self.note_new(&patrol.next(&self.node.groups)).await {
+                Ok(false) => self.reconcile().await,
+                outcome => outcome,
+            };
+            if !matches!(outcome, Ok(true)) {
+                patrol.restart();
+            }
+            let failure = outcome.err();
             if core::mem::replace(&mut had_failed, failure.is_some()) || had_failed {
                 self.show_failure(
                     problem_kind::FAILING_DISK,
@@ -117,6 +129,41 @@ impl Keeper {
     }
 
     /// Returns the dropped objects of which this node has a copy.
+    /// Does what `reconcile` would, if the groups in `scope` need at most their first note. Otherwise returns `false`.
+    async fn note_new(&self, scope: &Scope) -> io::Result<bool> {
+        let (Scope::Only(ids), Some(own)) =
+            (scope, self.identity().filter(|_| self.is_caught_up()))
+        else {
+            return Ok(false);
+        };
+        let (_custody, mut new) = (self.custody.lock().await, BTreeMap::new());
+        for id in ids {
+            let state = self.state.borrow();
+            let wanted = state
+                .directory
+                .objects
+                .get(id)
+                .map(|it| (own.cluster, it.generation));
+            match self.copies.note(id) {
+                _ if state.fate(id, self.copies.generation(id)) == Fate::Dropped => {
+                    return Ok(false);
+                }
+                None => new.extend(wanted.map(|note| (*id, note))),
+                note if note == wanted => {}
+                Some(_) => return Ok(false),
+            }
+        }
+        if !new.is_empty() {
+            let groups = &self.node.groups;
+            self.copies
+                .edit(groups, |it| it.groups.extend(&new))
+                .await?;
+            groups.changes().note(new.into_keys());
+            self.changed.send_replace(());
+        }
+        Ok(true)
+    }
+
     fn dropped(&self, state: &State, joined: &[Overview]) -> BTreeSet<GroupId> {
         // A program's own group may be waiting to be founded again.
         let is_copy = |it: &&Overview| {
@@ -209,6 +256,7 @@ impl Keeper {
                 it.needs_scrub |= had_values;
             })
             .await?;
+        groups.changes().note_all();
         self.changed.send_replace(());
         Ok(!is_deferred)
     }

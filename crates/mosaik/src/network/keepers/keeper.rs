@@ -2,7 +2,7 @@
 
 use {
     super::{
-        ClusterId, Copies, Host, INTERVAL, Locator, Obstacle, Role, Settings, kept,
+        ClusterId, Copies, Host, INTERVAL, Locator, Obstacle, Role, Settings, kept_of,
         objects::wall_clock,
         registry::{Command, Registry, State},
         rivals::Rivals,
@@ -12,6 +12,7 @@ use {
         groups::{
             Consistency, Group, Halted, Overview,
             keeping::{Custody, Signals},
+            patrol::{Patrol, Scope},
         },
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
@@ -66,6 +67,8 @@ pub(crate) struct Keeper {
     pub(crate) signals: Arc<Signals>,
     pub(super) touched: Mutex<BTreeSet<GroupId>>,
     pub(super) started_at: u64,
+    pub(super) readiness: Mutex<Patrol>,
+    pub(super) liveness: Mutex<Patrol>,
 }
 
 impl_debug! { Keeper { role, .. } }
@@ -90,7 +93,7 @@ impl Keeper {
             .with_key(super::registry::NAME)
             .with_name(super::registry::NAME)
             .with_custody(Custody::Registry(of))
-            .with_state_machine(Registry(sender))
+            .with_state_machine(Registry(sender, local.groups.changes().clone()))
             .with_consensus_config(super::registry::consensus())
             .join_gated(rules);
         let keeper = Arc::new(Self {
@@ -114,6 +117,8 @@ impl Keeper {
             signals,
             touched: Mutex::default(),
             started_at: wall_clock(),
+            readiness: Mutex::default(),
+            liveness: Mutex::default(),
         });
         let (this, handler) = (Arc::clone(&keeper), keeper.serve());
         local.discovery.tasks().spawn(async move {
@@ -198,15 +203,51 @@ impl Keeper {
     async fn steer(&self) {
         let (mut state, mut joins) = (self.state.clone(), self.node.groups.joins());
         let mut changed = self.changed.subscribe();
+        // These concern all groups, and no change of a group announces them.
+        let circumstances = || {
+            let checks = [
+                self.check_undisputed().is_ok(),
+                self.serving().is_ok(),
+                self.check_registry().is_ok(),
+            ];
+            let grants = self.access().map(|it| it.version());
+            (
+                self.keepers(),
+                self.running(),
+                self.identity(),
+                checks,
+                grants,
+            )
+        };
+        let (mut patrol, mut known) = (Patrol::default(), circumstances());
+        let mut has_news = move || core::mem::replace(&mut known, circumstances()) != known;
         loop {
             self.advertise();
-            let (groups, keepers) = (kept(&self.node.groups), self.keepers());
+            if has_news() {
+                patrol.restart();
+            }
+            patrol.again(*self.registry.id());
+            let scope = patrol.next(&self.node.groups);
+            let (groups, keepers) = (kept_of(&self.node.groups, &scope), self.keepers());
             for group in &groups {
                 group.set_terms(self.terms(group));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
             }
             self.report(&groups, &keepers);
-            drop(groups);
+            // A problem is shown only once it has lasted.
+            for group in groups {
+                if group
+                    .shared
+                    .kept
+                    .as_ref()
+                    .is_some_and(|it| !it.troubled.lock().is_empty())
+                {
+                    patrol.again(*group.config.group_id());
+                }
+            }
+            if has_news() {
+                patrol.restart();
+            }
             tokio::select! {
                 Ok(()) = state.changed() => {}
                 Ok(()) = joins.changed() => {}
@@ -237,9 +278,11 @@ impl Keeper {
 
     /// Writes what this node knows to the registry. Failures show as problems of the groups that wait.
     async fn write(&self, of: u32) {
+        let mut patrol = Patrol::default();
         loop {
             self.registry.when().online().await;
-            if let Err(obstacle) = self.write_once(of).await {
+            if let Err(obstacle) = self.write_once(of, &mut patrol).await {
+                patrol.restart();
                 tracing::debug!("{}", obstacle.detail);
             }
             tokio::select! {
@@ -250,16 +293,14 @@ impl Keeper {
     }
 
     /// Returns the groups to adopt, and the other commands that record how this node's groups began.
-    async fn unrecorded(&self) -> (Vec<GroupId>, Vec<Command>) {
+    async fn unrecorded(&self, scope: &Scope) -> (Vec<GroupId>, Vec<Command>) {
         let _custody = self.custody.lock().await;
-        let mut origins: BTreeMap<_, _> = self
-            .copies
-            .stored
-            .lock()
-            .iter()
-            .map(|id| (*id, None))
-            .collect();
-        for Overview { config, shared, .. } in kept(&self.node.groups) {
+        let stored = match (scope, self.copies.stored.lock()) {
+            (Scope::All, stored) => stored.clone(),
+            (Scope::Only(ids), stored) => ids & &stored,
+        };
+        let mut origins: BTreeMap<_, _> = stored.into_iter().map(|id| (id, None)).collect();
+        for Overview { config, shared, .. } in kept_of(&self.node.groups, scope) {
             let genesis = shared.kept.as_ref().and_then(|it| it.genesis.lock().take());
             if shared.has_history() || genesis.is_some() {
                 origins
@@ -288,7 +329,7 @@ impl Keeper {
         (existing, commands)
     }
 
-    async fn write_once(&self, of: u32) -> Result<(), Obstacle> {
+    async fn write_once(&self, of: u32, patrol: &mut Patrol) -> Result<(), Obstacle> {
         self.confirm().await?;
         if let Some(time) = self
             .superseded_by()
@@ -296,7 +337,8 @@ impl Keeper {
         {
             self.execute(Command::Superseded(time)).await?;
         }
-        let (existing, commands) = self.unrecorded().await;
+        let scope = patrol.next(&self.node.groups);
+        let (existing, commands) = self.unrecorded(&scope).await;
         if self.check_room().is_ok() {
             self.adopt(&existing).await?;
             futures::future::try_join_all(commands.into_iter().map(|it| self.execute(it))).await?;
@@ -311,7 +353,7 @@ impl Keeper {
             .await?;
             self.is_current.store(true, Ordering::Release);
         }
-        self.record_recoveries().await?;
+        self.record_recoveries(&scope).await?;
         self.record_use().await
     }
 }

@@ -24,7 +24,7 @@ mod wire;
 
 use {
     super::inspect::Inspector,
-    crate::groups::{Groups, Overview},
+    crate::groups::{Groups, Overview, patrol::Scope},
     core::time::Duration,
     std::sync::Arc,
 };
@@ -72,7 +72,11 @@ pub(super) fn start(
 
 /// Returns the running groups that are under keepers.
 fn kept(groups: &Groups) -> Vec<Overview> {
-    let mut joined = groups.overview();
+    kept_of(groups, &Scope::All)
+}
+
+fn kept_of(groups: &Groups, scope: &Scope) -> Vec<Overview> {
+    let mut joined = groups.overview_of(scope);
     joined.retain(|group| group.shared.kept.is_some() && !*group.shared.ended.borrow());
     joined
 }

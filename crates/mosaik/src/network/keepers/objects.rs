@@ -5,6 +5,7 @@ use {
     crate::{
         groups::{
             Overview,
+            patrol::Scope,
             terms::{Intent, Side, Terms},
         },
         peer::PeerInfo,
@@ -137,10 +138,11 @@ impl Keeper {
     /// [`custody`](Self::custody) until they are open.
     pub(crate) fn openable(
         &self,
+        scope: &Scope,
         is_open: impl Fn(&GroupId, &[u8]) -> bool,
     ) -> Vec<(GroupId, Vec<u8>)> {
         let state = self.state.borrow();
-        let closed = state.descriptions.iter().filter(|(id, bytes)| {
+        let closed = scope.of(&state.descriptions).filter(|(id, bytes)| {
             !is_open(id, bytes) && state.fate(id, self.copies.generation(id)) == Fate::Listed
         });
         closed.map(|(id, bytes)| (*id, bytes.clone())).collect()

@@ -68,7 +68,9 @@ impl Keeper {
             let is_registry = group.config.group_id() == self.registry.id();
             if is_registry {
                 // Existing groups keep working while their voters become keepers one at a time.
-                let is_error = !groups.iter().any(has_leader) || self.miscount().is_some();
+                let is_error = registry.is_some()
+                    && (!super::kept(&self.node.groups).iter().any(has_leader)
+                        || self.miscount().is_some());
                 show(
                     group,
                     problem_kind::WAITING_FOR_KEEPERS,
@@ -159,7 +161,7 @@ impl Keeper {
         self.host()?.failure()
     }
 
-    fn full_prefixes(&self) -> Option<Obstacle> {
+    pub(crate) fn full_prefixes(&self) -> Option<Obstacle> {
         let (access, limits) = (self.access()?, &self.state.borrow().grants.limits);
         let full = limits
             .iter()

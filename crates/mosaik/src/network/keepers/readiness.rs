@@ -3,7 +3,10 @@
 use {
     super::{Keeper, objects::wall_clock},
     crate::{
-        groups::Overview,
+        groups::{
+            Overview,
+            patrol::{Patrol, Scope},
+        },
         util::{
             GroupId,
             inspection::{node, problem_kind},
@@ -12,11 +15,14 @@ use {
     core::{convert::Infallible, time::Duration},
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, registry::Standing},
+    parking_lot::Mutex,
     std::collections::BTreeMap,
 };
 
 /// A cause is logged if two checks in a row find it, which leaves out most elections.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// About the most causes in groups that are logged at one time.
+const MAX_LOGGED: usize = 64;
 const START_CHECKS: u32 = 10;
 /// How long a running server has to open and found a new object.
 const FOUNDING_MS: u64 = 10_000;
@@ -39,31 +45,26 @@ const NOT_THE_SERVERS: [&str; 12] = [
 impl Keeper {
     /// Succeeds if this node is an up-to-date voter of all its groups, and has no fault of its own.
     pub(crate) fn check_ready(&self) -> Result<(), String> {
-        self.causes()
+        self.causes(1)
             .next()
             .map_or(Ok(()), |(place, why)| Err(place + &why))
     }
 
     /// Fails if the disk or a group has failed in a way that only a restart ends.
     pub(crate) fn check_alive(&self) -> Result<(), String> {
-        for group in self.node.groups.overview() {
+        let found = self.find(&self.liveness, 1, |group| {
             let status = group.shared.status.lock();
-            if let Some(halted) = status
-                .halted
-                .as_ref()
-                .filter(|halted| halted.needs_restart())
-            {
-                return Err(halted.to_string());
-            }
-            if let Some(problem) = status
+            let halted = status.halted.as_ref().filter(|it| it.needs_restart());
+            let failed = status
                 .problems
                 .iter()
-                .find(|problem| problem.kind == problem_kind::FAILED_DISK)
-            {
-                return Err(problem.detail.clone());
-            }
-        }
-        Ok(())
+                .find(|it| it.kind == problem_kind::FAILED_DISK);
+            let why = halted
+                .map(ToString::to_string)
+                .or_else(|| Some(failed?.detail.clone()));
+            Some(vec![why?])
+        });
+        found.into_iter().next().map_or(Ok(()), Err)
     }
 
     /// Logs each cause of unreadiness and its end, once for all groups that share it.
@@ -78,7 +79,10 @@ impl Keeper {
         let mut is_logged = BTreeMap::<String, bool>::new();
         loop {
             tokio::time::sleep(LOG_INTERVAL).await;
-            let causes: BTreeMap<_, _> = self.causes().map(|(place, why)| (why, place)).collect();
+            let causes: BTreeMap<_, _> = self
+                .causes(MAX_LOGGED)
+                .map(|(place, why)| (why, place))
+                .collect();
             let state = if causes.is_empty() {
                 "ready again"
             } else {
@@ -101,23 +105,53 @@ impl Keeper {
     }
 
     /// Returns each cause of unreadiness after a prefix that names its group, if it has one.
-    fn causes(&self) -> impl Iterator<Item = (String, String)> {
+    fn find<T>(
+        &self,
+        patrol: &Mutex<Patrol>,
+        limit: usize,
+        look: impl Fn(&Overview) -> Option<Vec<T>>,
+    ) -> Vec<T> {
+        let groups = &self.node.groups;
+        let all = || {
+            groups
+                .overview()
+                .iter()
+                .map(|it| *it.config.group_id())
+                .collect()
+        };
+        patrol.lock().find(groups, all, limit, |id| {
+            look(groups.overview_of(&Scope::Only([*id].into())).first()?)
+        })
+    }
+
+    /// Returns the node's own causes, and about `limit` of its groups.
+    fn causes(&self, limit: usize) -> impl Iterator<Item = (String, String)> {
         let listed = self
             .check_rule()
             .and_then(|()| self.check_registry())
             .and_then(|()| self.serving().and(self.check_oldest()))
             .and_then(|()| self.check_listed(&self.keepers()));
         let own = listed.err().into_iter().chain(self.host_failure());
-        let groups = self.node.groups.overview().into_iter();
+        let of_groups = core::iter::once_with(move || {
+            self.find(&self.readiness, limit, |group| {
+                let is_founding = self.is_founding(&self.state.borrow(), group.config.group_id());
+                Some(self.causes_in(group)).filter(|it| !it.is_empty() || is_founding)
+            })
+        });
         own.map(|it| (String::new(), it.to_string()))
-            .chain(groups.flat_map(|group| self.causes_in(&group)))
+            .chain(of_groups.flatten())
     }
 
     /// Returns whether an object has no data yet, or a client has only just created it.
     pub(crate) fn is_new(&self, state: &super::registry::State, group: &GroupId) -> bool {
+        let object = state.directory.objects.get(group);
+        object.is_some_and(|it| it.standing == Standing::Unwritten)
+            || self.is_founding(state, group)
+    }
+
+    fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
         state.directory.objects.get(group).is_some_and(|it| {
-            it.standing == Standing::Unwritten
-                || it.created_at > self.started_at && wall_clock() < it.created_at + FOUNDING_MS
+            it.created_at > self.started_at && wall_clock() < it.created_at + FOUNDING_MS
         })
     }
 

@@ -3,8 +3,8 @@
 //! Lost keepers that return may follow the recovered registry, and still have a majority of another group among themselves.
 
 use {
-    super::{Keeper, Obstacle, kept, registry::Command},
-    crate::groups::Overview,
+    super::{Keeper, Obstacle, kept_of, registry::Command},
+    crate::groups::{Overview, patrol::Scope},
     futures::future::try_join_all,
     mosaik_protocol::consensus::Term,
     mosaik_state::cluster::Fate,
@@ -27,8 +27,8 @@ impl Keeper {
         ))
     }
 
-    pub(super) async fn record_recoveries(&self) -> Result<(), Obstacle> {
-        let changes = kept(&self.node.groups)
+    pub(super) async fn record_recoveries(&self, scope: &Scope) -> Result<(), Obstacle> {
+        let changes = kept_of(&self.node.groups, scope)
             .into_iter()
             .filter(|it| it.shared.leadership.borrow().online)
             .filter_map(|it| {

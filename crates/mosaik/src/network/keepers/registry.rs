@@ -3,7 +3,7 @@
 use {
     crate::groups::{
         ApplyContext, ConsensusConfig, GroupConfig, LogReplaySync, MergePolicy, StateMachine,
-        replay,
+        patrol::Changes, replay,
     },
     mosaik_primitives::Digest,
     mosaik_storage::DiskStore,
@@ -24,12 +24,7 @@ pub(super) fn consensus() -> ConsensusConfig {
 
 /// Reads the registry from a backup. It is empty if the node was no keeper. May block.
 pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
-    let config = GroupConfig::new(
-        NAME.into(),
-        consensus(),
-        &Registry(watch::Sender::default()),
-        Vec::new(),
-    );
+    let config = GroupConfig::new(NAME.into(), consensus(), &Registry::default(), Vec::new());
     let stored = replay::<Registry>(store, *config.group_id())?;
     let saved = stored.snapshot.map(|it| State::decode(&it));
     let mut state = saved
@@ -42,7 +37,49 @@ pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
     Ok(state)
 }
 
-pub(super) struct Registry(pub(super) watch::Sender<State>);
+#[derive(Default)]
+pub(super) struct Registry(pub(super) watch::Sender<State>, pub(super) Changes);
+
+/// Applies a command, and notes the groups whose records it may have changed.
+fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
+    let group = match &command {
+        Command::Describe { group, .. }
+        | Command::Found(group, _)
+        | Command::Record { group, .. }
+        | Command::Keep { group, .. }
+        | Command::Bind { group, .. } => Some(*group),
+        // No duty acts on a later time of use.
+        Command::Touch(_) => {
+            state.apply(command, now);
+            return;
+        }
+        _ => None,
+    };
+    // A description may displace an unwritten object.
+    let others = |state: &State| {
+        let objects = &state.directory.objects;
+        objects.len() - usize::from(group.is_some_and(|it| objects.contains_key(&it)))
+    };
+    let before = others(state);
+    state.apply(command, now);
+    let Some(group) = group.filter(|_| others(state) == before) else {
+        return changes.note_all();
+    };
+    let object = state.directory.objects.get(&group);
+    let namesakes = object
+        .into_iter()
+        .flat_map(|it| state.directory.named(&it.name));
+    changes.note(namesakes.map(|(id, _)| id).chain([group]));
+}
+
+impl Registry {
+    fn replace(&self, new: State) {
+        self.0.send_modify(|state| {
+            *state = new;
+            self.1.note_all();
+        });
+    }
+}
 
 impl StateMachine for Registry {
     type Command = Command;
@@ -59,15 +96,14 @@ impl StateMachine for Registry {
             .committed_time()
             .duration_since(std::time::UNIX_EPOCH)
             .map_or(0, crate::util::inspection::millis);
-        self.0.send_modify(|state| {
-            state.apply(command, now);
-        });
+        self.0
+            .send_modify(|state| apply(state, command, now, &self.1));
     }
 
     fn query(&self, (): ()) {}
 
     fn start_over(&mut self) -> bool {
-        self.0.send_replace(State::default());
+        self.replace(State::default());
         true
     }
 
@@ -79,8 +115,7 @@ impl StateMachine for Registry {
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
-        self.0
-            .send_replace(State::decode(&bytes).map_err(io::Error::other)?);
+        self.replace(State::decode(&bytes).map_err(io::Error::other)?);
         Ok(true)
     }
 
@@ -99,7 +134,7 @@ mod tests {
     fn records_never_change_and_survive_snapshots() {
         let mut random = Prng::new(1);
         let mut id = || Digest::from_bytes([(random.next() % 100) as u8; 32]);
-        let mut registry = Registry(watch::Sender::default());
+        let mut registry = Registry::default();
         for step in 0..1_000u32 {
             let (before, bytes) = (registry.0.borrow().clone(), step.to_le_bytes().to_vec());
             let command = match step % 5 {

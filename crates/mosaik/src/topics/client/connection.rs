@@ -1,7 +1,10 @@
 //! [`Connection`]: finds a keeper of a topic, and repeats requests until one answers.
 
 use {
-    super::types::Types,
+    super::{
+        courier::{self, Courier},
+        types::Types,
+    },
     crate::{
         credentials::DENIED,
         discovery::Discovery,
@@ -9,12 +12,12 @@ use {
         functions::CallError,
         network::{
             Network,
-            keepers::{Located, Locator, Obstacle},
+            keepers::{Located, Locator},
         },
         topics::{
             Error, Start,
             state::{Operation, Outcome, Place, Settings, Turn, check_name, hash},
-            wire::{self, Answer, Call, Calls, Fault, POLL, Reply, Request},
+            wire::{self, Answer, Call, Fault, POLL, Reply, Request},
         },
         util::{
             Backoff, PeerId,
@@ -36,7 +39,7 @@ use {
 };
 
 /// How long the first attempt at a request may take. Later ones get longer, for slow links.
-const ATTEMPT_TIMEOUT: Backoff = Backoff::new(
+pub(super) const ATTEMPT_TIMEOUT: Backoff = Backoff::new(
     POLL.saturating_add(Duration::from_secs(1)),
     Duration::from_mins(1),
 );
@@ -56,7 +59,7 @@ const PROBLEM_LIFETIME: Duration = Duration::from_secs(75);
 
 const ABSENT: &str =
     "no server was found. Topics need `mosaik server`; if one runs, see `mosaik doctor`";
-const SILENT: &str = "no server answers";
+pub(super) const SILENT: &str = "no server answers";
 
 /// Everything that identifies a topic and reaches its keepers.
 #[derive(Clone)]
@@ -67,7 +70,7 @@ pub(super) struct Target {
     /// The type of dynamic items, if the program has one.
     pub(super) shape: Option<Arc<Shape>>,
     pub(super) discovery: Discovery,
-    calls: Calls,
+    courier: Arc<Courier>,
     locator: Arc<Locator>,
 }
 
@@ -79,7 +82,7 @@ impl Target {
             timeout: Duration::from_secs(30),
             shape: None,
             discovery: network.discovery().clone(),
-            calls: wire::caller(network.functions()),
+            courier: Courier::of(network),
             locator: Arc::clone(&network.locator),
         }
     }
@@ -89,6 +92,7 @@ impl Target {
             target: self.clone(),
             may_create: create,
             has_greeted: false.into(),
+            is_brisk: false.into(),
             server: Mutex::default(),
             version: AtomicU64::new(0),
             history: Mutex::default(),
@@ -106,6 +110,8 @@ pub(super) struct Connection {
     /// Applies only at first contact, so that a running program does not bring a deleted topic back.
     may_create: bool,
     has_greeted: AtomicBool,
+    /// Whether the latest request was executed by the leader, so that the next is unlikely to hold up a bundle.
+    is_brisk: AtomicBool,
     /// The keeper in use, and when it was chosen.
     server: Mutex<Option<(PeerId, Instant)>>,
     version: AtomicU64,
@@ -152,7 +158,7 @@ impl Connection {
     ) -> Result<Reply, Fault> {
         let Target {
             name,
-            calls,
+            courier,
             locator,
             ..
         } = &self.target;
@@ -167,6 +173,7 @@ impl Connection {
         if resets.is_some_and(|resets| resets != known.resets) {
             return Err(Error::Stale.into());
         }
+        let is_bundled = request.fits_a_bundle() && self.is_brisk.load(Relaxed);
         let call = Call {
             topic: name.clone(),
             // Other data may have other types under the same version.
@@ -180,19 +187,16 @@ impl Connection {
         let expected = locator
             .expectation(&known, is_greeting)
             .map_err(|why| Fault::Offline(why.to_string()))?;
-        let reply = timeout(limit, Box::pin(wire::call(calls, &server, expected, call)))
-            .await
-            .unwrap_or(Err(CallError::Timeout));
-        let (stamp, mut reply) = reply.map_err(|error| match error {
-            CallError::Application(fault) => fault,
-            error if error.has_run() == Some(false) => {
-                Fault::Offline(Obstacle::of_call(&error).map_or_else(
-                    || format!("{SILENT} ({error})"),
-                    |why| format!("{SILENT}: {why}"),
-                ))
+        let reply = async {
+            if is_bundled {
+                courier.send(server, expected, call).await
+            } else {
+                courier.send_alone(server, expected, call).await
             }
-            error => Fault::Unknown(format!("{SILENT} ({error})")),
-        })?;
+        };
+        let (stamp, mut reply) = timeout(limit, reply)
+            .await
+            .unwrap_or_else(|_| Err(courier::fault(CallError::Timeout)))?;
         locator
             .accept(stamp)
             .map_err(|why| Fault::Unknown(why.to_string()))?;
@@ -220,6 +224,7 @@ impl Connection {
     ) -> Result<(PeerId, Reply), Fault> {
         let servers = self
             .target
+            .courier
             .calls
             .candidates()
             .borrow()
@@ -325,6 +330,9 @@ impl Connection {
         let was_uncertain = core::mem::replace(is_uncertain, true);
         let reply = self.ask(server, request.clone(), resets, limit).await;
         *is_uncertain = was_uncertain || matches!(reply, Err(Fault::Unknown(_)));
+        let is_brisk = |it: &Reply| it.is_preferred && matches!(it.answer, Answer::Done(..));
+        self.is_brisk
+            .store(reply.as_ref().is_ok_and(is_brisk), Relaxed);
         if !reply
             .as_ref()
             .is_ok_and(|reply| reply.is_preferred || since.elapsed() < LEADER_SEARCH_INTERVAL)

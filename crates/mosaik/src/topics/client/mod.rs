@@ -2,6 +2,7 @@
 
 mod batches;
 mod connection;
+mod courier;
 mod held;
 pub(super) mod item;
 pub(super) mod job;

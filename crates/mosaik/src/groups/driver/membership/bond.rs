@@ -44,6 +44,7 @@ pub(crate) struct Up {
     /// Whether the peer has tried to write without a writer ticket.
     pub(crate) write_attempted: bool,
     pub(super) screening: super::terms::Screening,
+    pub(super) urgency: super::urgency::Urgency,
 }
 
 pub(crate) struct Bond {
@@ -456,6 +457,7 @@ impl Member {
             state,
             write_attempted: false,
             screening: super::terms::Screening::default(),
+            urgency: super::urgency::Urgency::default(),
         });
         bond.failures = 0;
         bond.evidence.refuses_us = None;

@@ -20,7 +20,7 @@ use {
 const OBSERVER_BONDS: usize = 2;
 
 /// The peers that discovery shows in a group.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Listed {
     pub(crate) peers: BTreeSet<PeerKey>,
     /// Those of `peers` that are observers.
@@ -80,14 +80,13 @@ impl Driver {
             }
         }
         self.seen = SeenVersions(seen);
-        let slots: Vec<_> = self.members.keys().copied().collect();
-        for slot in slots {
-            let listed = listed.remove(&slot).unwrap_or_default();
-            let Some(member) = self.members.get_mut(&slot) else {
-                continue;
-            };
-            if member.membership.listed != listed {
-                member.set_listed(listed, &mut self.io);
+        let registry = self.registry.and_then(|id| self.by_id.get(&id).copied());
+        let nobody = Listed::default();
+        for (&slot, member) in &mut self.members {
+            let listed_as = registry.filter(|_| member.config.naming.is_unlisted);
+            let listed = listed.get(&listed_as.unwrap_or(slot)).unwrap_or(&nobody);
+            if member.membership.listed != *listed {
+                member.set_listed(listed.clone(), &mut self.io);
                 self.dirty.insert(slot);
             }
             if member.membership.admission.needs_tickets() || member.shared.grants().is_some() {

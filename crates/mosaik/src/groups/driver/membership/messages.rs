@@ -42,11 +42,18 @@ impl Member {
             return;
         };
         self.log.note_sent(&message, now);
+        let can_wait = self.can_wait(&message, now);
         let message = message.encode();
         let len = message.len() as u64;
         let slot = up.slot;
         let metrics = &self.shared.metrics;
-        if up.lane.send(Frame::Core { slot, message }).is_ok() {
+        let frame = Frame::Core { slot, message };
+        let queued = if can_wait {
+            up.lane.defer(frame)
+        } else {
+            up.lane.send(frame)
+        };
+        if queued.is_ok() {
             metrics.messages_sent.increment(1);
             metrics.bytes_sent.increment(len);
         } else {
@@ -87,6 +94,7 @@ impl Member {
             return Ok(());
         }
         if let Some(message) = self.screen(peer, message, bytes, io) {
+            self.note_urgency(&message, io.now);
             self.receive_paced(message, bytes, io);
         }
         Ok(())

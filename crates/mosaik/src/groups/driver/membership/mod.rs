@@ -11,6 +11,7 @@ pub(super) mod peers;
 pub(super) mod probe;
 mod refusals;
 mod terms;
+mod urgency;
 
 use {
     super::{

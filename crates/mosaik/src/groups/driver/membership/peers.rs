@@ -156,9 +156,10 @@ impl Peers {
         }
     }
 
-    /// Writes the frames queued during this iteration of the driver loop.
-    pub(crate) fn flush(&self) {
-        self.flushes.flush();
+    /// Writes the frames queued during this iteration of the driver loop. Returns when deferred
+    /// frames are due.
+    pub(crate) fn flush(&self, now: Instant) -> Option<Instant> {
+        self.flushes.flush(now)
     }
 
     pub(crate) fn lane_ids(&self) -> Arc<AtomicU64> {

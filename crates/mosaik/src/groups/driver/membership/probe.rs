@@ -51,11 +51,9 @@ impl Member {
         let alone = self.membership.listed.peers.is_empty() && self.leaving.is_none();
         let wait = Backoff::new(INITIAL_DELAY, MAX_DELAY).after(self.membership.probing.rounds);
         // Servers compare namesakes by content, and tell their clients. A single server is rightly alone.
-        let is_served = self
-            .shared
-            .kept
-            .as_ref()
-            .is_some_and(|kept| kept.is_client || self.config.naming.is_internal);
+        let is_served = self.shared.kept.as_ref().is_some_and(|kept| {
+            kept.is_client || self.config.naming.is_internal || self.config.naming.is_unlisted
+        });
         let at = (alone && !is_served).then(|| io.now + wait);
         let timer = Timer::Probe(self.slot);
         io.timers.set(timer, &mut self.membership.probing.timer, at);

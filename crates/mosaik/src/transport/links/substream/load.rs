@@ -7,7 +7,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// sub-stream's window, so that the route changes before the window is full.
 const BULK_BYTES: usize = 384 << 10;
 /// A sub-stream is chatty from this many writes per period on.
-const CHATTY_WRITES: usize = 256;
+const CHATTY_WRITES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Demand {

@@ -1,0 +1,93 @@
+//! Decides which of a leader's messages to other keepers may wait for their lane's next write (ADR 51).
+//!
+//! A commit needs only the fastest majority, and a follower rarely needs to hear of it at once. Consensus tolerates
+//! any delay, so a wrong decision costs only the time that a lane defers a frame.
+
+use {
+    crate::groups::driver::member::Member,
+    core::{cmp::Reverse, time::Duration},
+    mosaik_primitives::time::Instant,
+    mosaik_protocol::consensus::{Body, LogIndex, Message, PeerKey},
+};
+
+/// How long a follower counts as waiting for commits after it has forwarded a command.
+const FORWARDING: Duration = Duration::from_secs(1);
+
+/// What a leader has heard from one follower.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Urgency {
+    /// The follower's latest acknowledgement, and when it arrived.
+    acked: (LogIndex, Reverse<Instant>),
+    forwarding_until: Instant,
+}
+
+impl Urgency {
+    fn note(&mut self, body: &Body, now: Instant) {
+        match body {
+            Body::AppendAck { matched } if *matched != self.acked.0 => {
+                self.acked = (*matched, Reverse(now));
+            }
+            Body::Forward(_) => self.forwarding_until = now + FORWARDING,
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether a majority of `keepers` has been faster than `peer`. `of` knows the connected followers.
+fn is_spare(peer: PeerKey, keepers: &[PeerKey], of: impl Fn(&PeerKey) -> Option<Urgency>) -> bool {
+    let rank = |peer: &PeerKey| Some((of(peer)?.acked, *peer));
+    let own = rank(&peer);
+    keepers.iter().filter(|other| rank(other) > own).count() >= keepers.len() / 2
+}
+
+impl Member {
+    pub(super) fn note_urgency(&mut self, message: &Message, now: Instant) {
+        let bond = self.membership.bonds.get_mut(&message.from.peer);
+        if let Some(up) = bond.and_then(|bond| bond.up.as_mut()) {
+            up.urgency.note(&message.body, now);
+        }
+    }
+
+    pub(super) fn can_wait(&self, message: &Message, now: Instant) -> bool {
+        let (Body::Append { entries, .. }, Some(kept)) = (&message.body, &self.shared.kept) else {
+            return false;
+        };
+        let (to, keeping) = (message.to.peer, kept.keeping.lock());
+        let of = |peer: &PeerKey| Some(self.membership.up(peer)?.urgency);
+        // All keepers act on the registry's commits, and programs watch their own replicas.
+        !kept.is_client
+            && keeping.registry_of.is_none()
+            && keeping.keepers.contains(&to)
+            && of(&to).is_some_and(|it| it.forwarding_until <= now)
+            && (entries.is_empty() || is_spare(to, &keeping.keepers, of))
+    }
+}
+
+#[test]
+fn the_fastest_connected_followers_that_complete_a_majority_never_wait() {
+    let mut random = mosaik_primitives::prng::Prng::new(1);
+    for _ in 0..1_000 {
+        let keepers: Vec<_> = (0..=random.next() % 7)
+            .map(|it| PeerKey([it as u8; 32]))
+            .collect();
+        let mut followers = std::collections::BTreeMap::new();
+        // The first keeper leads.
+        for peer in &keepers[1..] {
+            let (mut urgency, matched) = (Urgency::default(), LogIndex(random.next() % 3));
+            urgency.note(
+                &Body::AppendAck { matched },
+                Instant::from_millis(random.next() % 3),
+            );
+            if !random.next().is_multiple_of(4) {
+                followers.insert(*peer, urgency);
+            }
+        }
+        let (spare, needed): (Vec<_>, Vec<_>) = followers
+            .iter()
+            .partition(|(peer, _)| is_spare(**peer, &keepers, |it| followers.get(it).copied()));
+        assert_eq!(needed.len(), followers.len().min(keepers.len() / 2));
+        for (_, fast) in needed {
+            assert!(spare.iter().all(|(_, slow)| slow.acked <= fast.acked));
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! [`Patrol`]: tells a periodic duty which of a node's groups to look at, so that idle groups cost it little (ADR 51).
+//!
+//! A duty looks at the groups that have changed, and at a few others in turn. The second part bounds the time for which
+//! a change can go unnoticed if nothing has announced it.
+
+use {
+    super::Groups,
+    crate::util::GroupId,
+    core::{
+        sync::atomic::{AtomicU64, Ordering::Relaxed},
+        time::Duration,
+    },
+    parking_lot::Mutex,
+    std::{
+        collections::{BTreeMap, BTreeSet, VecDeque},
+        sync::Arc,
+    },
+    tokio::time::Instant,
+};
+
+/// A duty that falls behind by more changes looks at all groups.
+const MAX_CHANGES: usize = 16_384;
+/// With up to this many groups, every round looks at all.
+const FEW: usize = 16;
+/// Unchanged groups are visited `FEW` per step, or more if a whole cycle would otherwise take longer than `CYCLE`.
+const STEP: Duration = Duration::from_millis(450);
+const CYCLE: Duration = Duration::from_mins(2);
+
+/// The groups of one round.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    All,
+    Only(BTreeSet<GroupId>),
+}
+
+impl Scope {
+    /// Returns the entries of `map` that are in the scope.
+    pub(crate) fn of<'a, V>(
+        &'a self,
+        map: &'a BTreeMap<GroupId, V>,
+    ) -> impl Iterator<Item = (&'a GroupId, &'a V)> {
+        let (all, only) = match self {
+            Self::All => (Some(map), None),
+            Self::Only(ids) => (None, Some(ids)),
+        };
+        let only = only
+            .into_iter()
+            .flatten()
+            .filter_map(|id| map.get_key_value(id));
+        all.into_iter().flatten().chain(only)
+    }
+
+    /// Removes the entries in the scope for which `keeps` is false.
+    pub(crate) fn retain<V>(
+        &self,
+        map: &mut BTreeMap<GroupId, V>,
+        keeps: impl Fn(&GroupId, &V) -> bool,
+    ) {
+        let gone = self.of(map).filter(|(id, it)| !keeps(id, it));
+        for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
+            map.remove(&id);
+        }
+    }
+}
+
+#[derive(Default)]
+struct Log {
+    /// The position of the first of `groups`.
+    first: u64,
+    groups: VecDeque<GroupId>,
+    /// No patrol has read beyond this position.
+    read: u64,
+}
+
+impl Log {
+    fn end(&self) -> u64 {
+        self.first + self.groups.len() as u64
+    }
+
+    fn push(&mut self, group: GroupId) {
+        if self.groups.len() == MAX_CHANGES {
+            self.groups.pop_front();
+            self.first += 1;
+        }
+        self.groups.push_back(group);
+    }
+}
+
+/// A node's latest changes. Note a change after making it, and before waking a duty.
+#[derive(Clone, Default)]
+pub(crate) struct Changes(Arc<Mutex<Log>>);
+
+impl Changes {
+    pub(crate) fn note(&self, groups: impl IntoIterator<Item = GroupId>) {
+        let mut log = self.0.lock();
+        groups.into_iter().for_each(|group| log.push(group));
+    }
+
+    pub(crate) fn note_all(&self) {
+        let mut log = self.0.lock();
+        (log.first, log.groups) = (log.end() + 1, VecDeque::new());
+    }
+
+    pub(super) fn of(&self, group: GroupId) -> OwnChanges {
+        OwnChanges {
+            changes: self.clone(),
+            group,
+            noted: AtomicU64::new(0),
+        }
+    }
+
+    fn since(&self, position: &mut Option<u64>) -> Scope {
+        let mut log = self.0.lock();
+        log.read = log.end();
+        match position
+            .replace(log.read)
+            .and_then(|it| it.checked_sub(log.first))
+        {
+            Some(seen) => Scope::Only(log.groups.range(seen as usize..).copied().collect()),
+            None => Scope::All,
+        }
+    }
+}
+
+/// Notes the changes of one group, once between any two rounds.
+pub(crate) struct OwnChanges {
+    changes: Changes,
+    group: GroupId,
+    /// The position after the group's latest note.
+    noted: AtomicU64,
+}
+
+impl OwnChanges {
+    pub(super) fn note(&self) {
+        let mut log = self.changes.0.lock();
+        if self.noted.load(Relaxed) <= log.read {
+            log.push(self.group);
+            self.noted.store(log.end(), Relaxed);
+        }
+    }
+}
+
+/// One duty's progress. Its first round has all groups.
+#[derive(Default)]
+pub(crate) struct Patrol {
+    position: Option<u64>,
+    again: BTreeSet<GroupId>,
+    /// The unchanged group that was visited last, and when.
+    visited: Option<(GroupId, Instant)>,
+}
+
+impl Patrol {
+    pub(crate) fn next(&mut self, groups: &Groups) -> Scope {
+        match (self.news(groups), core::mem::take(&mut self.again)) {
+            (Scope::Only(mut ids), again) => {
+                ids.extend(again);
+                Scope::Only(ids)
+            }
+            (Scope::All, _) => Scope::All,
+        }
+    }
+
+    /// Includes `group` in the next round.
+    pub(crate) fn again(&mut self, group: GroupId) {
+        self.again.insert(group);
+    }
+
+    /// Includes all groups in the next round.
+    pub(crate) const fn restart(&mut self) {
+        self.position = None;
+    }
+
+    /// Looks at groups until there are `limit` findings. Only a group for which `look` returns `None` is spared until
+    /// it changes. `all` lists the groups that this duty knows.
+    pub(crate) fn find<T>(
+        &mut self,
+        groups: &Groups,
+        all: impl FnOnce() -> Vec<GroupId>,
+        limit: usize,
+        mut look: impl FnMut(&GroupId) -> Option<Vec<T>>,
+    ) -> Vec<T> {
+        match self.news(groups) {
+            Scope::All => self.again.extend(all()),
+            Scope::Only(ids) => self.again.extend(ids),
+        }
+        let (mut found, mut cleared) = (Vec::new(), Vec::new());
+        for id in &self.again {
+            match look(id) {
+                Some(findings) => found.extend(findings),
+                None => cleared.push(*id),
+            }
+            if found.len() >= limit {
+                break;
+            }
+        }
+        for id in cleared {
+            self.again.remove(&id);
+        }
+        found
+    }
+
+    fn news(&mut self, groups: &Groups) -> Scope {
+        let changed = groups.changes().since(&mut self.position);
+        groups.with_joined(|joined| self.widen(changed, joined, Instant::now()))
+    }
+
+    /// Adds the unchanged groups whose turn it is.
+    fn widen<V>(&mut self, changed: Scope, joined: &BTreeMap<GroupId, V>, now: Instant) -> Scope {
+        let (last, at) = self.visited.get_or_insert((GroupId::zero(), now));
+        let (Scope::Only(mut ids), true) = (changed, joined.len() > FEW) else {
+            *at = now;
+            return Scope::All;
+        };
+        if now - *at >= STEP {
+            let share = (now - *at).div_duration_f64(CYCLE) * joined.len() as f64;
+            let count = (share.ceil() as usize).clamp(FEW, joined.len());
+            let later = joined
+                .range(*last..)
+                .skip(usize::from(joined.contains_key(last)));
+            for (id, _) in later.chain(joined).take(count) {
+                ids.insert(*id);
+                *last = *id;
+            }
+            *at = now;
+        }
+        Scope::Only(ids)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, mosaik_primitives::prng::Prng};
+
+    fn id(number: u64) -> GroupId {
+        GroupId::hash(&number.to_le_bytes())
+    }
+
+    #[test]
+    fn every_patrol_learns_of_every_change_however_rarely_it_looks() {
+        let (changes, mut random) = (Changes::default(), Prng::new(1));
+        let groups: Vec<_> = (0..20).map(|it| changes.of(id(it))).collect();
+        let mut patrols = vec![(None, BTreeSet::new()); 3];
+        let mut narrow = 0;
+        for _ in 0..20_000 {
+            let group = &groups[random.next() as usize % groups.len()];
+            match random.next() % 1_000 {
+                0 => changes.note_all(),
+                1 => changes.note(core::iter::repeat_n(group.group, MAX_CHANGES)),
+                _ => group.note(),
+            }
+            for ((position, changed), period) in patrols.iter_mut().zip([2, 30, 500]) {
+                changed.insert(group.group);
+                if random.next().is_multiple_of(period) {
+                    let changed = core::mem::take(changed);
+                    if let Scope::Only(ids) = changes.since(position) {
+                        assert_eq!(ids, changed);
+                        narrow += 1;
+                    }
+                }
+            }
+            assert!(changes.0.lock().groups.len() <= MAX_CHANGES);
+        }
+        assert!(narrow > 5_000, "{narrow}");
+    }
+
+    #[test]
+    fn unchanged_groups_are_visited_once_in_a_cycle_and_few_at_a_time() {
+        for (count, millis) in [(17, 500), (1_000, 50), (10_000, 250), (10_000, 1_000)] {
+            let joined: BTreeMap<_, _> = (0..count).map(|it| (id(it), ())).collect();
+            let (mut patrol, started, mut seen) =
+                (Patrol::default(), Instant::now(), BTreeSet::new());
+            let interval = Duration::from_millis(millis);
+            for round in 0..=(CYCLE + STEP).as_millis().div_ceil(millis.into()) as u32 {
+                let unchanged = Scope::Only(BTreeSet::new());
+                let Scope::Only(ids) = patrol.widen(unchanged, &joined, started + interval * round)
+                else {
+                    panic!("a round has all of {count} groups");
+                };
+                assert!(ids.len() <= FEW.max(joined.len() / 100));
+                seen.extend(ids);
+            }
+            assert_eq!(seen.len(), joined.len());
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Answers a bundle: several requests of one client node, to any topics, in one call (ADR 51).
+//!
+//! Each request is checked and answered as if it had come alone. All of them may be repeated, so the reply need not
+//! wait for a slow topic.
+
+use {
+    super::Host,
+    crate::{
+        peer::PeerInfo,
+        topics::{
+            Error,
+            envelope::Envelope,
+            wire::{Call, Fault, MAX_BUNDLED, Replies},
+        },
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    futures::{StreamExt, stream::FuturesUnordered},
+    mosaik_primitives::Datum,
+    tokio::time::{Instant, timeout_at},
+};
+
+/// How long the first answer waits for the others, unless it has itself taken longer.
+const GRACE: Duration = Duration::from_millis(100);
+/// The answers that follow this many bytes are left out.
+const MAX_REPLY_BYTES: usize = 4 << 20;
+
+/// Runs the requests together. Those that are left out may have taken effect.
+async fn gather(
+    requests: impl Iterator<Item = impl Future<Output = Result<Bytes, Fault>>>,
+) -> Replies {
+    let mut running: FuturesUnordered<_> = requests
+        .enumerate()
+        .map(|(index, request)| async move { (index, request.await) })
+        .collect();
+    let (started, mut replies, mut bytes) = (Instant::now(), vec![None; running.len()], 0);
+    let mut next = running.next().await;
+    let deadline = Instant::now() + started.elapsed().max(GRACE);
+    while let Some((index, reply)) = next.filter(|_| bytes < MAX_REPLY_BYTES) {
+        bytes += reply.as_ref().map_or(0, Bytes::len);
+        replies[index] = Some(reply);
+        next = timeout_at(deadline, running.next()).await.ok().flatten();
+    }
+    let left_out = || {
+        Err(Fault::Unknown(
+            "the topic has not answered in time".to_owned(),
+        ))
+    };
+    replies
+        .into_iter()
+        .map(|it| it.unwrap_or_else(left_out))
+        .collect()
+}
+
+impl Host {
+    pub(super) async fn reply_to_all(
+        &self,
+        calls: Vec<Bytes>,
+        client: &PeerInfo,
+    ) -> Result<Replies, Fault> {
+        let malformed = || Fault::from(Error::invalid("malformed request"));
+        if calls.len() > MAX_BUNDLED {
+            return Err(malformed());
+        }
+        let requests = calls.into_iter().map(|call| async move {
+            let call = Envelope::<Call>::decode(&call).ok();
+            let call = call.filter(|it| it.message().request.fits_a_bundle());
+            let reply = self
+                .reply(call.ok_or_else(malformed)?, client, false)
+                .await?;
+            reply
+                .encode()
+                .map_err(|error| Fault::Unknown(error.to_string()))
+        });
+        Ok(gather(requests).await)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_waits_for_no_slow_topic_and_has_a_bounded_size() {
+    const HALF: usize = MAX_REPLY_BYTES / 2;
+    // Each request's time in milliseconds and size, which of them are answered, and how long that takes.
+    for (requests, answered, millis) in [
+        ([(1, 1), (3, 1), (2, 1)], [true; 3], 3),
+        ([(2_000, 1), (1, 1), (50, 1)], [false, true, true], 101),
+        ([(300, 1), (500, 1), (700, 1)], [true, true, false], 600),
+        ([(3, HALF), (1, HALF), (2, HALF)], [false, true, true], 3),
+    ] {
+        let started = Instant::now();
+        let replies = gather(requests.into_iter().map(|(millis, len)| async move {
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+            Ok(vec![0; len].into())
+        }))
+        .await;
+        assert_eq!(started.elapsed().as_millis(), millis);
+        for (reply, is_answered) in replies.iter().zip(answered) {
+            assert!(matches!(
+                (reply, is_answered),
+                (Ok(_), true) | (Err(Fault::Unknown(_)), false)
+            ));
+        }
+    }
+}
