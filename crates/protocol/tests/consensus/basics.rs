@@ -4,7 +4,8 @@ use {
     crate::cluster::{Cluster, committed, config, peer},
     core::time::Duration,
     mosaik_protocol::consensus::{
-        Body, Index, Input, LogIndex, NotDone, Outcome, Preference, ReadOutcome, RoleName, limits,
+        Body, Index, Input, Keeping, LogIndex, NotDone, Outcome, Preference, ReadOutcome, RoleName,
+        limits,
     },
 };
 
@@ -172,6 +173,42 @@ fn idle_group_quiesces_and_wakes_on_proposal_or_crash() {
     let took = cluster.until("another leads", |c| c.leader().is_some());
     assert!(took < SECOND, "{took:?}");
     assert_eq!(cluster.execute(3, "c"), committed(3));
+}
+
+#[test]
+fn keepers_rest_while_a_minority_is_away_and_not_without_a_majority() {
+    let keep = |cluster: &mut Cluster, id| {
+        let mut keeping = Keeping::default();
+        keeping.keepers = [1, 2, 3].map(peer).into();
+        cluster.input(id, Input::Keeping(keeping));
+    };
+    let mut cluster = Cluster::formed([1, 2, 3]);
+    let leader = cluster.lead();
+    let [away, other] = cluster.others(leader)[..] else {
+        panic!("there are two followers");
+    };
+    (1..=3).for_each(|id| keep(&mut cluster, id));
+    cluster.crash(away);
+    assert_eq!(cluster.execute(other, "a"), committed(1));
+    cluster.until("the others are quiet", |c| {
+        [leader, other].iter().all(|id| c.nodes[id].status().quiet)
+    });
+    let sent = cluster.sent;
+    cluster.run(SECOND * 600);
+    assert_eq!(cluster.sent, sent);
+    let spare = cluster.nodes[&other].status().strength.map(|it| it.spare);
+    assert_eq!(spare, Some(0));
+
+    cluster.start(away);
+    keep(&mut cluster, away);
+    cluster.all_applied(1);
+    cluster.until("all are quiet", |c| {
+        c.nodes.values().all(|n| n.status().quiet)
+    });
+    cluster.crash(away);
+    cluster.crash(other);
+    let took = cluster.until("the leader steps down", |c| c.leader().is_none());
+    assert!(took < 3 * SECOND, "{took:?}");
 }
 
 #[test]

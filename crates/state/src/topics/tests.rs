@@ -1,7 +1,8 @@
 //! Drives the state with seeded commands, on a virtual clock.
 
 use {
-    super::*, crate::collections::Raw, mosaik_primitives::prng::Prng, std::collections::BTreeSet,
+    super::*, crate::collections::Raw, mosaik_primitives::prng::Prng,
+    mosaik_storage::segments::Record, std::collections::BTreeSet,
 };
 
 const GROUP: &str = "group";
@@ -44,6 +45,11 @@ impl Topic {
         assert_eq!(self.twin.apply(command, self.now, &mut Vec::new()), outcome);
         self.log
             .extend(appended.into_iter().flat_map(|it| it.records));
+        // A leader sleeps until the next tick, so that must be exactly the first time with work.
+        let next = self.state.next_tick();
+        assert!(next.is_none_or(|at| self.state.needs_tick(at)));
+        let before = next.unwrap_or(u64::MAX).checked_sub(1);
+        assert!(before.is_none_or(|at| !self.state.needs_tick(at)));
         outcome
     }
 

@@ -3,6 +3,7 @@
 mod access;
 mod files;
 mod handles;
+mod many;
 
 use {
     super::{Running, Site},
