@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn unchanged_groups_are_visited_once_in_a_cycle_and_few_at_a_time() {
         for (count, millis) in [(17, 500), (1_000, 50), (10_000, 250), (10_000, 1_000)] {
-            let joined: BTreeMap<_, _> = (0..count).map(|it| (id(it), ())).collect();
+            let joined: BTreeMap<_, _> = (0..count).map(|it| (id(it), it)).collect();
             let (mut patrol, started, mut seen) =
                 (Patrol::default(), Instant::now(), BTreeSet::new());
             let interval = Duration::from_millis(millis);

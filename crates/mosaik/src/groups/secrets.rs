@@ -80,7 +80,7 @@ async fn watch(groups: Groups, discovery: Discovery, stored: BTreeSet<GroupId>) 
     let (mut catalog, mut unused) = (discovery.catalog_watch(), stored.clone());
     loop {
         review(&groups.overview(), &discovery, &stored, &mut unused);
-        tokio::time::sleep(INTERVAL.max(10 * groups.pause_after_pass())).await;
+        tokio::time::sleep(INTERVAL.max(25 * groups.pause_after_pass())).await;
         tokio::select! {
             Ok(()) = joins.changed() => {}
             Ok(()) = catalog.changed() => {}

@@ -366,7 +366,7 @@ mod tests {
             sender.defer(core(1)).expect("room");
             assert_eq!(flushes.flush(now), Some(now + DEFERRAL));
         }
-        now = now + DEFERRAL;
+        now += DEFERRAL;
         assert_eq!(flushes.flush(now), None, "the frames were due");
         for urgent in 0..3 {
             (0..3).for_each(|it| sender.queue(core(1), it != urgent).expect("room"));

@@ -16,7 +16,7 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 /// How often a topic's directory is listed, and the free space is measured.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest time between the reviews of two topics. Many topics stretch `REVIEW_INTERVAL`.
-const REVIEW_GAP: Duration = Duration::from_millis(100);
+const REVIEW_GAP: Duration = Duration::from_millis(250);
 
 /// One duty's subscription to the changes of a topic.
 pub(super) struct Rest {

@@ -22,6 +22,8 @@ use {
 const POLLING_TOPICS: usize = 16;
 /// How often a server verifies one more segment. Its topics take turns.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a few records stay in memory, so that one write takes many. The log has them meanwhile.
+const WRITE_DELAY: Duration = Duration::from_secs(1);
 /// How long writing may take before other servers get the items.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
@@ -207,9 +209,10 @@ impl Replica {
                 self.show_trouble();
             }
             let is_troubled = files.trouble.lock().is_some();
+            let pause = if is_troubled { INTERVAL } else { WRITE_DELAY };
             let rounds = self.node.disks.troubled().div_ceil(POLLING_TOPICS);
             tokio::select! {
-                () = rest.wait(INTERVAL, is_troubled.then(|| INTERVAL * rounds as u32)) => {}
+                () = rest.wait(pause, is_troubled.then(|| pause * rounds as u32)) => {}
                 () = self.store.should_flush.notified() => {}
             }
         }

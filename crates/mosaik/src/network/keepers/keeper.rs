@@ -32,7 +32,7 @@ use {
     },
     tokio::{
         sync::{RwLock, watch},
-        time::{sleep, timeout},
+        time::{Instant, sleep, timeout},
     },
 };
 
@@ -278,10 +278,15 @@ impl Keeper {
 
     /// Writes what this node knows to the registry. Failures show as problems of the groups that wait.
     async fn write(&self, of: u32) {
-        let mut patrol = Patrol::default();
+        let (mut patrol, mut evict_at) = (Patrol::default(), Instant::now());
         loop {
             self.registry.when().online().await;
-            if let Err(obstacle) = self.write_once(of, &mut patrol).await {
+            // Looking for idle objects is a pass over all of them.
+            let evicts = evict_at <= Instant::now();
+            if evicts {
+                evict_at = Instant::now() + 5 * self.node.groups.pause_after_pass();
+            }
+            if let Err(obstacle) = self.write_once(of, &mut patrol, evicts).await {
                 patrol.restart();
                 tracing::debug!("{}", obstacle.detail);
             }
@@ -329,7 +334,7 @@ impl Keeper {
         (existing, commands)
     }
 
-    async fn write_once(&self, of: u32, patrol: &mut Patrol) -> Result<(), Obstacle> {
+    async fn write_once(&self, of: u32, patrol: &mut Patrol, evicts: bool) -> Result<(), Obstacle> {
         self.confirm().await?;
         if let Some(time) = self
             .superseded_by()
@@ -354,6 +359,6 @@ impl Keeper {
             self.is_current.store(true, Ordering::Release);
         }
         self.record_recoveries(&scope).await?;
-        self.record_use().await
+        self.record_use(evicts).await
     }
 }

@@ -112,13 +112,16 @@ impl Keeper {
     }
 
     /// Records which objects are in use, and evicts the unwritten ones that are not.
-    pub(super) async fn record_use(&self) -> Result<(), Obstacle> {
+    pub(super) async fn record_use(&self, evicts: bool) -> Result<(), Obstacle> {
         let touched = Vec::from_iter(core::mem::take(&mut *self.touched.lock()));
         if !self.state.borrow().is_upgraded() {
             return Ok(());
         }
         if !touched.is_empty() {
             self.execute(Command::Touch(touched)).await?;
+        }
+        if !evicts || !self.registry.is_leader() {
+            return Ok(());
         }
         let (now, mut idle) = (wall_clock(), Vec::new());
         for (id, object) in &self.state.borrow().directory.objects {
@@ -128,7 +131,7 @@ impl Keeper {
                 idle.push(*id);
             }
         }
-        if !idle.is_empty() && self.registry.is_leader() {
+        if !idle.is_empty() {
             self.execute(Command::Evict(idle)).await?;
         }
         Ok(())

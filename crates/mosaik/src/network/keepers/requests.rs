@@ -2,11 +2,16 @@
 
 use {
     super::{
-        Keeper, Named, Obstacle, kept,
+        Keeper, Named, Obstacle, kept_of,
         registry::{Command, MAX_GROUPS},
         wire::{MAX_BATCH, Reply, Request, function},
     },
-    crate::{functions::Handler, groups::terms::Intent, peer::PeerInfo, util::GroupId},
+    crate::{
+        functions::Handler,
+        groups::{patrol::Scope, terms::Intent},
+        peer::PeerInfo,
+        util::GroupId,
+    },
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Fate, Generation, registry::Standing},
@@ -173,9 +178,7 @@ impl Keeper {
 
     /// Returns whether a copy with this `root` began apart from this node's, or `None` unless both have a history.
     fn is_private(&self, id: &GroupId, root: Option<Digest>) -> Option<bool> {
-        let own = kept(&self.node.groups)
-            .into_iter()
-            .find(|it| it.config.group_id() == id)?;
+        let own = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()?;
         Some(own.shared.root()? != root?)
     }
 
@@ -201,10 +204,9 @@ impl Keeper {
         let Some(id) = request.group else {
             return self.adopt(&request.existing).await;
         };
-        let mut groups = kept(&self.node.groups).into_iter();
-        let group = groups.find(|group| {
-            *group.config.group_id() == id
-                && !group.is_observer
+        let group = kept_of(&self.node.groups, &Scope::Only([id].into())).pop();
+        let group = group.filter(|group| {
+            !group.is_observer
                 && self.state.borrow().fate(&id, self.copies.generation(&id)) != Fate::Dropped
         });
         let is_described = self.state.borrow().descriptions.contains_key(&id);

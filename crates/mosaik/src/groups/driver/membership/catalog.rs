@@ -49,28 +49,58 @@ impl Listed {
     }
 }
 
-/// Each peer's entry version at the last catalog scan.
+/// What the last catalog scan has found.
 #[derive(Debug, Default)]
-pub(crate) struct SeenVersions(HashMap<PeerId, PeerEntryVersion>);
+pub(crate) struct SeenVersions {
+    all: HashMap<PeerId, PeerEntryVersion>,
+    /// The eligible peers that list any group, and the version of the grants.
+    listing: (
+        HashMap<PeerId, PeerEntryVersion>,
+        Option<crate::credentials::Version>,
+    ),
+}
 
 impl Driver {
     pub(crate) fn read_catalog(&mut self) {
-        let mut listed: HashMap<Slot, Listed> = HashMap::new();
-        let mut changed = Vec::new();
-        let mut seen = HashMap::new();
+        let (mut changed, mut seen, mut listing) = (Vec::new(), HashMap::new(), Vec::new());
         for info in self.io.discovery.infos() {
             let peer = *info.id();
             let version = info.update_version();
-            if self.seen.0.get(&peer) != Some(&version) {
-                changed.push(peer_key(&peer));
+            if self.seen.all.get(&peer) != Some(&version) {
+                changed.push(peer);
                 if let Some(entry) = info.as_signed() {
                     self.io.peers.set_entry(&peer, entry);
                 }
             }
             seen.insert(peer, version);
-            if !self.io.discovery.is_eligible(&info) {
-                continue;
+            if !info.groups().is_empty() && self.io.discovery.is_eligible(&info) {
+                listing.push(info);
             }
+        }
+        self.seen.all = seen;
+        let versions = listing.iter().map(|it| (*it.id(), it.update_version()));
+        let grants = self.io.discovery.access().map(|it| it.version());
+        // A server's clients come and go, and must not each cost a pass over all groups.
+        if std::mem::replace(&mut self.seen.listing, (versions.collect(), grants))
+            != self.seen.listing
+        {
+            self.read_listings(listing);
+        }
+        for peer in changed {
+            for slot in self.io.peers.slots(&peer) {
+                if let Some(member) = self.members.get_mut(&slot)
+                    && (member.membership.admission.needs_tickets()
+                        || member.shared.grants().is_some())
+                {
+                    member.check_ticket(peer_key(&peer), &mut self.io);
+                }
+            }
+        }
+    }
+
+    fn read_listings(&mut self, peers: Vec<PeerInfo>) {
+        let mut listed: HashMap<Slot, Listed> = HashMap::new();
+        for info in peers {
             for group in info.groups() {
                 if let Some(slot) = self.by_id.get(group)
                     && self.members.get(slot).is_none_or(|it| it.heeds(&info))
@@ -79,7 +109,6 @@ impl Driver {
                 }
             }
         }
-        self.seen = SeenVersions(seen);
         let registry = self.registry.and_then(|id| self.by_id.get(&id).copied());
         let nobody = Listed::default();
         for (&slot, member) in &mut self.members {
@@ -88,11 +117,6 @@ impl Driver {
             if member.membership.listed != *listed {
                 member.set_listed(listed.clone(), &mut self.io);
                 self.dirty.insert(slot);
-            }
-            if member.membership.admission.needs_tickets() || member.shared.grants().is_some() {
-                for key in &changed {
-                    member.check_ticket(*key, &mut self.io);
-                }
             }
         }
     }

@@ -66,6 +66,7 @@ impl Member {
     /// Tells the other nodes on this machine whether this member holds the group's state.
     pub(crate) fn set_holding(&mut self, holds: bool, io: &mut Io) {
         if holds != self.membership.holding.is_some()
+            && !self.config.naming.is_unlisted
             && let Some(holdings) = io.holdings()
         {
             match self.membership.holding.take() {
@@ -77,7 +78,8 @@ impl Member {
 
     /// While this member has no state, tells the core which nodes on this machine have it.
     pub(crate) fn review_holders(&mut self, io: &mut Io) {
-        if self.membership.holding.is_some() {
+        // Only the registry founds an unlisted group, and it knows whether the group exists.
+        if self.membership.holding.is_some() || self.config.naming.is_unlisted {
             return;
         }
         if !self.membership.observes && !io.holders.is_thorough {
