@@ -529,6 +529,7 @@ async fn gauges_for_alerts_follow_the_report_and_are_withdrawn() {
     assert!(!text.contains("a secret name"));
     drop(map);
     node.discovery().remove_tickets_of(Jwt::CLASS);
-    let text = within("its end", scraped_with(0.0)).await;
+    within("its end", scraped_with(0.0)).await;
+    let text = scraped_with(0.0).await;
     assert!(value(&text, "mosaik_groups_can_lose", &[]).is_some_and(f64::is_nan));
 }
