@@ -20,13 +20,14 @@ const BACKLOG_BYTES: usize = 32 << 20;
 
 /// How long the applier collects journaled batches before it commits them to the tables, unless a
 /// read is waiting. A commit of one batch costs about as much as a commit of a hundred.
-const BATCH_LINGER: Duration = Duration::from_secs(1);
+const BATCH_LINGER: Duration = Duration::from_millis(10);
 /// Once this many batches or bytes are waiting, they are committed without delay. Larger commits
 /// would keep a processor from the groups for too long.
 const FLUSH_BATCHES: usize = 1_024;
 const FLUSH_BYTES: usize = 1 << 20;
-/// Replaces `FLUSH_BYTES` while a compaction is expected. Entries that are compacted while they
-/// wait never reach the tables.
+/// These replace `BATCH_LINGER` and `FLUSH_BYTES` while a compaction is expected. Entries that are
+/// compacted while they wait never reach the tables.
+const HELD_LINGER: Duration = Duration::from_secs(1);
 const HELD_BYTES: usize = BACKLOG_BYTES / 2;
 
 /// A commit in the journal that is not in the tables yet.
@@ -197,7 +198,13 @@ impl Pipeline {
                 }
             };
         }
-        let deadline = Instant::now() + BATCH_LINGER;
+        // A read must wait for held frames, and so for a disk that hangs meanwhile.
+        let linger = if state.expects_compaction {
+            HELD_LINGER
+        } else {
+            BATCH_LINGER
+        };
+        let deadline = Instant::now() + linger;
         while !state.frames.is_empty() && !state.is_urgent() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
