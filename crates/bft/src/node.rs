@@ -129,7 +129,7 @@ pub(crate) async fn run<M: Machine>(
             () = &mut tick => {
                 tick.set(next_tick());
                 node.tick(clock())?;
-                                parts.status.send_replace(node.status());
+                parts.status.send_replace(node.status());
             }
             heard = hear(node.engine.as_mut(), node.validator.as_mut(), &clock) => heard?,
             Some((from, input)) = validators.recv() => node.handle(from, input, clock())?,
@@ -186,6 +186,7 @@ impl<M: Machine> Node<M> {
             old.task.abort();
             // The error only says that the task was aborted.
             let _ = old.task.await;
+            self.replica.audit.forget_votes();
             self.remove_journal(context, old.epoch).await?;
         }
         // The charter may show that the replica's epoch is over.

@@ -5,11 +5,7 @@ use {
     core::time::Duration,
     mosaik::PeerId,
     parking_lot::Mutex,
-    std::{
-        collections::{BTreeMap, BTreeSet},
-        sync::Arc,
-        time::SystemTime,
-    },
+    std::{collections::BTreeMap, sync::Arc, time::SystemTime},
 };
 
 /// The state of this node's replica.
@@ -87,7 +83,8 @@ pub enum Problem {
     /// There is no connection to this validator, for the given reason.
     #[error("validator {} is unreachable: {}", .0.fmt_short(), .1)]
     Unreachable(PeerId, String),
-    /// This validator has voted twice, or sent something that an honest one would not.
+    /// This validator has voted twice, or sent something that an honest one would not. Wrong votes
+    /// are reported until the next [change](crate::Group::vote_for_validators).
     #[error("validator {} has broken the protocol", .0.fmt_short())]
     Misbehaved(PeerId),
     /// This validator has lost its share of the group's key with its data. It still votes, but
@@ -186,7 +183,8 @@ pub(crate) struct Audit {
 #[derive(Debug, Default)]
 struct Findings {
     counts: BTreeMap<&'static str, u64>,
-    misbehaved: BTreeSet<PeerId>,
+    /// With each, whether only its votes were wrong, as those of a validator that has lost its data are.
+    misbehaved: BTreeMap<PeerId, bool>,
 }
 
 impl Audit {
@@ -205,15 +203,26 @@ impl Audit {
     /// Counts input that no honest validator sends.
     pub(crate) fn blame(&self, validator: PeerId, reason: Rejected) {
         self.count(reason);
-        if self.findings.lock().misbehaved.insert(validator) {
+        let mut findings = self.findings.lock();
+        let is_new = !findings.misbehaved.contains_key(&validator);
+        *findings.misbehaved.entry(validator).or_insert(true) &=
+            matches!(reason, Rejected::InvalidVote);
+        drop(findings);
+        if is_new {
             let (group, reason) = (self.charter.name(), reason.name());
             let validator = validator.fmt_short();
             tracing::warn!(?group, %validator, reason, "a validator has broken the protocol");
         }
     }
 
+    /// Ends the findings about votes. A new epoch repairs a validator that has forgotten how it voted.
+    pub(crate) fn forget_votes(&self) {
+        let misbehaved = &mut self.findings.lock().misbehaved;
+        misbehaved.retain(|_, only_votes| !*only_votes);
+    }
+
     pub(crate) fn has_misbehaved(&self, validator: &PeerId) -> bool {
-        self.findings.lock().misbehaved.contains(validator)
+        self.findings.lock().misbehaved.contains_key(validator)
     }
 
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
