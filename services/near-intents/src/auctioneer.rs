@@ -111,7 +111,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     let validators = Arc::new(market.tickets.load(&network)?);
     let quotas = Arc::new(Streams::new(market.client_tgas_per_hour));
     // Callers take an auctioneer that has the streams but not the function for an older version.
-    let _handler = handler::serve(
+    let _handlers = handler::serve(
         &network,
         council.clone(),
         quotas.clone(),

@@ -25,6 +25,16 @@ pub(crate) fn function(market: &Market) -> UniqueId {
     market.signature().derive("calls")
 }
 
+/// Returns the function that takes several orders, each like a [`Call::Publish`]. Auctioneers of 0.6.0 lack it.
+pub(crate) fn batch_function(market: &Market) -> UniqueId {
+    market.signature().derive("batched orders")
+}
+
+pub(crate) const MAX_BATCHED: usize = 64;
+
+/// Some answers to a batch, each with the index of its order.
+pub(crate) type Published = Vec<(usize, Result<Stage, Fault>)>;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Party {
     User,

@@ -3,51 +3,123 @@
 use {
     crate::{
         Failure, admission,
-        calls::{self, Answer, Call, Fault, Stage, WATCH_TIMEOUT},
+        calls::{self, Answer, Call, Fault, MAX_BATCHED, Party, Published, Stage, WATCH_TIMEOUT},
         clerk::{Clerk, Payer},
         council::Council,
+        messages::Order,
         meter,
         quota::{Exceeded, Streams},
         tickets::Validators,
     },
-    mosaik::{Network, PeerId, functions::Handler},
-    near_intents_core::{Hash, Signed},
+    mosaik::{
+        Network, PeerId,
+        functions::{CallContext, Handler},
+        futures::{
+            StreamExt,
+            stream::{self, BoxStream, FuturesUnordered},
+        },
+    },
+    near_intents_core::{Hash, Refusal, Signed},
     std::{sync::Arc, time::Duration},
     tokio::time::{Instant, timeout_at},
 };
+
+/// A client whose batch is refused sends the orders one by one.
+const MAX_BATCHES: usize = 256;
+
+/// Answers calls until it is dropped.
+pub(crate) type Handlers = (
+    Handler<Vec<Order>, Published, Fault>,
+    Handler<Call, Answer, Fault>,
+);
+
+struct Shared {
+    council: Council,
+    quotas: Arc<Streams>,
+    validators: Arc<Validators>,
+}
+
+impl Shared {
+    fn clerk(&self) -> Clerk<'_> {
+        Clerk {
+            council: &self.council,
+            payer: Payer::Signer(&self.quotas),
+        }
+    }
+
+    /// The builder's own validators would become part of the function's id.
+    fn admit(&self, party: Party, context: &CallContext) -> Result<(), Fault> {
+        let admitted = self.validators.admit(party, context.caller());
+        admitted.map_err(Fault::NotAdmitted)
+    }
+
+    /// Publishes the orders together. An order that waits for the chain holds up no other.
+    fn publish_all(
+        self: &Arc<Self>,
+        orders: Vec<Order>,
+        context: &CallContext,
+    ) -> BoxStream<'static, Result<Published, Fault>> {
+        let is_large = orders.len() > MAX_BATCHED;
+        let too_large = is_large.then(|| Refusal::TooLarge.into());
+        if let Some(fault) = self.admit(Party::User, context).err().or(too_large) {
+            return stream::iter([Err(fault)]).boxed();
+        }
+        let running = orders.into_iter().enumerate().map(|(index, order)| {
+            let shared = Arc::clone(self);
+            async move { (index, publish(&shared.clerk(), order).await) }
+        });
+        let answers = running.collect::<FuturesUnordered<_>>();
+        answers.ready_chunks(MAX_BATCHED).map(Ok).boxed()
+    }
+}
 
 pub(crate) fn serve(
     network: &Network,
     council: Council,
     quotas: Arc<Streams>,
     validators: Arc<Validators>,
-) -> Result<Handler<Call, Answer, Fault>, Failure> {
-    let builder = network
-        .functions()
+) -> Result<Handlers, Failure> {
+    let (functions, market) = (network.functions(), &council.market);
+    let single = functions
         .handler()
-        .with_function_id(calls::function(&council.market));
-    let shared = Arc::new((council, quotas, validators));
-    Ok(builder.serve(move |call: Call, context| {
+        .with_function_id(calls::function(market));
+    let batched = functions
+        .handler()
+        .with_function_id(calls::batch_function(market));
+    let shared = Arc::new(Shared {
+        council,
+        quotas,
+        validators,
+    });
+    let own = Arc::clone(&shared);
+    let batched = batched
+        .with_max_concurrent(MAX_BATCHES)
+        .serve_stream(move |orders, context| own.publish_all(orders, &context))?;
+    let single = single.serve(move |call: Call, context| {
         let shared = Arc::clone(&shared);
         async move {
-            let ((council, quotas, validators), caller) = (&*shared, context.caller());
-            // The builder's own validators would become part of the function's id.
-            validators
-                .admit(call.party(), caller)
-                .map_err(Fault::NotAdmitted)?;
-            let payer = Payer::Signer(quotas);
-            Box::pin(answer(&Clerk { council, payer }, caller.id(), call)).await
+            shared.admit(call.party(), &context)?;
+            Box::pin(answer(&shared.clerk(), context.caller().id(), call)).await
         }
-    })?)
+    })?;
+    Ok((batched, single))
+}
+
+async fn received(council: &Council, json: &str) -> Result<Signed, Fault> {
+    let signed = Signed::from_json(json)?;
+    meter::received(council.knows(signed.hash()).await?);
+    Ok(signed)
+}
+
+async fn publish(clerk: &Clerk<'_>, order: Order) -> Result<Stage, Fault> {
+    let message = admission::verify(received(clerk.council, &order.signed).await?)?;
+    let hash = message.hash();
+    clerk.publish(vec![message], order.terms).await??;
+    Ok(stage(clerk.council, hash).await?)
 }
 
 async fn answer(clerk: &Clerk<'_>, caller: &PeerId, call: Call) -> Result<Answer, Fault> {
     let council = clerk.council;
-    let received = async |json: &str| {
-        let signed = Signed::from_json(json)?;
-        meter::received(council.knows(signed.hash()).await?);
-        Ok::<_, Fault>(signed)
-    };
     Ok(match call {
         Call::Hello(_) => {
             council.catch_up().await?;
@@ -57,15 +129,14 @@ async fn answer(clerk: &Clerk<'_>, caller: &PeerId, call: Call) -> Result<Answer
             request.requester = Hash(*caller.as_bytes());
             Answer::Offers(clerk.ask(request, Duration::MAX).await??)
         }
-        Call::Publish(order) => {
-            let message = admission::verify(received(&order.signed).await?)?;
-            let hash = message.hash();
-            clerk.publish(vec![message], order.terms).await??;
-            Answer::Stage(stage(council, hash).await?)
-        }
+        Call::Publish(order) => Answer::Stage(publish(clerk, *order).await?),
         Call::Bid(bid) => {
             clerk
-                .bid(bid.intent, received(&bid.signed).await?, Vec::new())
+                .bid(
+                    bid.intent,
+                    received(council, &bid.signed).await?,
+                    Vec::new(),
+                )
                 .await??;
             Answer::Stage(Stage::Pending)
         }

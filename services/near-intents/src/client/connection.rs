@@ -1,7 +1,7 @@
 //! [`Connection`]: calls a market's auctioneers, and fails over between them.
 
 use {
-    super::{Error, Signer, fallback::Fallback, signer},
+    super::{Error, Signer, batches::Batches, fallback::Fallback, signer},
     crate::{
         auctioneer_key::AuctioneerKey,
         calls::{self, Answer, Call, Fault, Party, Stage},
@@ -10,9 +10,9 @@ use {
     },
     core::fmt,
     mosaik::{
-        Network, UniqueId,
+        Datum, Network, UniqueId,
         deployments::BindError,
-        discovery::Discovery,
+        discovery::{Discovery, PeerInfo},
         functions::{CallError, Caller, Preference},
         futures::{
             FutureExt,
@@ -49,6 +49,7 @@ pub(super) struct Connection {
     pub(super) validator: Option<Jwt>,
     pub(super) watches: Semaphore,
     caller: Caller<Call, Answer, Fault>,
+    batches: Batches,
     /// Chooses the auctioneer. It changes after a failure, because one that is cut off still answers.
     route: Mutex<UniqueId>,
     salt: Mutex<Option<(Instant, Salt)>>,
@@ -73,6 +74,22 @@ async fn bind(network: &Network, market: &Market) -> Result<Bound, BindError> {
     deployment::bind(network, market).await
 }
 
+/// Returns a caller that calls only the market's auctioneers, if a `validator` recognises them.
+fn caller_of<Req: Datum, Res: Datum>(
+    network: &Network,
+    function: UniqueId,
+    validator: Option<Jwt>,
+) -> Caller<Req, Res, Fault> {
+    let caller = network.functions().caller().with_function_id(function);
+    // `require_handler_ticket` would make the optional key part of the function's id.
+    let is_auctioneer = move |peer: &PeerInfo| {
+        validator
+            .as_ref()
+            .is_none_or(|it| peer.validate_ticket(it).is_ok())
+    };
+    caller.require(is_auctioneer).idempotent(true).build()
+}
+
 impl Connection {
     pub(super) async fn open(
         network: &Network,
@@ -86,33 +103,30 @@ impl Connection {
             ));
         }
         let validator = market.auctioneer_key.map(AuctioneerKey::validator);
-        let mut caller = network
-            .functions()
-            .caller()
-            .with_function_id(calls::function(market))
-            .idempotent(true);
-        match validator.clone() {
-            // `require_handler_ticket` would make the optional key part of the function's id.
-            Some(validator) => {
-                caller = caller.require(move |peer| peer.validate_ticket(&validator).is_ok());
-            }
+        match validator {
             None if !market.is_simulated => return Err(Error::config(NO_KEY)),
             None if market.name.is_some() => tracing::warn!("{NO_KEY}"),
-            None => {}
+            _ => {}
         }
-        let (caller, bound) = (caller.build(), bind(network, market).await?);
+        let caller = caller_of(network, calls::function(market), validator.clone());
+        let bound = bind(network, market).await?;
         let connection = Self {
             market: market.clone(),
             party,
             fallback: Fallback::new(&bound, validator.as_ref()),
             bound,
-            validator,
             watches: Semaphore::new(MAX_WATCHES),
             caller,
+            batches: Batches::new(caller_of(
+                network,
+                calls::batch_function(market),
+                validator.clone(),
+            )),
             route: Mutex::new(UniqueId::random()),
             salt: Mutex::default(),
             discovery: network.discovery().clone(),
             closed: network.closed().boxed().shared(),
+            validator,
         };
         connection.hello().await?;
         Ok(Arc::new(connection))
@@ -161,8 +175,10 @@ impl Connection {
         let (begun, mut delay) = (Instant::now(), MIN_RETRY_DELAY);
         let end = begun + TIMEOUT + Duration::from_millis(self.market.rules.window_ms);
         let mut cause = None;
+        let _publishing = matches!(call, Call::Publish(_)).then(|| self.batches.begin());
         loop {
-            match Box::pin(self.attempt(call.clone(), end)).await {
+            let is_first = delay == MIN_RETRY_DELAY;
+            match Box::pin(self.attempt(call.clone(), end, is_first)).await {
                 Err(Error::NotAdmitted(_) | Error::Config(_)) if begun.elapsed() < TICKET_DELAY => {
                 }
                 Err(Error::Unavailable(why)) if Instant::now() + delay < end => cause = Some(why),
@@ -180,17 +196,22 @@ impl Connection {
         }
     }
 
-    async fn attempt(&self, call: Call, end: Instant) -> Result<Answer, Error> {
+    async fn attempt(&self, call: Call, end: Instant, may_share: bool) -> Result<Answer, Error> {
         if !self.caller.when().is_online() {
             return self.without_handler(call).await;
         }
-        let route = Preference::Sticky(*self.route.lock());
-        let request = self
-            .caller
-            .request(call)
-            .prefer(route)
-            .timeout(end - Instant::now());
-        request.send().await.map_err(|why| match why {
+        let route = *self.route.lock();
+        let batched = match &call {
+            Call::Publish(order) if may_share => self.batches.publish(order, route).await,
+            _ => None,
+        };
+        let answer = if let Some(answer) = batched {
+            answer.map(Answer::Stage).map_err(CallError::Application)
+        } else {
+            let request = self.caller.request(call).prefer(Preference::Sticky(route));
+            request.timeout(end - Instant::now()).send().await
+        };
+        answer.map_err(|why| match why {
             CallError::Application(Fault::Refused(why)) => {
                 let why = Refusal::from(why);
                 if why == Refusal::InvalidSalt {

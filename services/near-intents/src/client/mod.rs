@@ -1,5 +1,6 @@
 //! The library for users and solvers. The demo's roles use nothing else.
 
+mod batches;
 mod connection;
 mod error;
 mod fallback;

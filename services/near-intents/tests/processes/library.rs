@@ -164,6 +164,16 @@ async fn a_user_and_a_solver_quote_trade_and_cancel() {
         pending.outcome().await.unwrap(),
         Status::Dropped(_)
     ));
+    // Concurrent orders share a call, and each gets its own verdict.
+    let amounts = [7, 1 << 100, 8, 1 << 101, 9];
+    let orders = join_all(amounts.map(|amount| world.order(&user, amount))).await;
+    let verdicts = join_all(orders.iter().map(|it| user.publish(it))).await;
+    for (amount, verdict) in amounts.into_iter().zip(verdicts) {
+        match verdict {
+            Ok(tracker) => assert!(amount < 10 && *tracker.status() == Status::Pending),
+            Err(why) => assert!(amount > 10 && matches!(why, Error::Refused(_)), "{why}"),
+        }
+    }
     let unsent = world.order(&user, 5).await;
     assert_eq!(
         *user.follow(unsent.hash()).await.unwrap().status(),
