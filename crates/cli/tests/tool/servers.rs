@@ -1,6 +1,7 @@
 //! Tests `mosaik server` and `mosaik keeper`.
 
 mod credentials;
+mod many;
 mod objects;
 
 use {

@@ -156,8 +156,6 @@ pub(crate) fn for_handlers(
 }
 
 /// Warns if a group is still forming shortly after `usual`, the time that forming normally takes.
-///
-/// Also publishes the group's description, so that peers can diagnose mismatches.
 pub(crate) fn for_members<T: Send + Sync + 'static>(
     discovery: &Discovery,
     membership: Membership,
@@ -166,7 +164,6 @@ pub(crate) fn for_members<T: Send + Sync + 'static>(
     is_formed: fn(&T) -> bool,
     is_forming: impl FnOnce() -> bool + Send + 'static,
 ) {
-    discovery.describe_group(membership);
     let need = move || is_forming().then_some(Need::Members(membership));
     explain_if(discovery, need, EXPLAIN_AFTER + usual, state, is_formed);
 }

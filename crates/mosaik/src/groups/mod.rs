@@ -101,3 +101,6 @@ pub use {
     watcher::{CursorWatcher, IndexOrRange},
     when::When,
 };
+
+/// How many groups under keepers start, or learn of a lost or new peer, at a time (ADR 52).
+pub(crate) const WAKING: usize = 128;

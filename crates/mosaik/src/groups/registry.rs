@@ -582,6 +582,9 @@ impl Groups {
         } else {
             // If the driver has stopped, the request is dropped, which marks the group as ended.
             inbox.notify(Command::Join(Box::new(join)));
+            if !config.naming.is_unlisted {
+                self.0.discovery.describe_group(config.membership());
+            }
             let leadership = shared.leadership.subscribe();
             let shown = Arc::downgrade(&shared);
             // Forming a group takes this long even with all members present, so do not warn sooner.

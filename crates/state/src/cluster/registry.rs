@@ -207,6 +207,11 @@ impl Directory {
             .count()
     }
 
+    /// Returns whether fewer than `limit` slots are taken. Counts them only when the answer is in doubt.
+    pub fn has_slot(&self, limit: usize) -> bool {
+        self.objects.len() < limit || self.slots() < limit
+    }
+
     /// Returns the objects of a name.
     pub fn named(&self, name: &Digest) -> impl Iterator<Item = (GroupId, &Object)> + use<'_> {
         let groups = self.names.get(name).into_iter().flat_map(|it| &it.groups);
@@ -279,7 +284,7 @@ impl Directory {
     }
 
     fn keep(&mut self, group: &GroupId, limit: u32) -> Option<&mut Object> {
-        let has_room = self.slots() < limit as usize;
+        let has_room = self.has_slot(limit as usize);
         let object = self
             .objects
             .get_mut(group)
@@ -559,8 +564,8 @@ impl State {
     }
 
     fn describe(&mut self, group: GroupId, description: Vec<u8>, limit: usize, now: u64) {
-        let (slots, objects) = (self.directory.slots(), &self.directory.objects);
-        if slots >= MAX_GROUPS.min(limit)
+        let (directory, objects) = (&self.directory, &self.directory.objects);
+        if !directory.has_slot(MAX_GROUPS.min(limit))
             || objects.contains_key(&group)
             || self.reached_limit(&group, &description).is_some()
         {
@@ -571,7 +576,8 @@ impl State {
             .filter(|(_, it)| it.standing == Standing::Unwritten);
         if let Some(oldest) = self.displaced_by(&Target::described(&group, &description)) {
             self.remove(&oldest);
-        } else if objects.len() >= MAX_GROUPS.min(slots + limit.max(MIN_UNWRITTEN))
+        } else if objects.len() >= MAX_GROUPS.min(limit)
+            && objects.len() >= MAX_GROUPS.min(directory.slots() + limit.max(MIN_UNWRITTEN))
             && let Some((&oldest, _)) = unwritten.min_by_key(|(_, it)| it.used_at)
         {
             self.remove(&oldest);

@@ -22,6 +22,8 @@ use {
     std::{collections::HashSet, sync::Arc, time::SystemTime},
 };
 
+const MAX_ROUND: Duration = Duration::from_millis(50);
+
 #[derive(Debug)]
 pub(super) struct Io {
     /// The time at which the current iteration of the driver's loop began.
@@ -33,6 +35,10 @@ pub(super) struct Io {
     pub(super) config: Config,
     departure_window: Duration,
     pub(super) timers: Timers,
+    /// The times at which tickets are checked again, by [`Io::real_now`].
+    pub(super) expiries: Timers,
+    /// How far `now` is behind real time. See [`Io::discount_overload`].
+    pub(super) discounted: Duration,
     pub(super) peers: Peers,
     /// The node's store. `None` without a data directory.
     pub(super) disk: Option<Disk>,
@@ -77,6 +83,8 @@ impl Io {
             config,
             departure_window,
             timers: Timers::default(),
+            expiries: Timers::default(),
+            discounted: Duration::ZERO,
             peers,
             disk,
             shortage: None,
@@ -119,7 +127,25 @@ impl Io {
     }
 
     pub(super) fn wake_at(&self) -> Option<tokio::time::Instant> {
-        Some(self.origin + self.timers.wake_at(self.now)?.since(Instant::ZERO))
+        let timer = self.timers.wake_at(self.now).map(|at| at.since(self.now));
+        let real = self.real_now();
+        let expiry = self.expiries.wake_at(real).map(|at| at.since(real));
+        let wait = timer.into_iter().chain(expiry).min()?;
+        Some(self.origin + self.now.since(Instant::ZERO) + wait)
+    }
+
+    pub(super) fn real_now(&self) -> Instant {
+        self.now + self.discounted
+    }
+
+    /// Counts the round that began at `now` as at most [`MAX_ROUND`] (ADR 52).
+    ///
+    /// In real time, an overloaded node would miss its timeouts, and the retries and elections would keep it overloaded.
+    /// Consensus has no leases, so a slow clock only delays it.
+    pub(super) fn discount_overload(&mut self) {
+        let excess = self.clock()().since(self.now).saturating_sub(MAX_ROUND);
+        self.origin += excess;
+        self.discounted += excess;
     }
 
     pub(super) const fn departure_window(&self) -> Duration {

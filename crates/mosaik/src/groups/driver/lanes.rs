@@ -3,6 +3,7 @@
 
 use {
     super::{
+        backlog::News,
         inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
         io::{Io, peer_key},
         member::Member,
@@ -217,10 +218,10 @@ impl Driver {
         match change {
             Change::None => {}
             Change::Opened => {
-                self.for_each_group(peer, Member::on_lane_opened);
+                self.tell_groups(peer, News::LaneOpened);
                 self.send_probes(peer);
             }
-            Change::Lost => self.for_each_group(peer, Member::on_lanes_lost),
+            Change::Lost => self.tell_groups(peer, News::LanesLost),
         }
     }
 
@@ -233,7 +234,7 @@ impl Driver {
             if let Err(what) = self.on_frame(peer, frame) {
                 self.report(peer, what);
                 if self.io.peers.in_ended(&peer, lane) == Change::Lost {
-                    self.for_each_group(peer, Member::on_lanes_lost);
+                    self.tell_groups(peer, News::LanesLost);
                 }
             }
         }
@@ -299,18 +300,16 @@ impl Driver {
         if slot >= self.slots.load(Ordering::Acquire) {
             return Err("frame for an unassigned group slot");
         }
+        self.wake(slot);
         self.dirty.insert(slot);
         let member = self.members.get_mut(&slot);
         Ok(member.map(|member| (&mut **member, &mut self.io)))
     }
 
-    /// Calls `what` for every group that has or wants a bond with the peer.
-    fn for_each_group(&mut self, peer: PeerId, what: impl Fn(&mut Member, PeerKey, &mut Io)) {
+    /// Tells every group that has or wants a bond with the peer.
+    fn tell_groups(&mut self, peer: PeerId, news: fn(PeerKey) -> News) {
         for slot in self.io.peers.slots(&peer) {
-            if let Some(member) = self.members.get_mut(&slot) {
-                what(member, peer_key(&peer), &mut self.io);
-                self.dirty.insert(slot);
-            }
+            self.tell(slot, news(peer_key(&peer)));
         }
     }
 

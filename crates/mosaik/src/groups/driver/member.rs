@@ -19,7 +19,7 @@ use {
     },
     core::time::Duration,
     mosaik_primitives::time::Instant,
-    mosaik_protocol::consensus::{self, Core, Input, Outputs, Restored, StartError},
+    mosaik_protocol::consensus::{self, Body, Core, Input, Outputs, Restored, StartError},
     std::{collections::VecDeque, sync::Arc},
 };
 
@@ -49,6 +49,8 @@ pub(super) struct Member {
     pub(super) events: Vec<Event>,
     timer: Option<Instant>,
     clock_at: Option<Instant>,
+    /// [`Io::discounted`], as of the latest commands.
+    discounted: Duration,
     pub(super) leaving: Option<Leaving>,
     pub(super) health: Health,
     /// If set, the member is dropped at the end of the round.
@@ -123,6 +125,7 @@ impl Member {
             events: Vec::new(),
             timer: None,
             clock_at: None,
+            discounted: io.discounted,
             leaving: None,
             health: Health::default(),
             over: None,
@@ -135,6 +138,11 @@ impl Member {
 
     pub(super) fn handle(&mut self, input: Input, io: &mut Io) {
         self.touched = true;
+        // Leases depend on the timestamps of commands, which must not fall behind with the driver's clock.
+        if self.discounted != io.discounted && has_commands(&input) {
+            self.discounted = io.discounted;
+            self.handle(Input::Clock(wall_clock()), io);
+        }
         let Some(input) = self.log.compaction.defer(input) else {
             return;
         };
@@ -273,5 +281,12 @@ impl Member {
     pub(super) fn halt(&mut self, why: Halted) {
         tracing::error!(group = ?self.config.group_id(), %why, "group has stopped on this node");
         self.over = Some(EndReason::Halted(why));
+    }
+}
+
+const fn has_commands(input: &Input) -> bool {
+    match input {
+        Input::Receive(message) => matches!(message.body, Body::Forward(_) | Body::Resubmit(_)),
+        other => matches!(other, Input::Propose(_)),
     }
 }

@@ -12,6 +12,7 @@
 //! calls), `log` (storing and applying), `publishing` (its status) and `leaving`. The fields of a part
 //! are private to its module.
 
+mod backlog;
 pub(super) mod blocked;
 mod health;
 mod inbox;

@@ -5,6 +5,7 @@ use {
     crate::{
         groups::{
             cursor::Cursor,
+            keeping::Custody,
             status::{self, GroupStatus},
             when::Leadership,
         },
@@ -98,7 +99,10 @@ impl Member {
             return;
         };
         let (group, voters) = (self.config.group_id(), status.membership.voters().len());
-        if before.is_some_and(|before| losses < before) {
+        // A keeper that is down is reported once, for the registry.
+        let is_news =
+            self.shared.kept.is_none() || matches!(self.config.custody, Custody::Registry(_));
+        if is_news && before.is_some_and(|before| losses < before) {
             tracing::warn!(
                 ?group,
                 voters,

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        backlog::Backlog,
         inbox::{Action, Command, Inbox, Propose, Slot},
         io::Io,
         lanes,
@@ -13,7 +14,7 @@ use {
     crate::{
         discovery::{Catalog, Discovery, SharedKey},
         groups::{
-            Config,
+            Config, WAKING,
             error::Halted,
             keeping::Custody,
             store::{self, Disk, Done, Opened, Store},
@@ -69,6 +70,9 @@ pub(crate) struct Driver {
     /// The counter from which each joined group gets its number (`Slot`) within this driver.
     pub(super) slots: Arc<AtomicU32>,
     pub(super) seen: SeenVersions,
+    pub(super) backlog: Backlog,
+    /// The groups that check their peers' tickets or grants.
+    pub(super) gated: BTreeSet<Slot>,
     catalog: watch::Receiver<Catalog>,
     closing: Closing,
     /// An older process with this node's key, which prevents groups from running here.
@@ -127,6 +131,8 @@ impl Driver {
             dirty: BTreeSet::new(),
             slots,
             seen: SeenVersions::default(),
+            backlog: Backlog::default(),
+            gated: BTreeSet::new(),
             closing: Closing::No,
             duplicate_identity: None,
         }
@@ -200,13 +206,28 @@ impl Driver {
                 self.on_command(command);
             }
             self.fire();
+            self.work_off_backlog();
             self.finish_round();
             self.watch_space();
             self.io.flush();
+            if self.members.len() > WAKING {
+                self.io.discount_overload();
+            }
         }
     }
 
     fn on_command(&mut self, command: Command) {
+        match command {
+            // The terms of all groups change when the registry loses its leader.
+            Command::Action {
+                action: Action::ReviewTerms,
+                ..
+            } => {}
+            Command::Propose(Propose { slot, .. })
+            | Command::Read { slot, .. }
+            | Command::Action { slot, .. } => self.wake(slot),
+            _ => {}
+        }
         match command {
             Command::Join(join) => self.join(join),
             Command::Propose(Propose { slot, .. })
@@ -444,6 +465,9 @@ impl Driver {
                 if listed_as.is_none() {
                     self.io.list(id, member.membership.observes());
                 }
+                if member.membership.needs_tickets() || member.shared.grants().is_some() {
+                    self.gated.insert(slot);
+                }
                 self.members.insert(slot, Box::new(member));
                 self.dirty.insert(slot);
                 self.read_catalog_for(slot, &listed_as.unwrap_or(id));
@@ -489,6 +513,9 @@ impl Driver {
     }
 
     fn fire(&mut self) {
+        while let Some(Timer::Bond(slot, key)) = self.io.expiries.pop(self.io.real_now()) {
+            self.with(slot, |member, io| member.on_expiry(key, io));
+        }
         while let Some(timer) = self.io.timers.pop(self.io.now) {
             match timer {
                 Timer::Core(slot) => self.with(slot, Member::on_core_timer),
@@ -499,8 +526,8 @@ impl Driver {
                 Timer::Probe(slot) => self.on_probe_timer(slot),
                 Timer::Pacing(slot) => self.with(slot, Member::on_pacing_timer),
                 Timer::Lane(peer) => self.io.peers.on_timer(peer),
-                // The lanes are flushed at the end of each round.
-                Timer::Flush => {}
+                // Each round ends with these duties.
+                Timer::Flush | Timer::Backlog => {}
                 Timer::Space => self.on_space_timer(),
             }
         }
@@ -520,6 +547,7 @@ impl Driver {
             let Some(member) = self.members.remove(&slot) else {
                 continue;
             };
+            self.gated.remove(&slot);
             let id = *member.config.group_id();
             member.end(&over, &mut self.io);
             self.free(&id);

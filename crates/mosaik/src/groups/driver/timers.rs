@@ -9,7 +9,7 @@ use {
 pub(super) enum Timer {
     /// The next tick of a group's consensus state machine.
     Core(Slot),
-    /// A bond's retry, handshake timeout or ticket expiry.
+    /// A bond's retry or handshake timeout. Among the expiries, the next check of its tickets.
     Bond(Slot, PeerKey),
     /// The time limit for this node to leave a group gracefully.
     Leave(Slot),
@@ -21,6 +21,8 @@ pub(super) enum Timer {
     Lane(PeerId),
     /// When a lane's deferred frames are due.
     Flush,
+    /// When more groups may learn of a change.
+    Backlog,
     /// The next review of the store's disk space.
     Space,
 }

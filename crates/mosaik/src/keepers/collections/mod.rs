@@ -11,7 +11,7 @@ use {
         collections::description::{Description, validators},
         discovery::Discovery,
         groups::{
-            Groups,
+            Groups, WAKING,
             naming::TOPIC_PREFIX,
             patrol::{Patrol, Scope},
             terms::Intent,
@@ -31,7 +31,10 @@ use {
     parking_lot::Mutex,
     replica::{Opener, Opens, Replica},
     review::{Open, Sizes},
-    std::{collections::BTreeMap, sync::Arc},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
     tokio::time::sleep,
 };
 
@@ -135,7 +138,13 @@ impl Hosting {
         let is_open = |id: &GroupId, bytes: &[u8]| {
             bytes.starts_with(TOPIC_PREFIX) || matches!(self.held.lock().get(id), Some(Ok(_)))
         };
+        let mut batch = BTreeSet::new();
         for (group, bytes) in self.keeper.openable(scope, is_open) {
+            if batch.len() == WAKING {
+                let batch = Scope::Only(core::mem::take(&mut batch));
+                self.keeper.pace(&batch).await;
+            }
+            batch.insert(group);
             let opener = async {
                 let description = Description::decode(&bytes)?;
                 Ok((self.opener(&group, &description).await?, description))

@@ -140,7 +140,14 @@ impl Hosting {
         let has_slot = self
             .object(group)
             .is_some_and(|it| it.standing > Standing::Unwritten);
-        if has_slot || self.keeper.state.borrow().directory.slots() < limit as usize {
+        if has_slot
+            || self
+                .keeper
+                .state
+                .borrow()
+                .directory
+                .has_slot(limit as usize)
+        {
             Ok(())
         } else {
             Err(Obstacle::no_slot(limit))

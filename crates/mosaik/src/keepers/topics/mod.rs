@@ -28,7 +28,7 @@ use {
         discovery::Discovery,
         functions::Functions,
         groups::{
-            Groups,
+            Groups, WAKING,
             naming::{BUNDLES, DISKS, TOPIC_PREFIX, TOPICS},
             patrol::{Patrol, Scope},
         },
@@ -224,23 +224,42 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
         .zip(bundles.ok())
         .zip(disks.ok())
         .ok_or_else(|| RoleError("the node already runs a server".into()))?;
-    let (mut registry, mut following) = (keeper.state.clone(), Box::pin(host.follow_disks()));
-    let (mut copies, mut reviewing) = (keeper.changed.subscribe(), Box::pin(host.review_in_turn()));
-    let mut patrol = Patrol::default();
-    loop {
-        host.open_recorded(&patrol.next(&host.node.groups)).await;
-        tokio::select! {
-            never = &mut following => match never {},
-            never = &mut reviewing => match never {},
-            Ok(()) = copies.changed() => {}
-            changed = registry.changed() => if changed.is_err() {
-                return Err(RoleError(keeper.stopped().await));
-            },
+    let opening = async {
+        let (mut registry, mut copies) = (keeper.state.clone(), keeper.changed.subscribe());
+        let mut patrol = Patrol::default();
+        loop {
+            host.open_in_turn(&patrol.next(&host.node.groups)).await;
+            tokio::select! {
+                Ok(()) = copies.changed() => {}
+                changed = registry.changed() => if changed.is_err() {
+                    return RoleError(keeper.stopped().await);
+                },
+            }
         }
+    };
+    tokio::select! {
+        biased;
+        stopped = opening => Err(stopped),
+        never = Box::pin(host.follow_disks()) => match never {},
+        never = Box::pin(host.review_in_turn()) => match never {},
     }
 }
 
 impl Host {
+    /// Like `open_recorded`, but a few topics at a time. A request opens its topic at once.
+    async fn open_in_turn(&self, scope: &Scope) {
+        let Node { keeper, groups, .. } = &*self.node;
+        let closed = keeper.openable(scope, |id, bytes| {
+            !bytes.starts_with(TOPIC_PREFIX) || groups.has_joined(id)
+        });
+        for batch in closed.chunks_exact(WAKING) {
+            let batch = Scope::Only(batch.iter().map(|(id, _)| *id).collect());
+            self.open_recorded(&batch).await;
+            keeper.pace(&batch).await;
+        }
+        self.open_recorded(scope).await;
+    }
+
     async fn open_recorded(&self, scope: &Scope) {
         let _custody = self.node.keeper.custody.lock().await;
         self.open_in_custody(scope);

@@ -50,6 +50,8 @@ const IO_TIMEOUT: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for recovering a group, which includes a disk write.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a status that waits for the store checks whether the disk has stalled.
+const STALL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Control {
     pub(super) network: NetworkId,
@@ -170,23 +172,32 @@ impl Control {
         }
     }
 
-    async fn overview(&self, tasks: &Tasks) -> Result<NodeOverview, Refused> {
-        let joined = self.groups.overview();
+    /// Returns the joined groups, and whether one of them reports a stalled disk.
+    fn shown(&self, joined: &[Overview]) -> (BTreeMap<GroupId, GroupOverview>, bool) {
         let shown = joined
             .iter()
             .map(|group| GroupOverview::joined(group, &self.local));
-        let mut groups: BTreeMap<_, _> = shown.map(|group| (group.id, group)).collect();
-        let mut bytes = 0;
-        let is_stalled = |group: &GroupOverview| {
-            group
-                .problems
-                .iter()
-                .any(|problem| problem.kind == problem_kind::STALLED_DISK)
-        };
+        let groups: BTreeMap<_, _> = shown.map(|group| (group.id, group)).collect();
+        let mut problems = groups.values().flat_map(|group| &group.problems);
+        let is_stalled = problems.any(|problem| problem.kind == problem_kind::STALLED_DISK);
+        (groups, is_stalled)
+    }
+
+    /// Returns the joined groups once the disk has stalled.
+    async fn stalled(&self) -> BTreeMap<GroupId, GroupOverview> {
+        loop {
+            sleep(STALL_INTERVAL.max(self.groups.pause_after_pass())).await;
+            if let (groups, true) = self.shown(&self.groups.overview()) {
+                return groups;
+            }
+        }
+    }
+
+    async fn overview(&self, tasks: &Tasks) -> Result<NodeOverview, Refused> {
+        let joined = self.groups.overview();
+        let ((mut groups, is_stalled), mut bytes) = (self.shown(&joined), 0);
         // Reading a stalled disk could hold up the answer that reports it.
-        if let Some(disk) = &self.disk
-            && !groups.values().any(is_stalled)
-        {
+        if let Some(disk) = self.disk.as_ref().filter(|_| !is_stalled) {
             let mut store = disk.store.clone();
             let directory = disk.directory.clone();
             let read = blocking(tasks, move || {
@@ -206,7 +217,11 @@ impl Control {
                 }
                 Ok((groups, disk_bytes(&directory)))
             });
-            (groups, bytes) = read.await?;
+            (groups, bytes) = tokio::select! {
+                read = read => read?,
+                // A stall is reported only when it has lasted.
+                groups = self.stalled() => (groups, 0),
+            };
         }
         Ok(NodeOverview {
             running: true,
@@ -291,6 +306,15 @@ impl Control {
     }
 
     fn check_topics(&self) -> Result<(), Refused> {
+        if let Some(keeper) = &self.keeper
+            && keeper
+                .unopened(crate::groups::naming::TOPIC_PREFIX)
+                .is_some()
+        {
+            return Err(Refused::new(
+                "this server is still opening its topics; wait until it is ready",
+            ));
+        }
         let mut topics = self
             .groups
             .overview()

@@ -16,6 +16,7 @@ use {
     },
     core::time::Duration,
     futures::{StreamExt, future::join_all, stream},
+    mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, registry::Erased},
     mosaik_storage::{DiskStore, LogStore, StoreError, WriteBatch, segments},
     std::{
@@ -128,7 +129,6 @@ impl Keeper {
         }
     }
 
-    /// Returns the dropped objects of which this node has a copy.
     /// Does what `reconcile` would, if the groups in `scope` need at most their first note. Otherwise returns `false`.
     async fn note_new(&self, scope: &Scope) -> io::Result<bool> {
         let (Scope::Only(ids), Some(own)) =
@@ -164,6 +164,7 @@ impl Keeper {
         Ok(true)
     }
 
+    /// Returns the dropped objects of which this node has a copy.
     fn dropped(&self, state: &State, joined: &[Overview]) -> BTreeSet<GroupId> {
         // A program's own group may be waiting to be founded again.
         let is_copy = |it: &&Overview| {
@@ -264,6 +265,7 @@ impl Keeper {
     /// Removes the records and files that only have dropped, deleted or expired values.
     pub(crate) async fn shed(&self) -> io::Result<()> {
         self.reconcile().await?;
+        let unopened = self.unopened(b"");
         let mut groups = kept(&self.node.groups);
         // A program's own state machine may be unable to save its state.
         groups.retain(|it| {
@@ -302,7 +304,29 @@ impl Keeper {
             .collect::<Vec<_>>()
             .await
             .into_iter()
+            .chain(unopened.map(|id| {
+                Err(io::Error::other(format!(
+                    "group {} is not open",
+                    id.short()
+                )))
+            }))
             .collect()
+    }
+
+    /// Returns an object that this server has stored, but not opened, as while it starts. Its description begins with `prefix`.
+    pub(crate) fn unopened(&self, prefix: &[u8]) -> Option<GroupId> {
+        self.host()?;
+        let stored = self.copies.stored.lock().clone();
+        stored.into_iter().find(|id| {
+            let has_prefix = |it: &Vec<u8>| it.starts_with(prefix);
+            let is_wanted = self
+                .state
+                .borrow()
+                .descriptions
+                .get(id)
+                .is_some_and(has_prefix);
+            is_wanted && self.is_listed(id) && !self.node.groups.has_joined(id)
+        })
     }
 
     pub(super) async fn follow_erasures(&self) {

@@ -10,7 +10,7 @@ use {
     },
     crate::{
         groups::{
-            Consistency, Group, Halted, Overview,
+            Consistency, Group, Halted, Overview, WAKING,
             keeping::{Custody, Signals},
             patrol::{Patrol, Scope},
         },
@@ -37,6 +37,8 @@ use {
 };
 
 const MAX_NAME_CHARS: usize = 64;
+/// After steering many groups, the keeper leaves the processor to those groups for this long.
+const PAUSE_PER_GROUP: Duration = Duration::from_micros(100);
 /// How long a server whose store has failed stays up, so that probes and reports show the cause.
 const REPORTING_TIME: Duration = Duration::from_mins(1);
 
@@ -229,6 +231,7 @@ impl Keeper {
             patrol.again(*self.registry.id());
             let scope = patrol.next(&self.node.groups);
             let (groups, keepers) = (kept_of(&self.node.groups, &scope), self.keepers());
+            let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
                 group.set_terms(self.terms(group));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
@@ -247,6 +250,9 @@ impl Keeper {
             }
             if has_news() {
                 patrol.restart();
+            }
+            if let Some(pause) = pause {
+                sleep(pause).await;
             }
             tokio::select! {
                 Ok(()) = state.changed() => {}

@@ -4,21 +4,27 @@ use {
     super::{Host, Keeper, Obstacle, Role, registry::Command},
     crate::{
         groups::{
-            Overview,
+            NoOp, Overview,
             patrol::Scope,
             terms::{Intent, Side, Terms},
         },
         peer::PeerInfo,
         util::{GroupId, inspection::millis},
     },
+    core::time::Duration,
     mosaik_state::cluster::{Fate, Generation, registry::Standing},
     std::sync::Arc,
+    tokio::time::{Instant, sleep},
 };
 
 /// How exact an object's time of last use is.
 const TOUCH_MS: u64 = 60_000;
 /// How long an object that was never written outlasts its last use.
 const IDLE_MS: u64 = 5 * TOUCH_MS;
+
+/// The bounds of the pause after each [`WAKING`](crate::groups::WAKING) objects that a server opens.
+const MIN_PACE: Duration = Duration::from_millis(30);
+const MAX_PACE: Duration = Duration::from_secs(2);
 
 pub(super) fn wall_clock() -> u64 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, millis)
@@ -149,6 +155,26 @@ impl Keeper {
             !is_open(id, bytes) && state.fate(id, self.copies.generation(id)) == Fate::Listed
         });
         closed.map(|(id, bytes)| (*id, bytes.clone())).collect()
+    }
+
+    /// Waits until the groups that were just opened have met the other keepers, so that a server with thousands of
+    /// objects starts no faster than the keepers can answer.
+    pub(crate) async fn pace(&self, opened: &Scope) {
+        let (groups, deadline) = (
+            self.node.groups.overview_of(opened),
+            Instant::now() + MAX_PACE,
+        );
+        loop {
+            sleep(MIN_PACE).await;
+            let running = self.running().len();
+            let has_met = |it: &Overview| it.shared.bonds.bonds::<NoOp>().len() + 1 >= running;
+            // A few objects with problems of their own must not hold up all others.
+            if groups.iter().filter(|it| !has_met(it)).count() <= groups.len() / 4
+                || Instant::now() >= deadline
+            {
+                return;
+            }
+        }
     }
 
     /// Returns whether this node's copy of `group` is of the generation that the registry lists.

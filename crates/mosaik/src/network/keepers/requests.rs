@@ -251,7 +251,7 @@ impl Keeper {
         if reached().is_some() {
             self.refresh().await?;
         }
-        if reached().is_none() && self.state.borrow().directory.slots() < limit as usize {
+        if reached().is_none() && self.state.borrow().directory.has_slot(limit as usize) {
             self.execute(Command::Describe {
                 group,
                 description: description.clone(),

@@ -353,6 +353,32 @@ async fn losing_a_grant_or_the_credentials_ends_watches_readers_and_leases() {
 
 // Guarantees: R5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_of_concurrent_requests_takes_its_own_grant() {
+    const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+    let (secured, _servers) = Secured::with_servers(1).await;
+    let grants = NAMES.map(|name| Grant::new("one", Right::Write, name));
+    secured.cluster().grant(&grants).await.unwrap();
+    let node = secured.service("one").await;
+    let publishers = NAMES.map(|name| Topic::<u8>::new(&node, name).publisher());
+    // Only requests that follow a successful one share a call.
+    let publish = || join_all(publishers.iter().map(|it| it.publish(7).send()));
+    for offset in 0..3 {
+        for outcome in within("publishing", publish()).await {
+            assert_eq!(outcome.unwrap(), offset);
+        }
+    }
+    secured.cluster().revoke(&grants[3..]).await.unwrap();
+    let outcomes = within("publishing", publish()).await;
+    for (at, outcome) in outcomes.into_iter().enumerate() {
+        match outcome {
+            Ok(offset) => assert!(at < 3 && offset == 3, "{at}: {offset}"),
+            Err(why) => assert!(at >= 3 && why.to_string().contains(LACKS), "{at}: {why}"),
+        }
+    }
+}
+
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_workers_learn_that_they_may_only_read() {
     const LEASE: Duration = Duration::from_hours(1);
     let (secured, _servers) = Secured::with_servers(1).await;

@@ -35,6 +35,10 @@ use {
     std::{collections::btree_map::Entry, sync::Arc},
 };
 
+/// A keeper that has yet to open a group will send a hello when it does. So its refusal counts as this many
+/// failures, which spares it the quick retries of thousands of groups.
+const UNOPENED_FAILURES: u32 = 6;
+
 /// An established bond.
 pub(crate) struct Up {
     /// The number by which the peer's driver identifies this group.
@@ -51,8 +55,10 @@ pub(crate) struct Bond {
     pub(crate) peer: PeerId,
     handshake: Handshake,
     pub(crate) up: Option<Up>,
-    /// When the handshake times out, the next attempt starts, or the peer's ticket expires.
+    /// When the handshake times out, or the next attempt starts.
     timer: Option<Instant>,
+    /// When the tickets of a bonded peer are checked again, in real time.
+    expiry: Option<Instant>,
     /// Whether the last attempt failed and `timer` is waiting out the retry delay.
     waits: bool,
     failures: u32,
@@ -63,12 +69,17 @@ pub(crate) struct Bond {
 }
 
 impl Bond {
+    pub(super) const fn awaits_hello(&self) -> bool {
+        self.up.is_none() && self.handshake.has_sent_hello()
+    }
+
     fn new(peer: PeerId) -> Self {
         Self {
             peer,
             handshake: Handshake::default(),
             up: None,
             timer: None,
+            expiry: None,
             waits: false,
             failures: 0,
             rights: None,
@@ -463,9 +474,12 @@ impl Member {
         bond.evidence.refuses_us = None;
         bond.waits = false;
         let delay = self.membership.admission.revalidate_after(&rights);
-        let at = delay.map(|left| io.now + left);
-        io.timers
-            .set(Timer::Bond(self.slot, key), &mut bond.timer, at);
+        let (timer, at) = (
+            Timer::Bond(self.slot, key),
+            delay.map(|left| io.real_now() + left),
+        );
+        io.timers.set(timer, &mut bond.timer, None);
+        io.expiries.set(timer, &mut bond.expiry, at);
         self.shared.metrics.bonds.increment(1.0);
         self.review_refusals(io);
         self.shared.notify(Event::Bonded(peer));
@@ -480,8 +494,8 @@ impl Member {
             return;
         };
         let peer = bond.peer;
-        io.timers
-            .set(Timer::Bond(self.slot, key), &mut bond.timer, None);
+        io.expiries
+            .set(Timer::Bond(self.slot, key), &mut bond.expiry, None);
         self.log.forget_peer(&key);
         self.shared.bonds.remove(&peer);
         up.state.set_closed(reason.clone());
@@ -535,6 +549,12 @@ impl Member {
         if current {
             self.note_reason(key, code, io);
             self.refused(peer, application_close(code), Side::Peer);
+            if self.config.naming.is_unlisted
+                && code == reasons::GroupNotFound::REASON.code
+                && let Some(bond) = self.membership.bonds.get_mut(&key)
+            {
+                bond.failures = bond.failures.max(UNOPENED_FAILURES);
+            }
             self.schedule_retry(key, io);
         }
     }
@@ -600,14 +620,19 @@ impl Member {
         bond.timer = None;
         bond.waits = false;
         let peer = bond.peer;
-        if bond.up.is_some() {
-            self.check_ticket(key, io);
-        } else if bond.handshake.has_sent_hello() {
+        if bond.handshake.has_sent_hello() {
             let reason = reasons::Timeout::REASON.into();
             self.refused(peer, reason, Side::Local);
             self.schedule_retry(key, io);
         } else {
             self.send_hello(key, io);
+        }
+    }
+
+    pub(crate) fn on_expiry(&mut self, key: PeerKey, io: &mut Io) {
+        if let Some(bond) = self.membership.bonds.get_mut(&key) {
+            bond.expiry = None;
+            self.check_ticket(key, io);
         }
     }
 
@@ -640,9 +665,9 @@ impl Member {
                     rights.may_write() && grants.is_none_or(|it| it.access.trusts(&info)),
                 );
                 let delay = self.membership.admission.revalidate_after(&rights);
-                let at = delay.map(|left| io.now + left);
-                io.timers
-                    .set(Timer::Bond(self.slot, key), &mut bond.timer, at);
+                let at = delay.map(|left| io.real_now() + left);
+                io.expiries
+                    .set(Timer::Bond(self.slot, key), &mut bond.expiry, at);
             }
             Some(Err(why)) => {
                 let code = reasons::NotAllowed::REASON.code;

@@ -3,6 +3,7 @@
 use {
     crate::{
         groups::driver::{
+            backlog::News,
             inbox::Slot,
             io::{Io, peer_key},
             member::Member,
@@ -87,11 +88,8 @@ impl Driver {
             self.read_listings(listing);
         }
         for peer in changed {
-            for slot in self.io.peers.slots(&peer) {
-                if let Some(member) = self.members.get_mut(&slot)
-                    && (member.membership.admission.needs_tickets()
-                        || member.shared.grants().is_some())
-                {
+            for slot in self.io.peers.slots_among(&peer, &self.gated) {
+                if let Some(member) = self.members.get_mut(&slot) {
                     member.check_ticket(peer_key(&peer), &mut self.io);
                 }
             }
@@ -110,14 +108,16 @@ impl Driver {
             }
         }
         let registry = self.registry.and_then(|id| self.by_id.get(&id).copied());
-        let nobody = Listed::default();
-        for (&slot, member) in &mut self.members {
+        let (nobody, mut changed) = (Listed::default(), Vec::new());
+        for (&slot, member) in &self.members {
             let listed_as = registry.filter(|_| member.config.naming.is_unlisted);
             let listed = listed.get(&listed_as.unwrap_or(slot)).unwrap_or(&nobody);
-            if member.membership.listed != *listed {
-                member.set_listed(listed.clone(), &mut self.io);
-                self.dirty.insert(slot);
+            if member.membership.listed != *listed || self.backlog.contains(slot) {
+                changed.push((slot, listed.clone()));
             }
+        }
+        for (slot, listed) in changed {
+            self.tell(slot, News::Listed(listed));
         }
     }
 }
@@ -139,7 +139,7 @@ impl Driver {
 }
 
 impl Member {
-    fn set_listed(&mut self, listed: Listed, io: &mut Io) {
+    pub(crate) fn set_listed(&mut self, listed: Listed, io: &mut Io) {
         self.membership.listed = listed;
         self.schedule_probe(io);
         let listed = self.membership.listed.peers.iter().copied().collect();

@@ -79,6 +79,15 @@ impl Membership {
         self.bonds.get(peer)?.up.as_ref()
     }
 
+    pub(super) fn needs_tickets(&self) -> bool {
+        self.admission.needs_tickets()
+    }
+
+    /// Returns whether a handshake is under way. Each one ends or times out.
+    pub(super) fn awaits_hello(&self) -> bool {
+        self.bonds.values().any(Bond::awaits_hello)
+    }
+
     pub(super) fn is_alone(&self) -> bool {
         self.bonds.values().all(|bond| bond.up.is_none())
     }

@@ -192,6 +192,12 @@ impl Peers {
             .unwrap_or_default()
     }
 
+    /// Returns those of the `given` groups that use `peer`.
+    pub(crate) fn slots_among(&self, peer: &PeerId, given: &BTreeSet<Slot>) -> Vec<Slot> {
+        let own = self.table.get(peer).map(|peer| &peer.slots);
+        own.map_or_else(Vec::new, |own| own.intersection(given).copied().collect())
+    }
+
     /// Records that the group in `slot` uses `peer`, and opens a stream to the peer if needed.
     pub(crate) fn join(&mut self, peer: PeerId, slot: Slot) {
         let entry = self.table.entry(peer).or_insert_with(Peer::new);

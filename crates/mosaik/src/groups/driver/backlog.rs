@@ -1,0 +1,130 @@
+//! [`Backlog`]: spreads the loss or return of a peer over time, for the groups under keepers (ADR 52).
+//!
+//! Thousands of groups that wake together miss each other's heartbeats and handshakes, repeat them, and never come to
+//! rest. So only a few learn of a change at a time. A request or a message for a group lets it learn at once.
+
+use {
+    super::{
+        inbox::Slot,
+        io::{Io, peer_key},
+        member::Member,
+        membership::catalog::Listed,
+        run::Driver,
+        timers::Timer,
+    },
+    crate::groups::{WAKING, keeping::Custody},
+    core::time::Duration,
+    mosaik_primitives::time::Instant,
+    mosaik_protocol::consensus::PeerKey,
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+/// How long a group counts as waking. This limits how many send heartbeats before they rest again.
+const MIN_WAKING: Duration = Duration::from_millis(100);
+/// The same for a group that cannot reach a leader.
+const MAX_WAKING: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) enum News {
+    LanesLost(PeerKey),
+    LaneOpened(PeerKey),
+    Listed(Listed),
+}
+
+/// What one group has yet to learn.
+#[derive(Default)]
+struct Pending {
+    lost: BTreeSet<PeerKey>,
+    listed: Option<Listed>,
+    opened: BTreeSet<PeerKey>,
+}
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    pending: BTreeMap<Slot, Pending>,
+    /// At most [`WAKING`] groups, with the times at which they left `pending`.
+    waking: Vec<(Slot, Instant)>,
+    timer: Option<Instant>,
+}
+
+impl Backlog {
+    pub(super) fn contains(&self, slot: Slot) -> bool {
+        self.pending.contains_key(&slot)
+    }
+}
+
+impl Member {
+    fn reaches_leader(&self, io: &Io) -> bool {
+        let leader = self.shared.leadership.borrow().leader;
+        leader.is_some_and(|it| it == io.local() || self.membership.up(&peer_key(&it)).is_some())
+    }
+
+    /// Returns whether news can wait, because no caller depends on this group at the moment.
+    fn is_idle(&self) -> bool {
+        self.shared.kept.is_some() && !matches!(self.config.custody, Custody::Registry(_)) && {
+            let status = self.shared.status.lock();
+            status.quiet || status.leader.is_none()
+        }
+    }
+
+    fn is_waking(&self, since: Instant, io: &Io) -> bool {
+        let time = io.now.since(since);
+        time < MIN_WAKING
+            || time < MAX_WAKING && !self.reaches_leader(io)
+            || self.membership.awaits_hello()
+    }
+}
+
+impl Driver {
+    pub(super) fn tell(&mut self, slot: Slot, news: News) {
+        let Some(member) = self.members.get(&slot) else {
+            return;
+        };
+        let pending = self.backlog.pending.entry(slot).or_default();
+        match news {
+            News::LanesLost(peer) => drop(pending.lost.insert(peer)),
+            News::LaneOpened(peer) => drop(pending.opened.insert(peer)),
+            News::Listed(listed) => pending.listed = Some(listed),
+        }
+        if self.members.len() <= WAKING || !member.is_idle() {
+            self.wake(slot);
+        }
+    }
+
+    /// Passes all pending news to a group.
+    pub(super) fn wake(&mut self, slot: Slot) {
+        let Some(pending) = self.backlog.pending.remove(&slot) else {
+            return;
+        };
+        self.with(slot, |member, io| {
+            for peer in pending.lost {
+                member.on_lanes_lost(peer, io);
+            }
+            if let Some(listed) = pending.listed {
+                member.set_listed(listed, io);
+            }
+            for peer in pending.opened {
+                member.on_lane_opened(peer, io);
+            }
+        });
+    }
+
+    /// Wakes as many groups as have settled.
+    pub(super) fn work_off_backlog(&mut self) {
+        if !self.backlog.pending.is_empty() {
+            self.backlog.waking.retain(|(slot, since)| {
+                let member = self.members.get(slot);
+                member.is_some_and(|it| it.is_waking(*since, &self.io))
+            });
+        }
+        while self.backlog.waking.len() < WAKING
+            && let Some(&slot) = self.backlog.pending.keys().next()
+        {
+            self.backlog.waking.push((slot, self.io.now));
+            self.wake(slot);
+        }
+        let next = (!self.backlog.pending.is_empty()).then(|| self.io.now + POLL_INTERVAL);
+        let timer = &mut self.backlog.timer;
+        self.io.timers.set(Timer::Backlog, timer, next);
+    }
+}
