@@ -155,7 +155,9 @@ impl World {
                         );
                         return Err(self.failure("acknowledgements have the correct index", facts));
                     }
-                    self.acknowledged.insert(waiting.tag, lineage);
+                    if !self.destroyed.contains(&(lineage, waiting.tag)) {
+                        self.acknowledged.insert(waiting.tag, lineage);
+                    }
                     self.answered_in.insert(waiting.operation, lineage);
                 }
                 self.end(&waiting, Ended::Answered(None));

@@ -123,6 +123,8 @@ pub struct World {
     pub has_silent_loss: bool,
     /// The tags of the commands that any node has applied since then.
     applied_since_loss: BTreeSet<u64>,
+    /// The commands whose majority a fault has destroyed, by lineage and tag. An acknowledgement may still be on its way.
+    destroyed: BTreeSet<(Lineage, u64)>,
     /// Rules with which a scripted scenario drops or holds back matching messages.
     pub filters: Vec<Filter>,
     /// The messages that `filters` have held back, as `(sender, receiver, bytes)`.
@@ -168,6 +170,7 @@ impl World {
             wiped: BTreeSet::new(),
             has_silent_loss: false,
             applied_since_loss: BTreeSet::new(),
+            destroyed: BTreeSet::new(),
             filters: Vec::new(),
             held: Vec::new(),
             invariants: Invariants::default(),

@@ -192,6 +192,9 @@ impl World {
             let is_lost =
                 |by: &Lineage| *by == was || chronicle.goes_on_from(was, *by) && !goes_on(by);
             self.acknowledged.retain(|_, by| !is_lost(by));
+            let commands = chronicle.line(was).into_iter().flat_map(|it| &it.commands);
+            self.destroyed
+                .extend(commands.map(|(.., command)| (was, command.tag)));
         }
         if ends == of {
             let duplicate = &mut self.nodes[process];
