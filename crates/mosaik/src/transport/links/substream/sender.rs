@@ -146,9 +146,14 @@ impl Sender {
                     (len - own, left)
                 }
                 Route::Segment { index, left } => {
-                    // The segment is gone if the receiver has stopped reading in the middle of it.
-                    let stopped = WriteError::Stopped(VarInt::default());
-                    let segment = self.segments.last().ok_or(stopped)?;
+                    // The segment is gone if the receiver has stopped reading in the middle of it,
+                    // or the connection has ended.
+                    let Some(segment) = self.segments.last() else {
+                        return Poll::Ready(Err(match pin!(self.main.stopped()).poll(cx) {
+                            Poll::Ready(Err(lost)) => lost.into(),
+                            _ => WriteError::Stopped(VarInt::default()),
+                        }));
+                    };
                     self.scratch.extend(chunks::front(data, *left));
                     let len = ready!(write(segment, &mut self.scratch, cx))?;
                     if *left == SEGMENT_BYTES {
