@@ -45,7 +45,8 @@ use {
 pub struct DiskOptions {
     /// Limits on queued writes.
     pub limits: StoreLimits,
-    /// Size of the page cache for the tables, in bytes. Default: 64 MiB.
+    /// Size of the page cache for the tables, in bytes. With less than four times `journal_bytes`, a checkpoint writes pages
+    /// repeatedly. Default: 32 MiB.
     pub cache_bytes: usize,
     /// Size of each of the two journal files of a new store, in bytes. A batch that does not
     /// fit extends the file. Crash recovery reads the journal, so a larger one takes longer to
@@ -57,7 +58,7 @@ impl DiskOptions {
     /// The default values, as given for each field.
     pub const DEFAULT: Self = Self {
         limits: StoreLimits::DEFAULT,
-        cache_bytes: 64 << 20,
+        cache_bytes: 32 << 20,
         journal_bytes: 8 << 20,
     };
 }
