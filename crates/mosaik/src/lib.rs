@@ -60,6 +60,7 @@ pub mod primitives;
 pub mod streams;
 #[cfg(feature = "tee")]
 pub mod tee;
+pub mod testing;
 pub mod tickets;
 pub mod topics;
 mod transport;

@@ -15,6 +15,7 @@
 pub mod cluster;
 pub mod collections;
 pub mod topics;
+pub mod work;
 
 /// Returns the hash with which a test pins a stored format.
 #[cfg(test)]

@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["collections"],
     &["topics"],
     &["ext", "keepers"],
-    &["deployments"],
+    &["deployments", "testing"],
     &["tee", "declare"],
     &["zones"],
     &["fuzzing"],

@@ -122,6 +122,7 @@ mod when;
 
 pub(crate) use mosaik_state::collections as state;
 pub use {
+    crate::util::progress::{JobState, MAX_DELAY, Progress},
     claims::{Claim, RetryPolicy},
     config::{CollectionConfig, SyncConfig},
     definition::{

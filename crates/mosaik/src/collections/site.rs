@@ -28,6 +28,12 @@ pub(crate) struct Site {
 }
 
 impl Site {
+    /// Returns the text by which claims name this node.
+    pub(crate) fn worker(&self) -> String {
+        let links = self.discovery.links();
+        crate::util::progress::worker_label(links.probes().name(), &links.local_id())
+    }
+
     pub(crate) fn of(network: &Network) -> Arc<Self> {
         let site = network.collections.get_or_init(|| {
             Arc::new(Self {

@@ -266,6 +266,12 @@ impl NetworkBuilder {
         self
     }
 
+    /// Lets a keeper form its cluster at once, on a network whose name no other process can know yet.
+    pub(crate) const fn first_of_its_network(mut self) -> Self {
+        self.keepers.is_first = true;
+        self
+    }
+
     /// Gives the node a [role](crate::keepers) in all of its groups and collections. Derived networks
     /// do not inherit it. Default: none, so that every writer votes.
     pub const fn with_role(mut self, role: keepers::Role) -> Self {

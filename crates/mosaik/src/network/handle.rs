@@ -235,6 +235,7 @@ impl Network {
             warden,
         );
         let set_aside = opened.as_ref().and_then(|opened| opened.set_aside.clone());
+        discovery.links().probes().set_name(&config.name);
         let inspector = Arc::new(Inspector {
             name: config.name.clone(),
             network,

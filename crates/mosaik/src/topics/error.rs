@@ -7,7 +7,7 @@ use {
 
 /// Why an operation on a topic failed. Except after `Unknown` and `Closed`, the operation had no effect.
 /// Every handle remains usable after an error.
-// Keepers store and send these, so add variants only at the end.
+// Programs may have stored these, so add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -41,13 +41,11 @@ pub enum Error {
         /// The limit.
         max: u64,
     },
-    /// The topic has reached its size, and its oldest items are not acknowledged.
-    #[error(
-        "the topic is full, because consumer group {slowest:?} has not acknowledged its oldest items"
-    )]
+    /// The topic has reached its size, and its oldest items are not acknowledged, or not due.
+    #[error("the topic is full, because {}", full(slowest))]
     #[non_exhaustive]
     Full {
-        /// The consumer group that is furthest behind.
+        /// The consumer group that is furthest behind. Empty if delayed items fill the topic.
         slowest: String,
     },
     /// The servers lack disk space, or cannot write.
@@ -101,6 +99,31 @@ pub enum Error {
         /// The first offset after those items.
         next: u64,
     },
+    /// The item's headers exceed [`MAX_HEADER_BYTES`](super::MAX_HEADER_BYTES).
+    #[error("the item's headers have {bytes} bytes, and the limit is {max}")]
+    #[non_exhaustive]
+    HeadersTooLarge {
+        /// Their size so far.
+        bytes: u64,
+        /// The limit.
+        max: u64,
+    },
+    /// The batch exceeds [`MAX_BATCH_ITEMS`](super::MAX_BATCH_ITEMS) or [`MAX_BATCH_BYTES`](super::MAX_BATCH_BYTES).
+    #[error("a batch can have at most 8,192 items and 2 MiB")]
+    BatchTooLarge,
+    /// The item would be due after more than [`MAX_DELAY`](super::MAX_DELAY).
+    #[error("{}", crate::util::progress::DELAY_TOO_LONG)]
+    DelayTooLong,
+    /// The topic does not end where a batch [expects](super::Batch::expect_end).
+    #[error("the topic does not end at the expected offset; its next item will have offset {next}")]
+    #[non_exhaustive]
+    Conflict {
+        /// The offset that the next item will get.
+        next: u64,
+    },
+    /// The worker's filter differs from that of its consumer group, which the text describes.
+    #[error("the consumer group selects {0}. Use that filter or none, or delete the group first")]
+    OtherFilter(String),
 }
 
 impl Error {
@@ -128,6 +151,11 @@ impl Error {
             | Self::Gap { .. }
             | Self::Ahead { .. }
             | Self::Stale
+            | Self::HeadersTooLarge { .. }
+            | Self::BatchTooLarge
+            | Self::DelayTooLong
+            | Self::Conflict { .. }
+            | Self::OtherFilter(_)
             | Self::Damaged { .. } => Some(false),
         }
     }
@@ -159,6 +187,13 @@ impl From<Refusal> for Error {
             Refusal::Stale => Self::Stale,
             Refusal::Damaged { first, next } => Self::Damaged { first, next },
         }
+    }
+}
+
+fn full(slowest: &str) -> String {
+    match slowest {
+        "" => "it has too many delayed items".to_owned(),
+        _ => format!("consumer group {slowest:?} has not acknowledged its oldest items"),
     }
 }
 

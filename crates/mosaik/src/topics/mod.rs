@@ -28,18 +28,21 @@ pub(crate) mod envelope;
 mod error;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
-
+pub(crate) mod released;
 pub(crate) mod wire;
 
 pub(crate) use mosaik_state::topics as state;
 pub use {
+    crate::util::progress::{JobState, MAX_DELAY, Progress},
     client::{
         Topic,
         item::{DeadLetter, Item},
         job::Job,
         list,
-        publisher::{Publish, Publisher},
+        publish::{Batch, Publish},
+        publisher::Publisher,
         reader::Reader,
+        repairs::Pending,
         worker::Worker,
     },
     config::{Config, Start, WhenFull},
@@ -48,5 +51,11 @@ pub use {
 
 /// The largest encoded item.
 pub const MAX_ITEM_BYTES: usize = state::MAX_ITEM_BYTES;
+/// The limit on an item's headers. Each counts with its name, its value and two or three more bytes.
+pub const MAX_HEADER_BYTES: usize = state::MAX_HEADER_BYTES;
+/// The most items in a [`Batch`].
+pub const MAX_BATCH_ITEMS: usize = state::MAX_BATCH;
+/// The limit on the values, keys and headers of a [`Batch`].
+pub const MAX_BATCH_BYTES: usize = 2 << 20;
 
 crate::util::pinned::shapes!("topics' commands and state": state::Command, state::State, DeadLetter);

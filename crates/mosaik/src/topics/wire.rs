@@ -4,7 +4,10 @@ use {
     super::{
         Error, Start,
         envelope::Envelope,
-        state::{Claim, Operation, Outcome, Place, Refusal, Settings, Turn, Type},
+        released,
+        state::{
+            Claim, Filter, Operation, Outcome, Place, Rank, Reach, Refusal, Settings, Turn, Type,
+        },
     },
     crate::{
         discovery::Discovery,
@@ -19,7 +22,7 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
-    mosaik_state::cluster::Stamp,
+    mosaik_state::{cluster::Stamp, work::Standing},
     serde::{Deserialize, Serialize},
     std::time::SystemTime,
 };
@@ -59,7 +62,7 @@ pub(crate) async fn call(
     // A cluster that has an epoch has no server of 0.6.0.
     let bare = stamp
         .is_none_or(|it| it.epoch.time == 0)
-        .then(|| Envelope::Bare(call.clone()));
+        .then(|| call.clone());
     match (
         calls
             .call_peer(server, Envelope::Stamped(stamp, call))
@@ -67,7 +70,10 @@ pub(crate) async fn call(
         bare,
     ) {
         (Err(CallError::Rejected(why)), Some(bare)) if ProtocolViolation == why => {
-            Box::pin(calls.call_peer(server, bare)).await
+            let Some(request) = released::request(bare.request) else {
+                return Err(CallError::Application(released::outdated().into()));
+            };
+            Box::pin(calls.call_peer(server, Envelope::Bare(Call { request, ..bare }))).await
         }
         (reply, _) => reply,
     }
@@ -101,15 +107,81 @@ pub(crate) enum Request {
         from: u64,
         len: u32,
     },
+    // 0.6.0 knows none of the following.
+    Lease(Turn, Claim, Applicant),
+    /// Like `Read`, for the items before the offset `end` that the filter selects.
+    Select {
+        at: Place,
+        end: u64,
+        filter: Filter,
+    },
+    Pending(String, Cursor),
+    Repair(Turn, Repair),
+    /// Asks how many items these settings would remove.
+    Preview(Settings),
+}
+
+/// The worker behind a claim.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Applicant {
+    pub(crate) name: String,
+    pub(crate) filter: Option<Filter>,
+}
+
+/// Where a listing of unfinished items continues. Its parts come in this order.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Cursor {
+    Tried(Option<Rank>),
+    Letters(Option<u64>),
+    Untried(Option<Rank>),
+    Backlog(Reach),
+    Delayed(u64),
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self::Tried(None)
+    }
+}
+
+/// An item's offset, key and state.
+pub(crate) type Unfinished = (u64, Vec<u8>, Standing);
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Action {
+    Retry,
+    Skip,
+    Discard,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Repair {
+    pub(crate) group: String,
+    pub(crate) action: Action,
+    /// `None` means all dead letters.
+    pub(crate) offset: Option<u64>,
+    /// The part of the topic of dead letters that is left to search, if an earlier answer has told.
+    pub(crate) from: Option<u64>,
+    pub(crate) end: Option<u64>,
 }
 
 impl Request {
+    /// Returns whether the keeper may wait for items.
+    pub(crate) const fn waits(&self) -> bool {
+        matches!(
+            self,
+            Self::Read(_) | Self::Select { .. } | Self::Claim(..) | Self::Lease(..)
+        )
+    }
+
     /// Returns whether the request is small, and takes one commit that may be repeated.
     pub(crate) fn fits_a_bundle(&self) -> bool {
         match self {
-            Self::Execute(_, Operation::Publish(drafts)) => drafts.len() <= MAX_BUNDLED_BYTES,
+            Self::Execute(_, Operation::Publish(drafts) | Operation::Append(drafts, _)) => {
+                drafts.len() <= MAX_BUNDLED_BYTES
+            }
             Self::Execute(_, Operation::Settle(_, all)) => all.len() <= MAX_BUNDLED_SETTLEMENTS,
-            Self::Claim(..) => true,
+            Self::Claim(..) | Self::Lease(..) => true,
             _ => false,
         }
     }
@@ -156,7 +228,8 @@ pub(crate) enum Answer {
     #[default]
     Nothing,
     Settings(Settings),
-    Topics(Vec<TopicReport>),
+    /// `Reports`, to or from a node of 0.6.0.
+    Topics(Vec<released::Report>),
     Found {
         at: Place,
         end: u64,
@@ -170,12 +243,23 @@ pub(crate) enum Answer {
     /// The consumer group has acknowledged every item.
     Drained,
     Part(Bytes),
+    Reports(Vec<TopicReport>),
+    /// The selected records before `next`, and the time of the last record that was examined.
+    Selected {
+        records: Bytes,
+        next: Place,
+        last_time: Option<u64>,
+    },
+    Pending(Vec<Unfinished>, Option<Cursor>),
+    /// How many items were changed, and the request for the rest.
+    Repaired(u32, Option<Repair>),
+    Count(u64),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Fault {
     /// The request had no effect, and repeating it would not help.
-    Refused(Error),
+    Refused(#[serde(with = "released::error")] Error),
     /// The request had no effect, but may succeed later or at another keeper.
     Offline(String),
     /// The request may have taken effect.

@@ -11,6 +11,7 @@ pub(crate) mod late;
 mod log_once;
 mod meter;
 pub(crate) mod pinned;
+pub(crate) mod progress;
 mod quota;
 mod short;
 pub(crate) mod slots;

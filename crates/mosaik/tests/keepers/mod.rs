@@ -13,6 +13,7 @@ mod migrations;
 mod names;
 mod problems;
 mod refusals;
+mod repairs;
 mod servers;
 mod shares;
 mod topics;

@@ -32,7 +32,7 @@ type Job<T> = (T, u32, LocalBoxFuture<'static, ()>);
 enum Worker<T: Value> {
     Topic(Box<topics::Worker<T>>),
     Queue(QueueClient<u8, u8, T>, Duration, RetryPolicy),
-    Replica(Queue<T>, Duration, RetryPolicy),
+    Replica(Box<Queue<T>>, Duration, RetryPolicy),
 }
 
 impl<T: Value> Worker<T> {
@@ -56,7 +56,7 @@ impl<T: Value> Worker<T> {
             _ => {
                 let queue = Queue::writer(node, kind);
                 within("online", queue.when().online()).await;
-                Self::Replica(queue, lease, policy)
+                Self::Replica(Box::new(queue), lease, policy)
             }
         }
     }

@@ -16,6 +16,7 @@ mod pages;
 pub mod planted;
 mod queue;
 mod refused;
+mod remark;
 mod schema;
 mod single;
 pub mod snapshot;
@@ -40,8 +41,9 @@ pub use {
     lease::{Lease, LeaseOperation},
     leases::Leases,
     list::{List, ListOperation},
-    queue::{End, Failures, Next, Policy, Priority, Pushed, Queue, QueueOperation, Queued},
+    queue::{End, Failures, Next, Policy, Priority, Pushed, Queue, QueueOperation, Queued, Repair},
     refused::Refused,
+    remark::Remark,
     schema::{Declared, Schema, Schemas},
     single::{CellKind, OnceKind, Single, SingleOperation},
     table::{KeyHasher, PREFETCH_BATCH, Table, Tabled},
@@ -87,6 +89,24 @@ pub trait State: Clone + Send + Sync + 'static {
 
     /// Applies an operation atomically and records its changes. Returns `true` if it had an effect.
     fn apply(&mut self, operation: Self::Operation<'_>, cx: Cx, notes: &mut Notes) -> bool;
+
+    /// Like `apply`, for an operation that a remark follows.
+    fn apply_remarked(
+        &mut self,
+        operation: Self::Operation<'_>,
+        _remark: Remark<'_>,
+        cx: Cx,
+        notes: &mut Notes,
+    ) -> bool {
+        self.apply(operation, cx, notes)
+    }
+
+    /// Encodes the remarks that the state has kept. The result is empty if there are none.
+    fn remarks(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn restore_remarks(&mut self, _saved: &[u8]) {}
 
     /// Returns whether the operation may add data, so that full servers refuse it.
     fn grows(_operation: &Self::Operation<'_>) -> bool {
@@ -135,6 +155,9 @@ pub trait State: Clone + Send + Sync + 'static {
     /// Expires the entry or lease at `key`. The caller has already removed its timer.
     fn end(&mut self, _key: &[u8], _timer: Timer, _notes: &mut Notes) {}
 
+    /// Does what is due by this Unix time, at which the timers' alarm has gone off.
+    fn wake(&mut self, _now: u64) {}
+
     /// Restores a timer from a snapshot, after the items. Returns `false` if the timer is invalid.
     fn resume(&mut self, _key: &[u8], _timer: Timer) -> bool {
         true
@@ -143,6 +166,16 @@ pub trait State: Clone + Send + Sync + 'static {
     /// Returns whether an operation was applied that nodes of `bc0eff1` cannot decode. They
     /// then receive neither commands nor snapshots of this collection.
     fn is_upgraded(&self) -> bool {
+        false
+    }
+
+    /// Returns whether an operation was applied that nodes of 0.6.0 cannot decode.
+    fn is_extended(&self) -> bool {
+        false
+    }
+
+    /// Returns whether nodes of 0.6.0 cannot decode this operation.
+    fn extends(_operation: &Self::Operation<'_>) -> bool {
         false
     }
 

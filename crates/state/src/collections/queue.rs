@@ -9,13 +9,15 @@
 mod claims;
 mod eviction;
 mod operation;
+mod remarks;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
-pub use operation::{End, Failures, Next, Policy, Pushed, QueueOperation};
+pub use operation::{End, Failures, Next, Policy, Pushed, QueueOperation, Repair};
 use {
     super::{
-        Census, Cx, Notes, State,
+        Census, Cx, Notes, Remark, State,
         item::{Fingerprint, Item, Raw},
         table::{KeyHasher, Table, Tabled},
         timers::{Timer, Timers},
@@ -26,6 +28,8 @@ use {
     eviction::Evictions,
     imbl::{OrdMap, OrdSet},
     mosaik_primitives::Datum,
+    remarks::Remarks,
+    schedule::Schedule,
     std::{
         collections::HashSet,
         panic::{AssertUnwindSafe, catch_unwind},
@@ -97,8 +101,11 @@ pub struct Queue<P> {
     /// The entries that have been tried. This includes every dead letter.
     progress: OrdMap<Arc<[u8]>, Progress>,
     dead: OrdSet<Arc<[u8]>>,
+    schedule: Schedule,
+    remarks: OrdMap<Arc<[u8]>, Remarks>,
     evictions: Evictions,
     is_upgraded: bool,
+    is_extended: bool,
     capacity: u64,
     read: fn(&[u8]) -> Option<P>,
 }
@@ -120,7 +127,10 @@ impl<P: Priority> Queue<P> {
             progress: OrdMap::new(),
             dead: OrdSet::new(),
             evictions: Evictions::default(),
+            schedule: Schedule::default(),
+            remarks: OrdMap::new(),
             is_upgraded: false,
+            is_extended: false,
             capacity,
             read,
         }
@@ -301,6 +311,7 @@ impl<P: Priority> Queue<P> {
         self.timers.clear();
         (self.free, self.claims) = (None, OrdMap::new());
         (self.progress, self.dead) = (OrdMap::new(), OrdSet::new());
+        (self.schedule, self.remarks) = Default::default();
     }
 }
 
@@ -320,6 +331,7 @@ impl<P: Priority> State for Queue<P> {
 
     fn apply(&mut self, operation: QueueOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
         self.is_upgraded |= operation.upgrades();
+        self.is_extended |= operation.extends();
         match operation {
             QueueOperation::Clear => {
                 notes.clear(self);
@@ -377,7 +389,51 @@ impl<P: Priority> State for Queue<P> {
                 self.adopt(key.0, value, failures, notes);
                 true
             }
+            QueueOperation::Schedule(entry, due) => {
+                let is_added = self.apply(QueueOperation::InsertIfAbsent(entry), cx, notes);
+                if is_added && due.time(cx.at) > cx.at {
+                    self.schedule(entry.key.0, due.time(cx.at));
+                }
+                is_added
+            }
+            QueueOperation::Repair(key, repair) => self.repair(key.0, repair, notes),
         }
+    }
+
+    fn apply_remarked(
+        &mut self,
+        operation: QueueOperation<'_>,
+        remark: Remark<'_>,
+        cx: Cx,
+        notes: &mut Notes,
+    ) -> bool {
+        let held = match remark {
+            Remark::Error(claim, _) => self.claims.get(&claim).cloned(),
+            Remark::Worker(_) => None,
+        };
+        let has_effect = self.apply(operation, cx, notes);
+        self.note(remark, held.as_deref(), cx.index);
+        has_effect
+    }
+
+    fn remarks(&self) -> Vec<u8> {
+        self.saved_remarks()
+    }
+
+    fn restore_remarks(&mut self, saved: &[u8]) {
+        self.restore_saved_remarks(saved);
+    }
+
+    fn wake(&mut self, now: u64) {
+        self.release_due(now);
+    }
+
+    fn is_extended(&self) -> bool {
+        self.is_extended
+    }
+
+    fn extends(operation: &QueueOperation<'_>) -> bool {
+        operation.extends()
     }
 
     fn grows(operation: &QueueOperation<'_>) -> bool {
@@ -389,6 +445,7 @@ impl<P: Priority> State for Queue<P> {
                 | QueueOperation::Exchange { new: Some(_), .. }
                 | QueueOperation::InsertIfAbsent(_)
                 | QueueOperation::InsertEvicting(..)
+                | QueueOperation::Schedule(..)
         )
     }
 
@@ -415,7 +472,7 @@ impl<P: Priority> State for Queue<P> {
     fn clear(&mut self) {
         self.remove_all();
         self.timers = Timers::default();
-        (self.evictions, self.is_upgraded) = (Evictions::default(), false);
+        (self.evictions, self.is_upgraded, self.is_extended) = Default::default();
     }
 
     fn items(&self) -> impl Iterator<Item = &Item> {
@@ -440,7 +497,9 @@ impl<P: Priority> State for Queue<P> {
             .iter()
             .take(SEARCHED)
             .chain(self.order.iter().rev().take(rest));
-        let live = ends.filter(|(_, item)| !self.dead.contains(item.key()));
+        let live = ends.filter(|(_, item)| {
+            !self.dead.contains(item.key()) && !self.schedule.by_key.contains_key(item.key())
+        });
         Some(Census::Queue {
             depth: self.len().saturating_sub(self.dead.len()) as u64,
             claimed: self.claims.len() as u64,
@@ -470,11 +529,14 @@ impl<P: Priority> State for Queue<P> {
     }
 
     fn records(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.saved_progress()
+        self.saved_progress().chain(self.saved_schedule())
     }
 
     fn restore_records(&mut self, records: &[Vec<u8>]) -> bool {
         self.is_upgraded = true;
-        records.iter().all(|record| self.restore_progress(record))
+        records.iter().all(|record| {
+            self.restore_schedule(record)
+                .unwrap_or_else(|| self.restore_progress(record))
+        })
     }
 }

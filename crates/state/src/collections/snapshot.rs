@@ -2,8 +2,8 @@
 
 use {
     super::{
-        Clock, Cx, Declared, Fence, Fences, Fingerprint, Item, Notes, Refused, Schemas, State,
-        Timers, Token,
+        Clock, Cx, Declared, Fence, Fences, Fingerprint, Item, Notes, Refused, Remark, Schemas,
+        State, Timers, Token,
         merge::Reports,
         succession::{Succession, Transition},
         timers::Epoch,
@@ -27,6 +27,8 @@ const SALTED_FORMAT: u8 = 3;
 const SUCCESSION_FORMAT: u8 = 4;
 /// The protocol revision that [`Command::Transition`] needs.
 pub const SUCCESSION_REVISION: u8 = 3;
+/// The protocol revision that an [extended](State::is_extended) state needs.
+pub const EXTENDED_REVISION: u8 = 4;
 /// The protocol revision that an [upgraded](State::is_upgraded) state needs.
 pub const UPGRADED_REVISION: u8 = 1;
 /// The protocol revision that [`Command::Salt`] needs.
@@ -72,7 +74,7 @@ pub enum Command<'a, O> {
     Transition(#[serde(borrow)] Transition<'a, O>),
 }
 
-/// Optional header fields that directly follow [`Head`]. Older mosaik versions ignore them.
+/// Optional header fields that directly follow [`Head`], before the state's remarks. Older mosaik versions ignore both.
 #[derive(Serialize, Deserialize)]
 struct Appendix {
     epoch: Option<Epoch>,
@@ -155,7 +157,13 @@ impl<S: State> Content<S> {
             Ok((command, trailer)) => (Ok(command), trailer),
             Err(error) => (Err(error), &[][..]),
         };
-        let is_carried = !trailer.is_empty() || matches!(command, Ok(Command::Displaced(..)));
+        let remark = Remark::decode(trailer);
+        let is_carried = !trailer.is_empty() && remark.is_none()
+            || matches!(command, Ok(Command::Displaced(..)));
+        let operate = |state: &mut S, schema, operation, notes: &mut Notes| match remark {
+            Some(remark) => state.apply_remarked(operation, remark, Cx { schema, ..cx }, notes),
+            None => state.apply(operation, Cx { schema, ..cx }, notes),
+        };
         self.pass(cx, notes);
         let before =
             (is_carried && !self.succession.is_closed()).then(|| self.before_carried(trailer));
@@ -171,11 +179,11 @@ impl<S: State> Content<S> {
             Ok(Command::Transition(transition)) => self.transition(transition, cx, notes).is_some(),
             Ok(Command::Declare(schema)) => self.schemas.declare(&schema),
             Ok(Command::Operate(schema, operation)) => {
-                self.state.apply(operation, Cx { schema, ..cx }, notes)
+                operate(&mut self.state, schema, operation, notes)
             }
             Ok(Command::Fenced(token, schema, operation)) => {
                 self.fences.admit(token, cx.index)
-                    && self.state.apply(operation, Cx { schema, ..cx }, notes)
+                    && operate(&mut self.state, schema, operation, notes)
             }
             Ok(Command::Tick) => true,
             Ok(Command::Guarded(schema, operation)) => {
@@ -222,6 +230,7 @@ impl<S: State> Content<S> {
     /// Returns the protocol revision that a member needs to hold this content.
     pub fn revision(&self) -> u8 {
         match self.salt() {
+            _ if self.state.is_extended() => EXTENDED_REVISION,
             _ if self.succession.transitions > 0 => SUCCESSION_REVISION,
             Some(_) => SALTED_REVISION,
             None if self.state.is_upgraded() => UPGRADED_REVISION,
@@ -269,9 +278,10 @@ impl<S: State> Content<S> {
             displaced: self.reports.total,
             reports: self.reports.latest.len() as u64,
         };
-        let mut head = self.head()?;
-        if appendix.epoch.is_some() || appendix.displaced > 0 {
+        let (mut head, remarks) = (self.head()?, self.state.remarks());
+        if appendix.epoch.is_some() || appendix.displaced > 0 || !remarks.is_empty() {
             head = postcard::to_extend(&appendix, head).map_err(damaged)?;
+            head.extend(remarks);
         }
         part(out, &head)?;
         self.state
@@ -361,7 +371,9 @@ impl<S: State> Content<S> {
 
     fn restore_appendix(&mut self, appendix: &[u8], from: &mut dyn Read) -> io::Result<()> {
         let mut buffer = Vec::new();
-        let appendix: Appendix = postcard::from_bytes(appendix).map_err(damaged)?;
+        let (appendix, remarks): (Appendix, _) =
+            postcard::take_from_bytes(appendix).map_err(damaged)?;
+        self.state.restore_remarks(remarks);
         if let Some(timers) = self.state.timers_mut() {
             timers.epoch = appendix.epoch;
         }

@@ -25,6 +25,8 @@ const MIN_STEP_LIMIT_MS: u64 = 250;
 const MAX_EXPIRED_PER_COMMAND: usize = 1_000;
 /// Minimum interval between the commands that only advance the clock, unless a timer is due.
 const MIN_TICK_INTERVAL_MS: u64 = 50;
+/// The longest wait for an alarm without a look at the leader's clock, which may have been set.
+const MAX_ALARM_WAIT_MS: u64 = 600_000;
 /// A fencing token is `Clock::begun`, initially the collection's creation time in
 /// milliseconds, times this factor, plus the log index that granted the lease.
 const TOKENS_PER_MS: u64 = 1 << 10;
@@ -122,6 +124,8 @@ pub struct Timers {
     pub(super) epoch: Option<Epoch>,
     /// The random number of the side that issues tokens, or `None` while tokens are plain.
     pub salt: Option<u64>,
+    /// The Unix time at which the state must be [woken](State::wake). The state restores it.
+    pub(super) alarm: Option<u64>,
     by_key: OrdMap<Arc<[u8]>, Timer>,
     due: OrdSet<(u64, Arc<[u8]>)>,
 }
@@ -129,6 +133,16 @@ pub struct Timers {
 impl Timers {
     pub fn len(&self) -> usize {
         self.by_key.len()
+    }
+
+    /// Returns whether the collection needs ticks.
+    pub fn is_running(&self) -> bool {
+        self.len() > 0 || self.alarm.is_some()
+    }
+
+    /// Returns the Unix time of the latest command.
+    pub const fn seen(&self) -> u64 {
+        self.clock.seen
     }
 
     pub fn get(&self, key: &[u8]) -> Option<Timer> {
@@ -290,7 +304,7 @@ impl Timers {
     }
 
     pub fn clear(&mut self) {
-        (self.by_key, self.due) = Default::default();
+        (self.by_key, self.due, self.alarm) = Default::default();
     }
 
     /// Returns the milliseconds until the next deadline.
@@ -338,14 +352,20 @@ impl Timers {
 
     /// Returns the time until the next tick, or `None` if none is needed.
     pub fn until_tick(&self) -> Option<Duration> {
-        let left = self.next()?;
         // A tick advances the clock by at most `max_step`. Wait at most 3/4 of that, so that no
         // elapsed time is lost if the tick is slightly late.
-        let wait = match left {
-            0 => 0,
-            _ => left.min(self.max_step() / 4 * 3).max(MIN_TICK_INTERVAL_MS),
-        };
-        Some(Duration::from_millis(wait))
+        let timer = self.next().map(|left| (left, self.max_step() / 4 * 3));
+        let alarm = self
+            .alarm
+            .map(|at| (at.saturating_sub(self.clock.seen), MAX_ALARM_WAIT_MS));
+        let waits = timer
+            .into_iter()
+            .chain(alarm)
+            .map(|(left, max)| match left {
+                0 => 0,
+                _ => left.min(max).max(MIN_TICK_INTERVAL_MS),
+            });
+        waits.min().map(Duration::from_millis)
     }
 
     pub const fn term(&self) -> u64 {
@@ -383,6 +403,9 @@ impl<S: State> Content<S> {
             timers.pass_epoch(cx);
         }
         timers.pass(cx);
+        if timers.alarm.is_some_and(|at| at <= cx.at) {
+            self.state.wake(cx.at);
+        }
         for _ in 0..MAX_EXPIRED_PER_COMMAND {
             let over = self.state.timers_mut().and_then(Timers::take_due);
             let Some((key, timer)) = over else { return };

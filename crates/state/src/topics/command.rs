@@ -1,9 +1,12 @@
-//! The commands in a topic's log, and their outcomes. Both are stored and sent, and the servers and clients of
-//! 0.6.0 refuse a peer that has further variants.
+//! The commands in a topic's log, and their outcomes. Both are stored and sent by position, so add
+//! variants only at the end. Nodes of 0.6.0 cannot decode those, and must not receive them.
 
 use {
-    super::{Refusal, Rules, Settings},
-    crate::collections::{Declared, Raw, Schema},
+    super::{Filter, MAX_HEADER_BYTES, Refusal, Resolution, Rules, Scan, Settings},
+    crate::{
+        collections::{Declared, Raw, Schema},
+        work::{Due, MAX_ERROR_BYTES},
+    },
     bytes::Bytes,
     mosaik_primitives::Digest,
     mosaik_storage::segments::Record,
@@ -12,7 +15,7 @@ use {
 
 /// The most items that one command publishes or settles.
 pub const MAX_BATCH: usize = 8_192;
-pub const MAX_REASON_BYTES: usize = 512;
+pub const MAX_REASON_BYTES: usize = MAX_ERROR_BYTES;
 pub const MAX_ITEM_BYTES: usize = 1 << 20;
 const MAX_KEY_BYTES: usize = 255;
 const MAX_NOTE_BYTES: usize = 1_024;
@@ -74,9 +77,70 @@ pub enum Operation {
     Holds(Digest, Option<u64>),
     /// Makes the next item start a new segment.
     Roll,
+    /// Like `Publish`, for drafts that may have headers, and are each followed by an optional [`Due`].
+    Append(Bytes, Option<Whole>),
+    /// Removes the items that have these ids and are not due. The outcome is `Settled`.
+    Cancel(Vec<u128>),
+    /// Like `Join`, for a group that has this filter.
+    Select(String, u64, Filter),
+    /// Like `Claim`, for the worker with this label.
+    Lease(Claim, String, Scan),
+    Advance(String, Scan),
+    /// Ends the delay after an item's failure.
+    Hasten(String, u64),
+    /// Ends an item as if it had been acknowledged.
+    Skip(String, u64),
+    Resolve(Resolution),
+    /// Moves the kept items with these handles and records to a new shelf.
+    Shelve(Vec<u64>, Bytes),
+}
+
+/// Asks for all of a batch to be stored, or none of it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Whole {
+    pub expected_end: Option<u64>,
 }
 
 impl Operation {
+    /// Returns whether servers of 0.6.0 can apply the operation.
+    pub fn is_released(&self) -> bool {
+        match self {
+            Self::Settle(_, all) => !all
+                .iter()
+                .any(|it| matches!(it.verdict, Verdict::Fail { .. })),
+            Self::Append(..)
+            | Self::Cancel(_)
+            | Self::Select(..)
+            | Self::Lease(..)
+            | Self::Advance(..)
+            | Self::Hasten(..)
+            | Self::Skip(..)
+            | Self::Resolve(_)
+            | Self::Shelve(..) => false,
+            _ => true,
+        }
+    }
+
+    pub fn has_delays(&self) -> bool {
+        let Self::Append(drafts, _) = self else {
+            return false;
+        };
+        Draft::decode_all(drafts, true).is_ok_and(|all| all.iter().any(|it| it.1.is_some()))
+    }
+
+    /// Returns whether the operation adds to the topic's files on behalf of a client.
+    pub const fn adds_items(&self) -> bool {
+        matches!(
+            self,
+            Self::Publish(_)
+                | Self::Append(..)
+                | Self::Resolve(Resolution {
+                    records: Some(_),
+                    ..
+                })
+        )
+    }
+
     /// Removes these segments, of which no copy is left. Clients leave the list to the keeper. The outcome is
     /// `Published`, with the offsets that were given up.
     pub fn accept_loss(lost: impl IntoIterator<Item = super::Segment>) -> Self {
@@ -110,6 +174,12 @@ pub enum Outcome {
     },
     /// The indices of the settlements that were stale.
     Settled(Vec<u32>),
+    /// The number of items that a repair has changed.
+    Count(u32),
+    /// The topic does not end where a batch expects, but at this offset.
+    Moved(u64),
+    /// The consumer group has this other filter.
+    OtherFilter(Option<Filter>),
 }
 
 /// A declared item type.
@@ -144,7 +214,7 @@ impl Type {
 }
 
 /// An item that has no offset yet.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct Draft<'a> {
     pub id: Option<u128>,
     pub schema: u32,
@@ -187,16 +257,30 @@ impl<'a> Draft<'a> {
             .expect("numbers and bytes can be encoded");
     }
 
-    pub(super) fn decode_all(mut bytes: &'a [u8]) -> Result<Vec<Self>, Refusal> {
+    /// Encodes the draft for [`Operation::Append`].
+    pub fn encode_due(&self, due: Option<Due>, out: &mut Vec<u8>) {
+        *out = postcard::to_extend(&(self, due), core::mem::take(out))
+            .expect("numbers and bytes can be encoded");
+    }
+
+    pub(super) fn decode_all(
+        mut bytes: &'a [u8],
+        is_append: bool,
+    ) -> Result<Vec<(Self, Option<Due>)>, Refusal> {
         let mut drafts = Vec::new();
+        let max_note = MAX_NOTE_BYTES + MAX_HEADER_BYTES * usize::from(is_append);
         while !bytes.is_empty() {
             let draft: Self;
             (draft, bytes) = postcard::take_from_bytes(bytes).map_err(Refusal::invalid)?;
+            let mut due = None;
+            if is_append {
+                (due, bytes) = postcard::take_from_bytes(bytes).map_err(Refusal::invalid)?;
+            }
             Self::check(draft.key.0, draft.value.0)?;
-            if drafts.len() == MAX_BATCH || draft.note.0.len() > MAX_NOTE_BYTES {
+            if drafts.len() == MAX_BATCH || draft.note.0.len() > max_note {
                 return Err(Refusal::invalid("malformed batch"));
             }
-            drafts.push(draft);
+            drafts.push((draft, due));
         }
         Ok(drafts)
     }
@@ -212,6 +296,10 @@ pub fn hash(bytes: &[u8]) -> u128 {
     )
 }
 
+pub(super) fn key_hash(key: &[u8]) -> Option<u64> {
+    (!key.is_empty()).then(|| hash(key) as u64)
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Claim {
     pub group: String,
@@ -221,8 +309,7 @@ pub struct Claim {
     pub until_drained: bool,
 }
 
-/// The sizes and key hashes of consecutive items. A keeper reads them for a claim, because the state
-/// machine never reads the disk.
+/// The sizes and key hashes of consecutive items: the form of a [`Scan`] that 0.6.0 knows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Listing {
     pub at: Place,
@@ -255,4 +342,9 @@ pub enum Verdict {
     /// The worker has not started on the item, so the delivery does not count.
     Release,
     Reject(String),
+    /// Like `Retry`, with the worker's error.
+    Fail {
+        delay_ms: u64,
+        error: String,
+    },
 }

@@ -1,78 +1,54 @@
 //! [`Consumers`]: a consumer group's position, and a window of the items that it has not acknowledged.
 
+mod window;
+
+pub use window::Rank;
 use {
-    super::{Claim, Grant, Listing, MAX_REASON_BYTES, Place, Settlement, Verdict},
+    super::{
+        Claim, Filter, Grant, Kept, Listing, MAX_REASON_BYTES, Place, Reach, Settlement, Verdict,
+        key_hash,
+    },
+    crate::work::{LEASE_ENDED, MAX_WORKER_BYTES, Standing, clip},
     serde::{Deserialize, Serialize},
-    std::collections::{BTreeMap, BTreeSet},
+    std::sync::Arc,
+    window::{Details, Pending, Phase, Returned, Window},
 };
 
 pub const MAX_CLAIMED: u32 = 1_024;
 const MAX_CLAIMED_BYTES: u32 = 1 << 20;
-const MAX_WINDOW: usize = 16_384;
+pub(super) const MAX_WINDOW: usize = 16_384;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-enum Phase {
-    /// Ready, unless an earlier item has the same key.
-    Waiting,
-    Leased {
-        until: u64,
-        is_last: bool,
-    },
-    Delayed {
-        until: u64,
-    },
-    /// On its way to the topic of dead letters, for this reason.
-    Dead(String),
+struct Selection {
+    filter: Filter,
+    /// The topic's end when the filter was set.
+    since: u64,
+    tag: u32,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Pending {
-    position: u64,
-    size: u32,
-    key: Option<u64>,
-    deliveries: u32,
-    /// The version of the latest claim.
-    token: u64,
-    phase: Phase,
+/// The parts of a group that 0.6.0 does not know.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Later {
+    /// The version that created or reset the group.
+    born: u64,
+    selection: Option<Selection>,
+    /// The number of the next item in the line of those that have become due.
+    due: u64,
+    /// How many items have entered the window apart from the log's order.
+    returns: u64,
 }
 
-impl Pending {
-    const fn grant(&self, offset: u64) -> Grant {
-        Grant {
-            at: Place {
-                offset,
-                position: self.position,
-            },
-            size: self.size,
-            deliveries: self.deliveries,
-        }
-    }
-}
+/// Those parts as they are saved, with the details of the items that have any.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Supplement(Later, Vec<(u64, SavedDetails)>);
 
-/// The offsets in the window, by phase.
-#[derive(Debug, Default)]
-struct Index {
-    ready: BTreeSet<u64>,
-    timers: BTreeSet<(u64, u64)>,
-    dead: BTreeSet<u64>,
-    /// The items that have a key, except for dead ones.
-    keys: BTreeSet<(u64, u64)>,
-}
-
-impl Index {
-    fn first_with(&self, key: u64) -> Option<u64> {
-        self.keys
-            .range((key, 0)..=(key, u64::MAX))
-            .next()
-            .map(|(_, offset)| *offset)
-    }
-}
+type SavedDetails = (Option<Returned>, Option<String>, Option<String>);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Consumers {
     /// The first item after the window. Its position is only a hint.
     pub next: Place,
-    window: BTreeMap<u64, Pending>,
+    window: Window,
     /// When the group last finished an item, or had none to finish.
     pub progressed_at: u64,
     dead_letters: u64,
@@ -80,207 +56,349 @@ pub struct Consumers {
     /// The missed items of which no worker has been told.
     pub(super) unreported: u64,
     #[serde(skip)]
-    index: Index,
+    later: Later,
+    /// The handles of the kept items that the current command has finished.
+    #[serde(skip)]
+    pub(super) finished: Vec<u64>,
+}
+
+/// A dead letter that has not been moved to its topic yet.
+pub struct Burial {
+    pub grant: Grant,
+    pub token: u64,
+    pub reason: String,
+    pub worker: Option<Arc<str>>,
 }
 
 impl Consumers {
-    pub(super) fn new(offset: u64, now: u64) -> Self {
+    pub(super) fn new(reach: Reach, born: u64, now: u64) -> Self {
         Self {
-            next: Place {
-                offset,
-                position: 0,
-            },
+            next: reach.next,
             progressed_at: now,
+            later: Later {
+                born,
+                due: reach.due,
+                ..Later::default()
+            },
             ..Self::default()
         }
     }
 
-    pub(super) fn reindex(&mut self) {
-        for (offset, pending) in core::mem::take(&mut self.window) {
-            self.insert(offset, pending);
-        }
+    pub(super) fn select(&mut self, filter: Filter, since: u64) {
+        let tag = filter.tag().clamp(1, u32::MAX - 1);
+        self.later.selection = Some(Selection { filter, since, tag });
     }
 
-    /// Checks a group from an export, of a topic that ends at `end`, and hands its leased items back.
-    pub(super) fn imported(mut self, end: u64) -> Option<Self> {
-        let fits = |(offset, it): (&u64, &Pending)| {
-            *offset < self.next.offset
+    pub(super) fn keep_filter_of(&mut self, before: &Self) {
+        self.later.selection.clone_from(&before.later.selection);
+    }
+
+    pub(super) fn supplement(&self) -> Supplement {
+        let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
+        let details = self.window.iter().map(|(offset, Pending { details, .. })| {
+            let saved = (
+                details.returned,
+                text(&details.worker),
+                text(&details.error),
+            );
+            (offset, saved)
+        });
+        let details = details.filter(|(_, it)| !matches!(it, (None, None, None)));
+        Supplement(self.later.clone(), details.collect())
+    }
+
+    /// Completes a group that has been decoded.
+    pub(super) fn complete(&mut self, Supplement(later, details): Supplement) {
+        self.later = later;
+        self.window.reindex(
+            details
+                .into_iter()
+                .map(|(offset, (returned, worker, error))| {
+                    let details = Details {
+                        returned,
+                        worker: worker.map(|it| clip(&it, MAX_WORKER_BYTES).into()),
+                        error: error.map(|it| clip(&it, MAX_REASON_BYTES).into()),
+                    };
+                    (offset, details)
+                }),
+        );
+    }
+
+    /// Checks a group from an export, of a topic that has come as far as `end`, and hands its leased items back.
+    pub(super) fn imported(mut self, supplement: Supplement, end: Reach) -> Option<Self> {
+        self.complete(supplement);
+        let fits = |(offset, it): (u64, &Pending)| {
+            let is_placed = it.details.returned.map_or(offset < self.next.offset, |it| {
+                it.before <= end.next.offset && it.nth < self.later.returns
+            });
+            is_placed
                 && it.size <= 2 * MAX_CLAIMED_BYTES
                 && !matches!(&it.phase, Phase::Dead(why) if why.len() > MAX_REASON_BYTES)
         };
-        if self.next.offset > end
+        if !end.covers(&self.reach())
             || self.window.len() > MAX_WINDOW
             || !self.window.iter().all(fits)
-            || self.dead_letters.max(self.missed).max(self.unreported) > end
+            || self.filter().is_some_and(|it| it.check().is_err())
+            || self
+                .later
+                .returns
+                .max(self.dead_letters)
+                .max(self.missed)
+                .max(self.unreported)
+                > super::import::MAX_NUMBER
         {
             return None;
         }
-        for pending in self.window.values_mut() {
-            if matches!(pending.phase, Phase::Leased { .. }) {
-                (pending.phase, pending.deliveries) =
-                    (Phase::Waiting, pending.deliveries.saturating_sub(1));
-            }
+        let leased = self.window.iter();
+        let leased = leased.filter(|(_, it)| matches!(it.phase, Phase::Leased { .. }));
+        for offset in leased.map(|it| it.0).collect::<Vec<_>>() {
+            self.window.change(offset, |it| {
+                (it.phase, it.deliveries) = (Phase::Waiting, it.deliveries.saturating_sub(1));
+            });
         }
-        self.reindex();
         Some(self)
+    }
+
+    pub const fn born(&self) -> u64 {
+        self.later.born
+    }
+
+    pub fn filter(&self) -> Option<&Filter> {
+        self.later.selection.as_ref().map(|it| &it.filter)
+    }
+
+    pub const fn reach(&self) -> Reach {
+        Reach {
+            next: self.next,
+            due: self.later.due,
+        }
     }
 
     pub fn window_len(&self) -> usize {
         self.window.len()
     }
 
-    /// Returns the oldest offset that the group still needs.
+    pub fn is_full(&self) -> bool {
+        self.window.len() >= MAX_WINDOW
+    }
+
+    /// Returns the oldest offset of the log that the group holds back.
     pub fn floor(&self) -> u64 {
-        self.window
-            .keys()
-            .next()
-            .copied()
-            .unwrap_or(self.next.offset)
+        let first = self.window.ranks(None).next();
+        first.map_or(self.next.offset, |it| it.before.min(self.next.offset))
+    }
+
+    /// Returns the lowest offset that the group has reached and not finished, or else its next one.
+    pub fn oldest(&self) -> u64 {
+        let first = self.window.iter().next();
+        first.map_or(self.next.offset, |it| it.0.min(self.next.offset))
     }
 
     /// Returns when the next lease or delay ends.
     pub fn due(&self) -> u64 {
-        self.index
-            .timers
-            .first()
-            .map_or(u64::MAX, |(until, _)| *until)
+        self.window.next_timer().map_or(u64::MAX, |it| it.0)
     }
 
     pub fn has_news(&self, now: u64) -> bool {
-        !self.index.ready.is_empty() || self.due() <= now || self.unreported > 0
+        self.window.ready_len() > 0 || self.due() <= now || self.unreported > 0
     }
 
-    /// Returns whether a claim of `count` items should bring a [`Listing`]. Looking ahead leaves items for
-    /// concurrent claims.
-    pub fn wants_listing(&self, count: u32, end: u64) -> bool {
-        self.next.offset < end
-            && self.window.len() < MAX_WINDOW
-            && self.index.ready.len() < 32 + 4 * count.min(MAX_CLAIMED) as usize
+    /// Returns whether a claim of `count` items should bring a scan. Looking ahead leaves items for concurrent claims.
+    pub fn wants_scan(&self, count: u32, end: Reach) -> bool {
+        !self.reach().covers(&end)
+            && !self.is_full()
+            && self.window.ready_len() < 32 + 4 * count.min(MAX_CLAIMED) as usize
     }
 
-    /// Returns the dead letters that have not been moved yet, each with its token and reason.
-    pub fn dead(&self) -> impl Iterator<Item = (Grant, u64, String)> {
-        self.index
-            .dead
-            .iter()
-            .filter_map(|offset| match self.window.get(offset)? {
-                it @ Pending {
-                    phase: Phase::Dead(why),
-                    ..
-                } => Some((it.grant(*offset), it.token, why.clone())),
-                _ => None,
-            })
+    pub fn dead(&self) -> impl Iterator<Item = Burial> {
+        self.window.dead().map(|(offset, it, reason)| Burial {
+            grant: it.grant(offset),
+            token: it.token,
+            reason: reason.to_owned(),
+            worker: it.details.worker.clone(),
+        })
     }
 
-    fn insert(&mut self, offset: u64, pending: Pending) {
-        let index = &mut self.index;
-        index.keys.extend(pending.key.map(|key| (key, offset)));
-        match pending.phase {
-            Phase::Waiting
-                if pending
-                    .key
-                    .is_some_and(|key| index.first_with(key) != Some(offset)) => {}
-            Phase::Waiting => {
-                index.ready.insert(offset);
-            }
-            Phase::Leased { until, .. } | Phase::Delayed { until } => {
-                index.timers.insert((until, offset));
-            }
-            Phase::Dead(_) => {
-                index.dead.insert(offset);
-                self.free_key(offset, &pending);
-            }
-        }
-        self.window.insert(offset, pending);
+    /// Returns the handle of an item in the window, if it is kept apart from the log.
+    pub fn handle(&self, offset: u64) -> Option<u64> {
+        Some(self.window.get(offset)?.details.returned?.handle)
     }
 
-    /// Takes an item out of the window. The item keeps blocking its key.
-    fn take(&mut self, offset: u64) -> Pending {
-        let pending = self
-            .window
-            .remove(&offset)
-            .expect("the offset is in the window");
-        match pending.phase {
-            Phase::Waiting => self.index.ready.remove(&offset),
-            Phase::Leased { until, .. } | Phase::Delayed { until } => {
-                self.index.timers.remove(&(until, offset))
-            }
-            Phase::Dead(_) => self.index.dead.remove(&offset),
-        };
-        pending
+    pub(super) fn handles(&self) -> impl Iterator<Item = (u64, u64)> {
+        let items = self.window.iter();
+        items.filter_map(|(offset, it)| Some((offset, it.details.returned?.handle)))
     }
 
-    fn free_key(&mut self, offset: u64, pending: &Pending) {
-        if let Some(key) = pending.key
-            && self.index.keys.remove(&(key, offset))
-        {
-            // A lost item may have waited behind one that is still leased.
-            self.index
-                .ready
-                .extend(self.index.first_with(key).filter(|next| *next > offset));
-        }
+    pub fn standing(&self, offset: u64) -> Option<Standing> {
+        self.window.standing(offset)
+    }
+
+    /// Returns the window's items in their order, from the one after `after`.
+    pub fn unfinished(&self, after: Option<Rank>) -> impl Iterator<Item = (Rank, Grant)> {
+        let ranks = self.window.ranks(after);
+        ranks.filter_map(|rank| Some((rank, self.window.get(rank.offset)?.grant(rank.offset))))
+    }
+
+    fn finish(&mut self, offset: u64) {
+        let returned = self.window.remove(offset).details.returned;
+        self.finished.extend(returned.map(|it| it.handle));
     }
 
     pub(super) fn expire(&mut self, now: u64) {
-        while let Some(&(until, offset)) = self.index.timers.first()
+        while let Some((until, offset)) = self.window.next_timer()
             && until <= now
         {
-            let pending = self.take(offset);
-            let phase = match pending.phase {
-                Phase::Leased { is_last: true, .. } => {
-                    Phase::Dead("the lease of the last delivery ended".to_owned())
+            self.window.change(offset, |it| {
+                // A state that 0.6.0 can read has neither workers nor errors.
+                if matches!(it.phase, Phase::Leased { .. }) && it.details.worker.is_some() {
+                    it.details.error = Some(LEASE_ENDED.into());
                 }
-                _ => Phase::Waiting,
-            };
-            self.insert(offset, Pending { phase, ..pending });
+                it.phase = match it.phase {
+                    Phase::Leased { is_last: true, .. } => {
+                        Phase::Dead("the lease of the last delivery ended".to_owned())
+                    }
+                    _ => Phase::Waiting,
+                };
+            });
         }
     }
 
     pub(super) fn extend(&mut self, Listing { mut at, items }: Listing) {
         for (size, key) in items {
-            let Place { offset, position } = at;
-            at = at.after(size as usize);
-            if offset == self.next.offset && self.window.len() < MAX_WINDOW {
-                self.insert(
-                    offset,
-                    Pending {
-                        position,
-                        size,
-                        key,
-                        deliveries: 0,
-                        token: 0,
-                        phase: Phase::Waiting,
-                    },
-                );
-                self.next = at;
+            if at.offset == self.next.offset && !self.is_full() {
+                self.admit(at, size, key);
             }
+            at = at.after(size as usize);
         }
     }
 
-    pub(super) fn claim(&mut self, claim: &Claim, token: u64, now: u64) -> Vec<Grant> {
+    /// Adds an item of the log to the window, unless the group has passed it.
+    pub(super) fn admit(&mut self, at: Place, size: u32, key: Option<u64>) {
+        if at.offset >= self.next.offset {
+            self.window
+                .add(at.offset, Pending::new(at.position, size, key));
+            self.next = at.after(size as usize);
+        }
+    }
+
+    /// Adds the item with this number in the line, unless the group has passed it. Returns whether it was added.
+    pub(super) fn admit_due(&mut self, number: u64, before: u64, item: &Kept) -> bool {
+        let is_new = number >= self.later.due;
+        self.pass(Reach {
+            next: Place {
+                offset: before,
+                position: 0,
+            },
+            due: number + 1,
+        });
+        is_new && self.add_kept(item.handle, before, item)
+    }
+
+    fn add_kept(&mut self, offset: u64, before: u64, item: &Kept) -> bool {
+        let key = Some(item.key).filter(|key| *key != 0);
+        let mut pending = Pending::new(item.position, item.size, key);
+        pending.details.returned = Some(Returned {
+            before: before.max(self.next.offset),
+            nth: self.later.returns,
+            handle: item.handle,
+        });
+        self.later.returns += 1;
+        self.window.add(offset, pending)
+    }
+
+    /// Adds the item of a dead letter behind all others, unless the group is working on it again.
+    pub(super) fn revive(&mut self, offset: u64, item: &Kept, now: u64) -> bool {
+        let known = self.window.get(offset);
+        if known.is_some_and(|it| matches!(it.phase, Phase::Dead(_))) {
+            self.finish(offset);
+        }
+        if self.window.len() == 0 {
+            self.progressed_at = now;
+        }
+        let last = self.window.ranks(None).next_back();
+        self.add_kept(offset, last.map_or(0, |it| it.before), item)
+    }
+
+    pub(super) fn note_closed(&mut self, letters: u32) {
+        self.dead_letters = self.dead_letters.saturating_sub(letters.into());
+    }
+
+    pub(super) fn pass(&mut self, to: Reach) {
+        if to.next.offset > self.next.offset {
+            self.next = to.next;
+        }
+        self.later.due = self.later.due.max(to.due);
+    }
+
+    /// Prepares for items that follow `end`.
+    pub(super) fn note_news(&mut self, end: Reach, now: u64) {
+        if self.window.len() == 0 && self.reach().covers(&end) {
+            self.progressed_at = now;
+        }
+    }
+
+    const fn is_at(&self, at: Place, end: Reach) -> bool {
+        self.next.offset == at.offset && self.later.due == end.due
+    }
+
+    /// Passes over the topic's last item, if the group has come that far.
+    pub(super) const fn pass_over(&mut self, at: Place, end: Reach) {
+        if self.is_at(at, end) {
+            self.next = end.next;
+        }
+    }
+
+    /// Lets a group that has a filter, and has come that far, decide on the topic's last item.
+    pub(super) fn offer(&mut self, at: Place, key: &[u8], end: Reach) {
+        match self.filter().filter(|_| self.is_at(at, end)) {
+            Some(filter) if !filter.selects(key) => self.next = end.next,
+            Some(_) if self.window.len() < MAX_CLAIMED as usize => {
+                self.admit(at, (end.next.position - at.position) as u32, key_hash(key));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn tag_if_selecting(&self, key: &[u8]) -> Option<u32> {
+        let selection = self.later.selection.as_ref()?;
+        selection.filter.selects(key).then_some(selection.tag)
+    }
+
+    /// Passes over an item that becomes due at `end`, if the group has come that far and is known not to select it.
+    pub(super) fn note_arrival(&mut self, item: &Kept, end: Reach, now: u64) {
+        self.note_news(end, now);
+        let is_for_others = self.later.selection.as_ref().is_some_and(|it| {
+            it.since <= item.handle && ![it.tag, u32::MAX].contains(&item.audience)
+        });
+        self.later.due += u64::from(is_for_others && self.later.due == end.due);
+    }
+
+    pub(super) fn claim(
+        &mut self,
+        claim: &Claim,
+        worker: Option<&Arc<str>>,
+        token: u64,
+        now: u64,
+    ) -> Vec<Grant> {
         let (mut grants, mut bytes) = (Vec::new(), 0);
         while grants.len() < claim.count.min(MAX_CLAIMED) as usize
             && bytes < MAX_CLAIMED_BYTES
-            && let Some(&offset) = self.index.ready.first()
+            && let Some((offset, first)) = self.window.first_ready()
         {
             // A repeated item goes alone, or one that crashes its worker would use up its neighbours' deliveries.
-            let deliveries = self.window[&offset].deliveries.saturating_add(1);
+            let deliveries = first.deliveries.saturating_add(1);
             if deliveries > 1 && !grants.is_empty() {
                 break;
             }
-            let phase = Phase::Leased {
-                until: now.saturating_add(claim.lease_ms),
-                is_last: deliveries >= claim.max_deliveries,
-            };
-            let pending = Pending {
-                deliveries,
-                token,
-                phase,
-                ..self.take(offset)
-            };
-            bytes += pending.size;
-            grants.push(pending.grant(offset));
-            self.insert(offset, pending);
+            self.window.change(offset, |it| {
+                (it.deliveries, it.token, it.details.worker) = (deliveries, token, worker.cloned());
+                it.phase = Phase::Leased {
+                    until: now.saturating_add(claim.lease_ms),
+                    is_last: deliveries >= claim.max_deliveries,
+                };
+                bytes += it.size;
+                grants.push(it.grant(offset));
+            });
             if deliveries > 1 {
                 break;
             }
@@ -298,76 +416,116 @@ impl Consumers {
         }: Settlement,
         now: u64,
     ) -> bool {
-        let held = self.window.get(&offset).filter(|it| it.token == token);
+        let held = self.window.get(offset).filter(|it| it.token == token);
         let Some(&Phase::Leased { is_last, .. }) = held.map(|it| &it.phase) else {
             return false;
         };
-        let mut pending = self.take(offset);
-        pending.phase = match verdict {
-            Verdict::Ack => {
-                self.free_key(offset, &pending);
-                self.progressed_at = now;
-                return true;
-            }
+        let after = |delay_ms| now.saturating_add(delay_ms);
+        let dead = |why: &str| Phase::Dead(clip(why, MAX_REASON_BYTES).to_owned());
+        let phase = match &verdict {
+            Verdict::Ack => return self.complete_item(offset, now),
             Verdict::Extend { lease_ms } => Phase::Leased {
-                until: now.saturating_add(lease_ms),
+                until: after(*lease_ms),
                 is_last,
             },
-            Verdict::Retry { .. } if is_last => Phase::Dead("the last delivery failed".to_owned()),
-            Verdict::Retry { delay_ms } => Phase::Delayed {
-                until: now.saturating_add(delay_ms),
+            Verdict::Retry { .. } if is_last => dead("the last delivery failed"),
+            Verdict::Fail { error, .. } if is_last => dead(error),
+            Verdict::Retry { delay_ms } | Verdict::Fail { delay_ms, .. } => Phase::Delayed {
+                until: after(*delay_ms),
             },
-            Verdict::Release => {
-                pending.deliveries -= 1;
-                Phase::Waiting
-            }
-            Verdict::Reject(why) => {
-                Phase::Dead(why[..why.floor_char_boundary(MAX_REASON_BYTES)].to_owned())
-            }
+            Verdict::Release => Phase::Waiting,
+            Verdict::Reject(why) => dead(why),
         };
-        self.insert(offset, pending);
+        self.window.change(offset, |it| {
+            it.phase = phase;
+            match verdict {
+                Verdict::Release => it.deliveries -= 1,
+                Verdict::Retry { .. } => it.details.error = None,
+                Verdict::Fail { error, .. } => {
+                    it.details.error = Some(clip(&error, MAX_REASON_BYTES).into());
+                }
+                _ => {}
+            }
+        });
         true
     }
 
+    /// Ends an item as an acknowledgement does, unless it is a dead letter. Returns whether it was unfinished.
+    pub(super) fn complete_item(&mut self, offset: u64, now: u64) -> bool {
+        let item = self.window.get(offset);
+        let is_unfinished = item.is_some_and(|it| !matches!(it.phase, Phase::Dead(_)));
+        if is_unfinished {
+            self.finish(offset);
+            self.progressed_at = now;
+        }
+        is_unfinished
+    }
+
+    /// Ends the delay after an item's failure. Returns whether there was one.
+    pub(super) fn hasten(&mut self, offset: u64) -> bool {
+        let item = self.window.get(offset);
+        let is_delayed = item.is_some_and(|it| matches!(it.phase, Phase::Delayed { .. }));
+        if is_delayed {
+            self.window.change(offset, |it| it.phase = Phase::Waiting);
+        }
+        is_delayed
+    }
+
     pub(super) fn buried(&mut self, offset: u64, token: u64, now: u64) {
-        if self.index.dead.contains(&offset) && self.window[&offset].token == token {
-            self.take(offset);
+        let item = self.window.get(offset);
+        if item.is_some_and(|it| matches!(it.phase, Phase::Dead(_)) && it.token == token) {
+            self.finish(offset);
             (self.dead_letters, self.progressed_at) = (self.dead_letters + 1, now);
         }
     }
 
-    /// Gives up the items from the offset `from` to before `end`, as far as the group has reached them.
-    pub(super) fn skip(&mut self, from: u64, end: Place) {
-        let mut missed = 0;
+    pub(super) const fn miss(&mut self, count: u64) {
+        self.missed += count;
+        self.unreported += count;
+    }
+
+    pub(super) fn give_up(&mut self, offsets: impl IntoIterator<Item = u64>) {
+        for offset in offsets {
+            self.finish(offset);
+            self.miss(1);
+        }
+    }
+
+    /// Gives up the log's items from the offset `from` to before `end`, as far as the group has reached them. Of those
+    /// that follow the window, `apart` are not missed.
+    pub(super) fn skip(&mut self, from: u64, end: Place, apart: u64) {
         if (from..end.offset).contains(&self.next.offset) {
-            (missed, self.next) = (end.offset - self.next.offset, end);
+            self.miss((end.offset - self.next.offset).saturating_sub(apart));
+            self.next = end;
         }
-
-        while let Some((&offset, _)) = self.window.range(from..end.offset).next() {
-            let pending = self.take(offset);
-            self.free_key(offset, &pending);
-            missed += 1;
-        }
-        self.missed += missed;
-        self.unreported += missed;
+        let ranks = self
+            .window
+            .ranks(None)
+            .take_while(|it| it.before < end.offset);
+        let plain = ranks.filter(|it| it.before >= from && self.handle(it.offset).is_none());
+        self.give_up(plain.map(|it| it.offset).collect::<Vec<_>>());
     }
 
-    /// Returns the number of unacknowledged items before offset `end`.
-    pub fn lag(&self, end: u64) -> u64 {
-        end - self.next.offset + self.window.len() as u64
+    /// Gives up the kept items that precede this offset. `due` is the number of the first later one in the line.
+    pub(super) fn skip_arrivals(&mut self, before: u64, due: u64) {
+        self.miss(due.saturating_sub(self.later.due));
+        self.later.due = self.later.due.max(due);
+        let ranks = self.window.ranks(None).take_while(|it| it.before < before);
+        self.give_up(ranks.map(|it| it.offset).collect::<Vec<_>>());
     }
 
-    pub fn leased_count(&self) -> u64 {
-        let is_leased = |offset| matches!(self.window[offset].phase, Phase::Leased { .. });
-        self.index
-            .timers
-            .iter()
-            .filter(|(_, offset)| is_leased(offset))
-            .count() as u64
+    /// Returns how many items workers hold, and how many wait after a failure.
+    pub fn leased_and_failing(&self) -> (u64, u64) {
+        let (mut leased, mut failing) = (0, 0);
+        for item in self.window.timed() {
+            leased += u64::from(matches!(item.phase, Phase::Leased { .. }));
+            failing += u64::from(matches!(item.phase, Phase::Delayed { .. }));
+        }
+        (leased, failing)
     }
 
     /// Includes the dead letters that have not reached their topic yet.
     pub fn dead_letter_count(&self) -> u64 {
-        self.dead_letters + self.index.dead.len() as u64
+        self.dead_letters + self.window.dead().count() as u64
     }
 }

@@ -2,9 +2,15 @@
 
 use {
     super::{
-        Appended, Command, Consumers, Draft, MAX_GROUPS, MAX_SEGMENT_BYTES, MAX_TYPE_BYTES,
-        MAX_TYPE_NAME_BYTES, MAX_TYPES, Operation, Outcome, Place, Refusal, Segment, Settings,
-        State, Turn, Type, check_name,
+        Appended, Closed, Command, Consumers, Draft, Kept, MAX_GROUPS, MAX_SEGMENT_BYTES,
+        MAX_TYPE_BYTES, MAX_TYPE_NAME_BYTES, MAX_TYPES, Operation, Outcome, Place, Refusal,
+        SHELF_POSITIONS, Segment, Settings, State, Turn, Type, check_name,
+        consumers::Supplement,
+        delays::{Line, MAX_KEPT},
+        kept::RETRIED,
+        letters::{MAX_CLOSED_EARLY, MAX_REMEMBERED_GROUPS},
+        shelves::Shelf,
+        snapshot::encode,
     },
     bytes::Bytes,
     mosaik_storage::segments::{Record, verify},
@@ -12,7 +18,9 @@ use {
 };
 
 /// Keeps sums of offsets, positions and times from overflowing.
-const MAX_NUMBER: u64 = 1 << 60;
+pub(super) const MAX_NUMBER: u64 = 1 << 60;
+/// How many kept items or arrivals go into one step.
+const STEP_LEN: usize = 16_384;
 
 /// An entry of a topic's log. The first two variants are encoded as a [`Command`] is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,15 +39,27 @@ impl From<Command> for Entry {
     }
 }
 
-/// The steps of an import, in their order. The topic exists only after the last one.
+/// The steps of an import. The topic exists only after `Open`, which is the last.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Import {
     Begin(Settings),
     Type(Type),
-    Segment { position: u64, records: Bytes },
-    End { end: Place, ids: Vec<(u128, u64)> },
+    Segment {
+        position: u64,
+        records: Bytes,
+    },
+    End {
+        end: Place,
+        ids: Vec<(u128, u64)>,
+    },
     Group(String, Bytes),
     Open,
+    /// A shelf's description and records.
+    Shelf(Bytes, Bytes),
+    Kept(Vec<Kept>),
+    /// The next part of the line of items that have become due.
+    Line(Bytes),
+    Letters(String, Closed),
 }
 
 impl State {
@@ -47,16 +67,48 @@ impl State {
         self.is_open && !self.exists
     }
 
-    /// Returns the steps of an import that precede the segments, and those that follow them.
+    /// Returns a function that makes a file's step from its records.
+    pub fn export_file(&self, file: Segment) -> impl FnOnce(Bytes) -> Import + use<> {
+        let shelf = self.shelves.all.get(&file.id()).map(encode);
+        move |records| match shelf {
+            Some(shelf) => Import::Shelf(shelf.into(), records),
+            None => Import::Segment {
+                position: file.id(),
+                records,
+            },
+        }
+    }
+
+    fn export_kept(&self) -> Vec<Import> {
+        let items: Vec<_> = self.kept.range(0..u64::MAX).copied().collect();
+        let arrivals = Vec::from(self.line.arrivals.clone());
+        let head = Line {
+            first: self.line.first,
+            cancelled: self.line.cancelled.clone(),
+            ..Line::default()
+        };
+        let parts = arrivals.chunks(STEP_LEN).map(|it| Line {
+            arrivals: it.iter().copied().collect(),
+            ..Line::default()
+        });
+        let line = [head].into_iter().chain(parts).filter(|_| self.is_extended);
+        let letters = self.letters.clone().into_iter();
+        let items = items.chunks(STEP_LEN).map(|it| Import::Kept(it.to_vec()));
+        items
+            .chain(line.map(|it| Import::Line(encode(&it).into())))
+            .chain(letters.map(|(name, closed)| Import::Letters(name, closed)))
+            .collect()
+    }
+
+    /// Returns the steps of an import that precede the [files](Self::files), and those that follow them.
     pub fn export(&self) -> [Vec<Import>; 2] {
         let types = self.types.iter().cloned().map(Import::Type);
         let groups = self.groups.iter().map(|(name, group)| {
-            Import::Group(
-                name.clone(),
-                postcard::to_allocvec(group)
-                    .expect("numbers and text can be encoded")
-                    .into(),
-            )
+            let mut bytes = encode(group);
+            if self.is_extended {
+                bytes.extend(encode(&group.supplement()));
+            }
+            Import::Group(name.clone(), bytes.into())
         });
         let end = Import::End {
             end: self.end,
@@ -69,6 +121,7 @@ impl State {
                 .collect(),
             [end]
                 .into_iter()
+                .chain(self.export_kept())
                 .chain(groups)
                 .chain([Import::Open])
                 .collect(),
@@ -93,7 +146,6 @@ impl State {
     }
 
     fn import(&mut self, step: Import, out: &mut Vec<Appended>) -> Option<()> {
-        let require = |condition: bool| condition.then_some(());
         let last = self.end;
         let follows = |at: Place| {
             (last.offset..MAX_NUMBER).contains(&at.offset)
@@ -158,19 +210,142 @@ impl State {
                     self.ids.insert(id, offset);
                 }
             }
-            Import::Group(name, group) => {
-                require(check_name(&name).is_ok() && self.groups.len() < MAX_GROUPS)?;
-                self.groups.insert(
-                    name,
-                    postcard::from_bytes::<Consumers>(&group)
-                        .ok()?
-                        .imported(last.offset)?,
-                );
+            Import::Group(name, group) => self.import_group(name, &group)?,
+            Import::Open => {
+                self.shelves.all.retain(|_, it| it.live > 0);
+                let unused = self.kept.range(0..u64::MAX);
+                let unused = unused.filter(|it| it.due().is_none() && it.references() == 0);
+                for handle in unused.map(|it| it.handle).collect::<Vec<_>>() {
+                    self.forget(handle);
+                }
+                (self.exists, self.is_open) = (true, false);
             }
-            Import::Open => (self.exists, self.is_open) = (true, false),
+            Import::Shelf(shelf, records) => self.import_shelf(&shelf, &records, out)?,
+            Import::Kept(items) => items.into_iter().try_for_each(|it| self.import_kept(it))?,
+            Import::Line(part) => self.import_line(postcard::from_bytes(&part).ok()?)?,
+            Import::Letters(name, closed) => {
+                require(
+                    check_name(&name).is_ok()
+                        && self.letters.len() < MAX_REMEMBERED_GROUPS
+                        && closed.later.len() <= MAX_CLOSED_EARLY,
+                )?;
+                self.is_extended = true;
+                self.letters.insert(name, closed);
+            }
         }
         Some(())
     }
+
+    fn import_group(&mut self, name: String, bytes: &[u8]) -> Option<()> {
+        require(check_name(&name).is_ok() && self.groups.len() < MAX_GROUPS)?;
+        let (group, rest): (Consumers, _) = postcard::take_from_bytes(bytes).ok()?;
+        require(!self.groups.contains_key(&name) && (rest.is_empty() || self.is_extended))?;
+        let supplement = match rest {
+            [] => Supplement::default(),
+            rest => postcard::from_bytes(rest).ok()?,
+        };
+        let group = group.imported(supplement, self.reach())?;
+        let is_due = |handle| self.kept(handle).is_some_and(|it| it.due().is_none());
+        require(group.handles().all(|it| is_due(it.1)) && group.reach().due >= self.line.first)?;
+        for (_, handle) in group.handles() {
+            self.kept.refer(handle);
+        }
+        self.groups.insert(name, group);
+        Some(())
+    }
+
+    fn import_shelf(
+        &mut self,
+        shelf: &[u8],
+        records: &[u8],
+        out: &mut Vec<Appended>,
+    ) -> Option<()> {
+        let shelf: Shelf = postcard::from_bytes(shelf).ok()?;
+        let (id, end, len) = (
+            shelf.file.id(),
+            shelf.file.end.position,
+            records.len() as u64,
+        );
+        let last = self.shelves.all.values().next_back();
+        require(
+            id.checked_add(len) == Some(end)
+                && verify(records) == (records.len(), shelf.file.checksum)
+                && (1..=MAX_SEGMENT_BYTES).contains(&len)
+                && shelf.file.start.offset < shelf.file.end.offset
+                && last.is_none_or(|it| it.file.end.position <= id)
+                && Record::all(records).all(|it| self.knows(it.schema))
+                && self.kept.len == 0,
+        )?;
+        if id < SHELF_POSITIONS {
+            // It has left the log, which continues behind it.
+            require(end < MAX_NUMBER && self.segments.front().is_none_or(|it| end <= it.id()))?;
+            self.end.position = self.end.position.max(end);
+        } else {
+            self.shelves.written = Some(end - SHELF_POSITIONS).filter(|it| *it < MAX_NUMBER)?;
+        }
+        self.is_extended = true;
+        self.shelves.all.insert(id, shelf);
+        out.push(Appended {
+            segment: id,
+            position: id,
+            records: records.to_vec(),
+        });
+        Some(())
+    }
+
+    fn import_kept(&mut self, item: Kept) -> Option<()> {
+        let file = self.file_of(&item)?;
+        let handles = match self.shelves.all.get(&file.id()) {
+            Some(_) if (self.first().offset..RETRIED).contains(&item.handle) => return None,
+            Some(shelf) => shelf.handles.clone(),
+            None => file.start.offset..file.end.offset,
+        };
+        require(
+            item.size > 0
+                && item.position + u64::from(item.size) <= file.end.position
+                && handles.contains(&item.handle)
+                && item.handle < RETRIED + MAX_NUMBER
+                && (item.handle < RETRIED || item.due().is_none())
+                && self.kept.count(item.handle..u64::MAX) == 0
+                && self.kept.len < MAX_KEPT,
+        )?;
+        // The next handle of a retried dead letter derives from this.
+        self.shelves.written = self
+            .shelves
+            .written
+            .max((item.handle + 1).saturating_sub(RETRIED));
+        self.is_extended = true;
+        self.shelves.occupy(&item);
+        self.kept.put(item.due().map_or(item.released(0), |_| item));
+        Some(())
+    }
+
+    fn import_line(&mut self, part: Line) -> Option<()> {
+        require(self.groups.is_empty() && part.first < MAX_NUMBER)?;
+        self.is_extended = true;
+        if part.arrivals.is_empty() {
+            require(self.line.arrivals.is_empty())?;
+            self.line = part;
+            return Some(());
+        }
+        for arrival in part.arrivals {
+            let last = self.line.arrivals.back().map_or(0, |it| it.before);
+            require(
+                (last..=self.end.offset).contains(&arrival.before)
+                    && self.line.arrivals.len() < MAX_KEPT
+                    && self
+                        .kept(arrival.handle)
+                        .is_none_or(|it| it.due().is_none()),
+            )?;
+            self.kept.refer(arrival.handle);
+            self.line.arrivals.push_back(arrival);
+        }
+        Some(())
+    }
+}
+
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
 }
 
 #[test]

@@ -1,23 +1,87 @@
 //! Holes in a topic, where an operator has given up segments of which no copy was left.
 
-use super::{Outcome, Place, Refusal, State};
+use super::{Operation, Outcome, Place, Refusal, Segment, State};
+
+/// Marks the id of a shelf in a list of lost files, in which a segment goes by its offsets.
+const SHELF: u64 = 1 << 63;
 
 impl State {
+    /// Returns the operation that gives up these segments and shelves.
+    pub fn loss_of(&self, lost: Vec<Segment>) -> Operation {
+        let mut lost: Vec<_> = lost
+            .into_iter()
+            .map(|it| match it.id() {
+                id if self.is_shelf(id) => (SHELF | id, 0),
+                _ => (it.start.offset, it.end.offset),
+            })
+            .collect();
+        lost.sort_unstable();
+        Operation::Buried(String::new(), lost)
+    }
+
+    /// Gives up kept items, and returns their offsets. A group that has yet to pass one in the log misses it there.
+    fn lose_kept(&mut self, handles: Vec<u64>, is_in_log: bool) -> Vec<u64> {
+        let mut offsets = Vec::new();
+        for group in self.groups.values_mut() {
+            let is_lost = |handle: &u64| handles.binary_search(handle).is_ok();
+            let is_passed = |handle: &u64| !is_in_log || *handle < group.next.offset;
+            let waiting = handles.iter().filter(|it| is_passed(it));
+            let waiting =
+                waiting.filter(|it| self.kept.get(**it).is_some_and(|it| it.due().is_some()));
+            let arrived = (group.reach().due..).map_while(|number| self.line.get(number));
+            let arrived = arrived.filter(|it| is_lost(&it.handle) && is_passed(&it.handle));
+            let missed = waiting.count() + arrived.count();
+            let held: Vec<_> = group
+                .handles()
+                .filter(|it| is_lost(&it.1))
+                .map(|it| it.0)
+                .collect();
+            offsets.extend(&held);
+            group.miss(missed as u64);
+            group.give_up(held);
+            group.finished.retain(|it| !is_lost(it));
+        }
+        for handle in handles {
+            offsets.extend((handle < self.end.offset).then_some(handle));
+            self.forget(handle);
+        }
+        offsets
+    }
+
     pub(super) fn accept_loss(&mut self, lost: &[(u64, u64)]) -> Outcome {
         let mut runs: Vec<(u64, u64)> = Vec::new();
-        self.segments.retain(|segment| {
-            // A segment that has grown since has items that no keeper was asked about.
-            let offsets = (segment.start.offset, segment.end.offset);
-            if lost.binary_search(&offsets).is_err() {
-                return true;
-            }
+        // A segment that has grown since has items that no keeper was asked about.
+        let is_lost = |it: &Segment| {
+            lost.binary_search(&(it.start.offset, it.end.offset))
+                .is_ok()
+        };
+        for segment in self
+            .segments
+            .iter()
+            .copied()
+            .filter(is_lost)
+            .collect::<Vec<_>>()
+        {
+            let (first, next) = (segment.start.offset, segment.end.offset);
             self.is_open &= segment.end != self.end;
+            self.lose_kept(
+                self.kept.range(first..next).map(|it| it.handle).collect(),
+                true,
+            );
             for group in self.groups.values_mut() {
-                group.skip(segment.start.offset, segment.end);
+                group.skip(first, segment.end, 0);
             }
-            runs.push(offsets);
-            false
-        });
+            runs.push((first, next));
+        }
+        self.segments.retain(|it| !is_lost(it));
+        for (id, _) in lost.iter().filter(|it| it.0 >= SHELF) {
+            let shelf = self.shelves.all.get(&(id - SHELF)).into_iter();
+            let handles = shelf.flat_map(|it| self.on_shelf(it)).map(|it| it.handle);
+            let offsets = self.lose_kept(handles.collect(), false);
+            runs.extend(offsets.into_iter().map(|it| (it, it + 1)));
+        }
+        runs.sort_unstable();
+        runs.dedup();
         self.ids.forget(|offset| {
             let run = runs.get(runs.partition_point(|(_, next)| *next <= offset));
             run.is_some_and(|(first, _)| *first <= offset)
@@ -40,8 +104,8 @@ impl State {
         pairs.filter_map(|(segment, next)| (segment.end != next).then_some(next.offset))
     }
 
-    /// Moves a consumer group over a hole that it has reached. Fails once for the items that the group has missed.
-    pub(super) fn report_gap(&mut self, name: &str) -> Result<(), Refusal> {
+    /// Moves a consumer group over a hole that it has reached.
+    pub(super) fn pass_hole(&mut self, name: &str) -> Result<(), Refusal> {
         let next = self.group(name)?.next.offset;
         if let Err(Refusal::Gap { first, .. }) = self.locate(next) {
             self.group(name)?.skip(
@@ -50,8 +114,15 @@ impl State {
                     offset: first,
                     position: 0,
                 },
+                0,
             );
         }
+        Ok(())
+    }
+
+    /// Fails once for the items that a consumer group has missed.
+    pub(super) fn report_gap(&mut self, name: &str) -> Result<(), Refusal> {
+        self.pass_hole(name)?;
         let group = self.group(name)?;
         let (missed @ 1.., next) = (core::mem::take(&mut group.unreported), group.next.offset)
         else {

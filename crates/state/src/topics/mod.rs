@@ -5,38 +5,61 @@
 
 mod command;
 mod consumers;
+mod delays;
+mod filter;
 mod import;
+mod kept;
+mod letters;
 mod losses;
 mod names;
+mod note;
+mod publishing;
 mod refusal;
 mod repeats;
+mod retention;
+mod scans;
 mod settings;
+mod shelves;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
-pub use {
-    command::{
-        Claim, Command, Draft, Grant, Listing, MAX_BATCH, MAX_ITEM_BYTES, MAX_REASON_BYTES,
-        Operation, Outcome, Place, Settlement, Turn, Type, Verdict, hash,
-    },
-    consumers::{Consumers, MAX_CLAIMED},
-    import::{Entry, Import},
-    names::{DEAD, check_name, root},
-    refusal::Refusal,
-    settings::{Rules, Settings, WhenFull},
-};
 use {
+    crate::work::{MAX_WORKER_BYTES, clip},
+    command::key_hash,
+    delays::Line,
+    kept::Table,
     mosaik_primitives::Digest,
     repeats::{Ids, Sessions},
     serde::{Deserialize, Serialize},
-    std::collections::{BTreeMap, VecDeque},
+    shelves::Shelves,
+    std::{
+        collections::{BTreeMap, VecDeque},
+        sync::Arc,
+    },
+};
+pub use {
+    command::{
+        Claim, Command, Draft, Grant, Listing, MAX_BATCH, MAX_ITEM_BYTES, MAX_REASON_BYTES,
+        Operation, Outcome, Place, Settlement, Turn, Type, Verdict, Whole, hash,
+    },
+    consumers::{Burial, Consumers, MAX_CLAIMED, Rank},
+    filter::Filter,
+    import::{Entry, Import},
+    kept::Kept,
+    letters::{Closed, Letter, Resolution},
+    names::{DEAD, check_name, root},
+    note::{Annex, MAX_HEADER_BYTES, Note, Origin, decode_headers, encode_headers},
+    refusal::Refusal,
+    scans::{Listed, Reach, Scan},
+    settings::{Rules, Settings, WhenFull},
+    shelves::SHELF_POSITIONS,
+    snapshot::Frozen,
 };
 
 const MAX_SEGMENT_BYTES: u64 = 4 << 20;
 /// A segment spans at most this fraction of the limits on size and age, which is how exact retention is.
 const SEGMENTS_PER_LIMIT: u64 = 16;
-/// Beyond this number, as when a stopped group holds old items back, segments end only by size.
-const MAX_SMALL_SEGMENTS: usize = 4_096;
 const MAX_HOLDERS: usize = 64;
 const MAX_GROUPS: usize = 256;
 const MAX_TYPES: usize = 256;
@@ -93,35 +116,36 @@ pub struct State {
     ids: Ids,
     /// The keepers that have every item, with their incarnations, the latest last.
     pub holders: Vec<(Digest, u64)>,
+    /// Whether a command has been applied that 0.6.0 does not know. Until then, the remaining fields are empty.
+    #[serde(skip)]
+    pub is_extended: bool,
+    #[serde(skip)]
+    kept: Table,
+    #[serde(skip)]
+    line: Line,
+    #[serde(skip)]
+    shelves: Shelves,
+    /// By consumer group. They outlast the topic's deletion, as the dead letters do.
+    #[serde(skip)]
+    letters: BTreeMap<String, Closed>,
 }
 
 impl State {
-    pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("the state has only numbers, text and bytes")
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
-        let mut state: Self = postcard::from_bytes(bytes)?;
-        state.ids.reindex();
-        state.groups.values_mut().for_each(Consumers::reindex);
-        Ok(state)
-    }
-
     pub fn first(&self) -> Place {
         self.segments
             .front()
             .map_or(self.end, |segment| segment.start)
     }
 
-    pub fn bytes(&self) -> u64 {
-        self.end.position - self.first().position
-    }
-
     /// Estimates the memory that the state takes.
     pub fn memory_bytes(&self) -> u64 {
         let windows: usize = self.groups.values().map(Consumers::window_len).sum();
         let types: usize = self.types.iter().map(|it| it.shape.len()).sum();
+        let closed: usize = self.letters.values().map(|it| it.later.len()).sum();
         (192 * windows
+            + 96 * self.kept.len
+            + 32 * closed
+            + self.line.cancelled.memory_bytes()
             + 80 * self.ids.latest.len()
             + size_of::<Segment>() * self.segments.len()
             + types) as u64
@@ -148,15 +172,16 @@ impl State {
         }
     }
 
-    /// Returns the first segment whose id is at least `id`.
+    /// Returns the log's first segment whose id is at least `id`.
     pub fn segment_from(&self, id: u64) -> Option<Segment> {
         self.segments
             .get(self.segments.partition_point(|it| it.id() < id))
             .copied()
     }
 
+    /// Returns the segment or shelf with this id.
     pub fn segment(&self, id: u64) -> Option<Segment> {
-        self.segment_from(id).filter(|it| it.id() == id)
+        self.file_from(id).filter(|it| it.id() == id)
     }
 
     pub fn knows(&self, schema: u32) -> bool {
@@ -173,9 +198,12 @@ impl State {
         if let Some(outcome) = turn.and_then(|turn| self.sessions.recall(&turn)) {
             return outcome;
         }
+        self.is_extended |= !operation.is_released();
+        self.release();
         let outcome = self
             .execute(operation, out)
             .unwrap_or_else(Outcome::Refused);
+        self.collect();
         self.trim(0);
         if let Some(turn) = turn {
             self.sessions.record(&turn, self.version, outcome.clone());
@@ -218,22 +246,7 @@ impl State {
                 settings.validate()?;
                 self.settings = settings.or(&self.settings);
             }
-            Operation::Delete => {
-                let settings = Settings {
-                    rules: self.settings.rules.take(),
-                    ..Settings::default()
-                };
-                let sessions = core::mem::take(&mut self.sessions);
-                *self = Self {
-                    version,
-                    now,
-                    settings,
-                    types_version: version,
-                    end: self.end,
-                    sessions,
-                    ..Self::default()
-                };
-            }
+            Operation::Delete => self.delete(),
             Operation::Declare(new, after)
                 if after != self.types_version || self.knows(new.fingerprint) => {}
             Operation::Declare(new, _) => {
@@ -248,32 +261,48 @@ impl State {
                 self.types.push(new);
                 self.types_version = version;
             }
-            Operation::Publish(drafts) => return self.publish(&drafts, out),
+            Operation::Publish(drafts) => {
+                return self.publish(Draft::decode_all(&drafts, false)?, None, out);
+            }
+            Operation::Append(drafts, whole) => {
+                return self.publish(Draft::decode_all(&drafts, true)?, whole, out);
+            }
+            Operation::Cancel(ids) => return Ok(self.cancel(&ids)),
             Operation::Join(name, _) if self.groups.contains_key(&name) => {}
             Operation::Join(name, offset) | Operation::Reset(name, offset) => {
-                check_name(&name)?;
-                self.locate(offset)?;
-                if self.groups.len() == MAX_GROUPS && !self.groups.contains_key(&name) {
-                    return Err(Refusal::Invalid(format!(
-                        "a topic has at most {MAX_GROUPS} consumer groups"
-                    )));
-                }
-                self.groups.insert(name, Consumers::new(offset, now));
+                self.place_group(&name, offset)?;
             }
+            Operation::Select(name, offset, filter) => return self.select(&name, offset, filter),
             Operation::Leave(name) => {
                 self.group(&name)?;
-                self.groups.remove(&name);
+                self.remove_group(&name);
             }
             Operation::Claim(claim, listing) => {
                 self.report_gap(&claim.group)?;
-                let group = self.group(&claim.group)?;
-                group.expire(now);
-                group.extend(listing);
-                return Ok(Outcome::Claimed {
-                    token: version,
-                    grants: group.claim(&claim, version, now),
-                });
+                // Such a listing knows neither filters nor delays.
+                if !self.is_extended {
+                    self.group(&claim.group)?.extend(listing);
+                }
+                return self.claim(&claim, None);
             }
+            Operation::Lease(claim, worker, scan) => {
+                self.report_gap(&claim.group)?;
+                self.advance(&claim.group, &scan)?;
+                return self.claim(&claim, Some(&clip(&worker, MAX_WORKER_BYTES).into()));
+            }
+            Operation::Advance(name, scan) => {
+                self.pass_hole(&name)?;
+                self.advance(&name, &scan)?;
+            }
+            Operation::Hasten(name, offset) => {
+                return Ok(Outcome::Count(self.group(&name)?.hasten(offset).into()));
+            }
+            Operation::Skip(name, offset) => {
+                let is_skipped = self.group(&name)?.complete_item(offset, now);
+                return Ok(Outcome::Count(is_skipped.into()));
+            }
+            Operation::Resolve(resolution) => return self.resolve(&resolution, out),
+            Operation::Shelve(handles, records) => self.shelve(&handles, &records, out),
             Operation::Settle(name, settlements) => {
                 let group = self.group(&name)?;
                 let stale = settlements
@@ -294,124 +323,78 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn publish(&mut self, drafts: &[u8], out: &mut Vec<Appended>) -> Result<Outcome, Refusal> {
-        let drafts = Draft::decode_all(drafts)?;
-        if !drafts.iter().all(|draft| self.knows(draft.schema)) {
-            return Ok(Outcome::Undeclared);
+    /// Creates a group, or replaces it with one that has its filter.
+    fn place_group(&mut self, name: &str, offset: u64) -> Result<&mut Consumers, Refusal> {
+        check_name(name)?;
+        self.locate(offset)?;
+        if self.groups.len() == MAX_GROUPS && !self.groups.contains_key(name) {
+            return Err(Refusal::Invalid(format!(
+                "a topic has at most {MAX_GROUPS} consumer groups"
+            )));
         }
-        for group in self
-            .groups
-            .values_mut()
-            .filter(|group| group.floor() == self.end.offset)
-        {
-            group.progressed_at = self.now;
-        }
-        let mut runs: Vec<(u64, u32)> = Vec::new();
-        let mut left = drafts.iter().map(|it| it.record(0, 0).size()).sum();
-        for draft in drafts {
-            let known = draft.id.and_then(|id| self.ids.get(id));
-            let offset = known.map_or_else(|| self.append(&draft, left, out), Ok);
-            left -= draft.record(0, 0).size();
-            match (offset, runs.last_mut()) {
-                (Ok(offset), Some((first, count))) if *first + u64::from(*count) == offset => {
-                    *count += 1;
-                }
-                (Ok(offset), _) => runs.push((offset, 1)),
-                (Err(error), _) => return Ok(Outcome::Published(runs, Some(error))),
-            }
-        }
-        Ok(Outcome::Published(runs, None))
-    }
-
-    /// `left` is the size of the batch's records from this one on.
-    fn append(
-        &mut self,
-        draft: &Draft<'_>,
-        left: usize,
-        out: &mut Vec<Appended>,
-    ) -> Result<u64, Refusal> {
-        let (at, time, max) = (self.end, self.now, self.settings.max_bytes());
-        let record = draft.record(at.offset, time);
-        let bytes = record.size() as u64;
-        if bytes > max {
-            return Err(Refusal::TooLarge { bytes, max });
-        }
-        if self.bytes() + bytes > max {
-            self.trim(bytes);
-            self.refused_bytes = bytes;
-            if let Some(slowest) = self.blocked_by() {
-                return Err(Refusal::Full {
-                    slowest: slowest.to_owned(),
-                });
-            }
-        }
-        let has_room = |last: &Segment| {
-            last.len() as u64 + bytes <= MAX_SEGMENT_BYTES.min(max / SEGMENTS_PER_LIMIT)
-                && (time - last.first_time <= self.settings.max_age_ms() / SEGMENTS_PER_LIMIT
-                    || self.segments.len() >= MAX_SMALL_SEGMENTS)
+        let reach = Reach {
+            next: Place {
+                offset,
+                position: 0,
+            },
+            due: self.line.number_at(offset + 1),
         };
-        if !self.is_open || !self.segments.back().is_some_and(has_room) {
-            self.is_open = true;
-            self.segments.push_back(Segment {
-                start: at,
-                end: at,
-                first_time: time,
-                last_time: time,
-                checksum: 0,
-            });
+        let born = if self.is_extended { self.version } else { 0 };
+        let mut group = Consumers::new(reach, born, self.now);
+        if let Some(before) = self.remove_group(name) {
+            group.keep_filter_of(&before);
         }
-        let segment = self
-            .segments
-            .back_mut()
-            .expect("there is a segment with room");
-        if out.last().is_none_or(|last| last.segment != segment.id()) {
-            out.push(Appended {
-                segment: segment.id(),
-                position: at.position,
-                records: Vec::with_capacity(left.min((max / SEGMENTS_PER_LIMIT) as usize)),
-            });
-        }
-        segment.checksum = record.encode(
-            segment.checksum,
-            &mut out.last_mut().expect("not empty").records,
-        );
-        self.end = at.after(record.size());
-        (segment.end, segment.last_time, self.refused_bytes) = (self.end, time, 0);
-        if let Some(id) = draft.id {
-            self.ids.insert(id, at.offset);
-        }
-        Ok(at.offset)
+        Ok(self.groups.entry(name.to_owned()).or_insert(group))
     }
 
-    /// Returns the slowest group, if the oldest segment is being kept for it.
-    fn spared_for(&self) -> Option<&str> {
-        let (name, group) = self.groups.iter().min_by_key(|(_, group)| group.floor())?;
-        (!self.settings.drops_oldest() && group.floor() < self.segments.front()?.end.offset)
-            .then_some(name)
-    }
-
-    /// Returns the group because of which publishers are refused.
-    pub fn blocked_by(&self) -> Option<&str> {
-        self.spared_for()
-            .filter(|_| self.bytes() + self.refused_bytes > self.settings.max_bytes())
-    }
-
-    fn can_trim(&self, room: u64, now: u64) -> bool {
-        self.segments.front().is_some_and(|oldest| {
-            self.bytes() + room > self.settings.max_bytes()
-                || now.saturating_sub(oldest.last_time) > self.settings.max_age_ms()
-        }) && self.spared_for().is_none()
-            && self.exists
-    }
-
-    fn trim(&mut self, room: u64) {
-        while self.can_trim(room, self.now)
-            && let Some(oldest) = self.segments.pop_front()
-        {
-            self.groups
-                .values_mut()
-                .for_each(|group| group.skip(0, oldest.end));
+    fn remove_group(&mut self, name: &str) -> Option<Consumers> {
+        let group = self.groups.remove(name)?;
+        for (_, handle) in group.handles() {
+            self.drop_reference(handle);
         }
+        Some(group)
+    }
+
+    fn select(&mut self, name: &str, offset: u64, filter: Filter) -> Result<Outcome, Refusal> {
+        filter.check()?;
+        let end = self.end.offset;
+        match self.groups.get(name).map(Consumers::filter) {
+            Some(theirs) if theirs != Some(&filter) => {
+                return Ok(Outcome::OtherFilter(theirs.cloned()));
+            }
+            Some(_) => {}
+            None => self.place_group(name, offset)?.select(filter, end),
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn claim(&mut self, claim: &Claim, worker: Option<&Arc<str>>) -> Result<Outcome, Refusal> {
+        let (token, now) = (self.version, self.now);
+        let group = self.group(&claim.group)?;
+        group.expire(now);
+        let grants = group.claim(claim, worker, token, now);
+        Ok(Outcome::Claimed { token, grants })
+    }
+
+    fn delete(&mut self) {
+        *self = Self {
+            version: self.version,
+            now: self.now,
+            settings: Settings {
+                rules: self.settings.rules.take(),
+                ..Settings::default()
+            },
+            types_version: self.version,
+            end: self.end,
+            sessions: core::mem::take(&mut self.sessions),
+            is_extended: self.is_extended,
+            shelves: Shelves {
+                written: self.shelves.written,
+                ..Shelves::default()
+            },
+            letters: core::mem::take(&mut self.letters),
+            ..Self::default()
+        };
     }
 
     /// Returns the time from which the state needs a tick, unless a command comes first.
@@ -424,11 +407,18 @@ impl State {
             .into_iter()
             .chain(expiry)
             .find(|at| self.can_trim(0, *at));
-        let times = self.groups.values().map(Consumers::due).chain(trim);
+        let times = self
+            .groups
+            .values()
+            .map(Consumers::due)
+            .chain(trim)
+            .chain(self.next_due());
         times.min().filter(|at| *at < u64::MAX)
     }
 
     pub fn needs_tick(&self, now: u64) -> bool {
-        self.can_trim(0, now) || self.groups.values().any(|group| group.due() <= now)
+        self.can_trim(0, now)
+            || self.next_due().is_some_and(|due| due <= now)
+            || self.groups.values().any(|group| group.due() <= now)
     }
 }

@@ -1,5 +1,7 @@
 //! Drives the state with seeded commands, on a virtual clock.
 
+mod groups;
+
 use {
     super::*, crate::collections::Raw, mosaik_primitives::prng::Prng,
     mosaik_storage::segments::Record, std::collections::BTreeSet,
@@ -13,6 +15,8 @@ struct Topic {
     /// Gets the same commands, and is often restored from a snapshot.
     twin: State,
     log: Vec<u8>,
+    /// The same records, by file.
+    files: BTreeMap<u64, Vec<u8>>,
     now: u64,
 }
 
@@ -39,12 +43,25 @@ impl Topic {
         topic
     }
 
+    fn write(&mut self, appended: Vec<Appended>) {
+        for Appended {
+            segment,
+            position,
+            records,
+        } in appended
+        {
+            let file = self.files.entry(segment).or_default();
+            assert_eq!(segment + file.len() as u64, position);
+            file.extend(&records);
+            self.log.extend(records);
+        }
+    }
+
     fn apply(&mut self, command: Command) -> Outcome {
         let mut appended = Vec::new();
         let outcome = self.state.apply(command.clone(), self.now, &mut appended);
         assert_eq!(self.twin.apply(command, self.now, &mut Vec::new()), outcome);
-        self.log
-            .extend(appended.into_iter().flat_map(|it| it.records));
+        self.write(appended);
         // A leader sleeps until the next tick, so that must be exactly the first time with work.
         let next = self.state.next_tick();
         assert!(next.is_none_or(|at| self.state.needs_tick(at)));
@@ -191,7 +208,7 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
             }
             let dead: Vec<_> = topic.state.groups[GROUP]
                 .dead()
-                .map(|(grant, token, _)| (grant.at.offset, token))
+                .map(|it| (it.grant.at.offset, it.token))
                 .collect();
             assert!(dead.iter().all(|(offset, _)| finished.insert(*offset)));
             topic.run(Operation::Buried(GROUP.into(), dead));
@@ -214,7 +231,7 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
         assert_eq!(
             (
                 topic.state.bytes(),
-                group.lag(topic.state.end.offset),
+                topic.state.lag(group),
                 finished.len() as u64 + gaps
             ),
             (0, 0, keys.len() as u64),

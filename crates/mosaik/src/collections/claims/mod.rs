@@ -3,6 +3,7 @@
 mod next;
 mod passed_over;
 mod remote;
+pub(super) mod repairs;
 mod retry;
 mod search;
 
@@ -12,13 +13,16 @@ use {
         Error, Key, OrderedKey, Token, Value, Version,
         client::Remote,
         replicated::{Replicated, release::release_in_background},
-        state::{Item, Next, Queue, QueueOperation, State, timers::millis},
+        state::{Item, Next, Queue, QueueOperation, Remark, State, timers::millis},
     },
     crate::{groups::Role, util::impl_debug},
     bytes::Bytes,
-    core::{future::Future, time::Duration},
+    core::{fmt::Display, future::Future, time::Duration},
     futures::future::Either,
-    mosaik_state::cluster::Stamp,
+    mosaik_state::{
+        cluster::Stamp,
+        work::{MAX_ERROR_BYTES, clip},
+    },
     tokio::time::Instant,
 };
 pub(super) use {
@@ -51,6 +55,8 @@ struct Grant<P: OrderedKey> {
     key: Bytes,
     token: Token,
     attempt: u32,
+    /// The text that a failure carries.
+    error: Option<Box<str>>,
 }
 
 #[derive(Clone)]
@@ -76,6 +82,7 @@ impl<P: OrderedKey> Grant<P> {
                 number: state.token(command),
             },
             attempt: state.attempts(item.key()).max(1),
+            error: None,
         };
         Some((grant, item))
     }
@@ -114,12 +121,24 @@ impl<P: OrderedKey> Grant<P> {
     fn submit(
         &self,
         operation: QueueOperation<'_>,
+        remark: Option<Remark<'_>>,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
         match &self.queue {
-            Source::Replica(shared) => Either::Left(shared.submit((), Ok(operation))),
+            Source::Replica(shared) => {
+                let remarked = remark.map(|it| shared.remarking(it));
+                Either::Left(
+                    remarked
+                        .as_ref()
+                        .unwrap_or(shared)
+                        .submit((), Ok(operation)),
+                )
+            }
             Source::Remote(remote, history) => {
                 let sent = remote.send(
-                    postcard::to_stdvec(&operation),
+                    postcard::to_stdvec(&operation).map(|mut bytes| {
+                        bytes.extend(remark.iter().flat_map(Remark::encode));
+                        bytes
+                    }),
                     Some((self.command, self.key.clone(), *history)),
                     false,
                 );
@@ -151,7 +170,11 @@ impl<P: OrderedKey> Grant<P> {
             }
             Ending::Failed(next) => QueueOperation::Fail { claim, next },
         };
-        self.submit(operation)
+        let error = self
+            .error
+            .as_deref()
+            .filter(|_| matches!(ending, Ending::Failed(_)));
+        self.submit(operation, error.map(|text| Remark::Error(claim, text)))
     }
 
     fn end_in_background(&self, ending: Ending) {
@@ -245,7 +268,14 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
             claim: self.grant.current(),
             lease: millis(lease),
         };
-        self.grant.submit(operation)
+        self.grant.submit(operation, None)
+    }
+
+    /// Says why this attempt fails, if the claim then ends as a failure. [`pending`](super::PriorityQueue::pending) shows the
+    /// first 512 bytes of the text. Members that run 0.6.0 or earlier ignore it.
+    pub fn with_error(mut self, error: impl Display) -> Self {
+        self.grant.error = Some(clip(&error.to_string(), MAX_ERROR_BYTES).into());
+        self
     }
 
     /// Completes the job and removes its entry. If the claim was lost, this has no effect and

@@ -8,7 +8,8 @@ use {
     crate::collections::{
         Error, Key, OrderedKey, PriorityQueue, Value, WRITER,
         config::warn_if_split_brain_possible,
-        state::{Item, Policy, QueueOperation, Raw, timers::millis},
+        replicated::Replicated,
+        state::{Item, Policy, Queue, QueueOperation, Raw, Remark, timers::millis},
     },
     core::{
         sync::atomic::{AtomicBool, Ordering},
@@ -177,6 +178,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         first_candidates(readable, count)
     }
 
+    /// Returns a handle whose claims name this node.
+    fn worker(&self) -> Replicated<Queue<P>> {
+        self.shared.remarking(Remark::Worker(&self.shared.worker))
+    }
+
     async fn take(&self, lease: Duration, policy: Policy) -> Outcome<P, K, V> {
         let mut counts = CANDIDATES.into_iter().peekable();
         while let Some(&count) = counts.peek() {
@@ -187,13 +193,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 policy,
             };
             let asked = Instant::now();
-            let claimed = self.shared.submit((), Ok(operation)).await?;
+            let claimed = self.worker().submit((), Ok(operation)).await?;
             match Grant::of(&self.shared, claimed) {
                 Some((grant, item)) => match self.job(&item) {
                     Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
                     // This does not use up a try, as the job is no candidate from now on.
                     Err(why) => {
-                        self.skip(&item, why);
+                        self.pass_over(&item, why);
                         grant.end_in_background(Ending::Released);
                     }
                 },
@@ -213,14 +219,14 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         for _ in 0..self.len() {
             let operation = QueueOperation::Claim(millis(lease));
             let asked = Instant::now();
-            let claimed = self.shared.submit((), Ok(operation)).await?;
+            let claimed = self.worker().submit((), Ok(operation)).await?;
             let Some((grant, item)) = Grant::of(&self.shared, claimed) else {
                 break;
             };
             match self.job(&item) {
                 Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
                 Err(why) => {
-                    self.skip(&item, why);
+                    self.pass_over(&item, why);
                     unreadable.0.push(grant);
                 }
             }

@@ -59,6 +59,7 @@ impl Remote {
                 lease: millis(terms.lease),
                 policy: terms.policy.0,
                 skipped: self.skipped().lock().clone(),
+                worker: self.worker(),
             };
             let asked = Instant::now();
             let answer = self.call(Request::Take(take)).await?;
@@ -75,6 +76,7 @@ impl Remote {
                 key: Bytes::copy_from_slice(item.key()),
                 token,
                 attempt: answer.attempts,
+                error: None,
             };
             let why = match self.job(&item) {
                 Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),

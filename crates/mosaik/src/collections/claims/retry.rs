@@ -1,12 +1,16 @@
 //! [`RetryPolicy`] and dead letters: what becomes of a job that fails.
 
 use {
+    super::repairs::{Jobs, delays, repairs},
     crate::collections::{
-        Error, Key, OrderedKey, PriorityQueue, Unreadable, Value, Version, WRITER,
-        state::{Policy, QueueOperation, Raw},
+        Error, Key, OrderedKey, PriorityQueue, Progress, Unreadable, Value, Version, WRITER,
+        reading::try_key,
+        state::{Policy, QueueOperation, Raw, Repair},
+        types::queue::pushed,
         value::Encoded,
     },
     core::{borrow::Borrow, hash::Hash, time::Duration},
+    mosaik_state::work::Due,
 };
 
 /// When a failed job is tried again, and how often. See [`PriorityQueue::claim_with`].
@@ -63,6 +67,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         Some(state.attempts(item.key()))
     }
 
+    /// Returns each job's key with its state, attempts, worker, last error and next try. The jobs that have been tried come first.
+    pub fn pending(&self) -> Vec<Result<(K, Progress), Unreadable>> {
+        self.shared.pending(try_key)
+    }
+
     /// Returns the jobs that were given up, see [`RetryPolicy::with_max_attempts`] and
     /// [`Claim::reject`](super::Claim::reject).
     ///
@@ -76,6 +85,31 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+    repairs!(shared, [] K);
+
+    delays!(P, K, V);
+
+    #[allow(clippy::unused_async, reason = "other handles wait for a server here")]
+    async fn stored_key(&self, key: &K) -> Result<Vec<u8>, Error<()>> {
+        Ok(Encoded::default().key(key)?.last().to_vec())
+    }
+
+    async fn schedule(
+        &self,
+        due: Due,
+        priority: P,
+        key: K,
+        value: V,
+    ) -> Result<Version, Error<()>> {
+        let job = Encoded::default()
+            .key(&priority)?
+            .key(&key)?
+            .value(&value)?;
+        self.shared
+            .change(QueueOperation::Schedule(pushed(&job, 0), due))
+            .await
+    }
+
     /// Lets a dead letter be claimed again, with no attempts counted. Its stored value is not
     /// rewritten. [`Version::applied`] tells whether `key` was a dead letter.
     ///

@@ -3,13 +3,16 @@
 use {
     super::{Listing, Remote, Watch, client, encode_key, unreadable},
     crate::collections::{
-        Claim, Error, Key, OrderedKey, PriorityQueue, RetryPolicy, Value, Version,
+        Claim, Error, Key, OrderedKey, PriorityQueue, Progress, RetryPolicy, Value, Version,
+        claims::repairs::{Jobs, delays, repairs},
+        reading::try_key,
         service::wire::Selection,
-        state::{QueueOperation, Raw},
+        state::{QueueOperation, Raw, Repair},
         types::queue::pushed,
         value::Encoded,
     },
     core::{marker::PhantomData, time::Duration},
+    mosaik_state::work::Due,
 };
 
 /// A [`PriorityQueue`] without a replica. See [the module](super).
@@ -76,6 +79,39 @@ impl<P: OrderedKey, K: Key, V: Value> QueueClient<P, K, V> {
     pub fn dead_letters(&self) -> Listing<(P, K, V)> {
         self.remote
             .list(Selection::DeadLetters, |remote, item| remote.job(item))
+    }
+
+    /// Lists each job's key with its progress, see [`PriorityQueue::pending`].
+    pub fn pending(&self) -> Listing<(K, Progress)> {
+        self.remote.pending(try_key)
+    }
+
+    repairs!(remote, [Q: ToOwned<Owned = K> + ?Sized] Q);
+
+    delays!(P, K, V);
+
+    #[allow(clippy::unused_async, reason = "other handles wait for a server here")]
+    async fn stored_key<Q: ToOwned<Owned = K> + ?Sized>(
+        &self,
+        key: &Q,
+    ) -> Result<Vec<u8>, Error<()>> {
+        Ok(encode_key(key)?.last().to_vec())
+    }
+
+    async fn schedule(
+        &self,
+        due: Due,
+        priority: P,
+        key: K,
+        value: V,
+    ) -> Result<Version, Error<()>> {
+        let job = Encoded::default()
+            .key(&priority)?
+            .key(&key)?
+            .value(&value)?;
+        self.remote
+            .write(QueueOperation::Schedule(pushed(&job, 0), due))
+            .await
     }
 
     /// Returns a stream of the current content followed by every change.

@@ -176,6 +176,10 @@ impl Remote {
         self.session.connection.local()
     }
 
+    pub(in crate::collections) fn worker(&self) -> String {
+        self.session.connection.site.worker()
+    }
+
     pub(in crate::collections) fn tasks(&self) -> &Tasks {
         self.session.connection.site.discovery.tasks()
     }

@@ -52,6 +52,7 @@ impl Reading {
             scan: Scan {
                 selection,
                 is_watch,
+                wants_standings: false,
             },
             source: None,
             has_begun: false,
@@ -153,23 +154,37 @@ impl Remote {
         selection: Selection,
         read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
     ) -> Listing<T> {
-        let pages = stream::unfold(
-            Some(Reading::new(self, selection, false)),
-            |reading| async {
-                let mut reading = reading?;
-                Some(match reading.page().await.map(|page| page.part) {
-                    Ok(Part::Content { items, is_last }) => {
-                        reading.has_begun = true;
-                        (
-                            items.into_iter().map(Ok).collect(),
-                            (!is_last).then_some(reading),
-                        )
-                    }
-                    Ok(_) => (Vec::new(), Some(reading)),
-                    Err(error) => (vec![Err(error)], None),
-                })
-            },
-        );
+        self.listing(Reading::new(self, selection, false), read)
+    }
+
+    pub(in crate::collections) fn list_standings<T: Send + 'static>(
+        &self,
+        read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
+    ) -> Listing<T> {
+        let mut reading = Reading::new(self, Selection::All, false);
+        reading.scan.wants_standings = true;
+        self.listing(reading, read)
+    }
+
+    fn listing<T: Send + 'static>(
+        &self,
+        reading: Reading,
+        read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
+    ) -> Listing<T> {
+        let pages = stream::unfold(Some(reading), |reading| async {
+            let mut reading = reading?;
+            Some(match reading.page().await.map(|page| page.part) {
+                Ok(Part::Content { items, is_last }) => {
+                    reading.has_begun = true;
+                    (
+                        items.into_iter().map(Ok).collect(),
+                        (!is_last).then_some(reading),
+                    )
+                }
+                Ok(_) => (Vec::new(), Some(reading)),
+                Err(error) => (vec![Err(error)], None),
+            })
+        });
         let decode = self.decoder(read);
         pages
             .flat_map(stream::iter)

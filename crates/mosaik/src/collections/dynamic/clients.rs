@@ -4,18 +4,20 @@ use {
     super::{
         CollectionType, DynamicClaim, Kind,
         codec::{Codec, invalid},
-        edits::{Edits, Writer, entry},
+        edits::{Edits, MapChange, Writer, entry},
         queue::{self, encode_priority, pushed},
     },
     crate::{
         collections::{
-            CollectionConfig, Error, RetryPolicy, StoreId, Version,
+            CollectionConfig, Error, Progress, RetryPolicy, StoreId, Version,
+            claims::repairs::{Jobs, delays, repairs},
             client::{Listing, Remote, Watch, client},
             service::wire::Selection,
             state::{
-                CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, SetKind,
-                Single, SingleOperation,
+                CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, Repair,
+                SetKind, Single, SingleOperation,
             },
+            types::queue::without_priority,
         },
         dynamic::Value,
         network::Network,
@@ -23,6 +25,7 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::{StreamExt, stream},
+    mosaik_state::work::Due,
     std::sync::Arc,
 };
 
@@ -60,7 +63,7 @@ macro_rules! dynamic_client {
 /// Generates the methods for keys, and for those of their kinds that have values too.
 macro_rules! keyed {
     () => {
-        async fn key(&self, key: &Value) -> Result<Bytes, Error<()>> {
+        async fn stored_key(&self, key: &Value) -> Result<Bytes, Error<()>> {
             self.remote.connected().await?;
             self.codec.encode_key(&self.remote, key)
         }
@@ -72,7 +75,7 @@ macro_rules! keyed {
 
         /// Returns `true` if there is an entry with this key.
         pub async fn contains_key(&self, key: &Value) -> Result<bool, Error<()>> {
-            Ok(self.remote.has(&self.key(key).await?).await?.applied)
+            Ok(self.remote.has(&self.stored_key(key).await?).await?.applied)
         }
 
         /// Lists the keys that begin with `prefix`. Only text keys can have one that is not empty.
@@ -128,7 +131,7 @@ impl DynamicMapClient {
 
     /// Returns the value of `key`.
     pub async fn get(&self, key: &Value) -> Result<Option<Value>, Error<()>> {
-        let item = self.remote.get(&self.key(key).await?).await?;
+        let item = self.remote.get(&self.stored_key(key).await?).await?;
         self.codec.decode_value(&self.remote, item.as_ref())
     }
 
@@ -187,6 +190,22 @@ impl DynamicMapClient {
     ) -> Result<Result<Version, Option<Value>>, Error<()>> {
         self.refresh().await?;
         self.exchange(key, expected, new, ttl).await
+    }
+
+    /// Makes all `changes` if each key has its `expected` value, see [`DynamicMap::transact`](super::DynamicMap::transact).
+    pub async fn transact(
+        &self,
+        expected: &[(Value, Option<Value>)],
+        changes: &[MapChange],
+    ) -> Result<bool, Error<()>> {
+        self.refresh().await?;
+        self.change_if(expected, changes).await
+    }
+
+    /// Removes all entries.
+    pub async fn clear(&self) -> Result<Version, Error<()>> {
+        self.commit(self.access().clone(), KeyedOperation::Clear)
+            .await
     }
 
     /// Atomically adds the number `delta` to the value of `key`, and returns the sum.
@@ -276,7 +295,7 @@ impl DynamicSetClient {
     pub async fn insert(&self, key: &Value, ttl: Option<Duration>) -> Result<Version, Error<()>> {
         self.remote
             .write(KeyedOperation::Insert(entry(
-                &self.key(key).await?,
+                &self.stored_key(key).await?,
                 &[],
                 ttl,
             )))
@@ -286,7 +305,7 @@ impl DynamicSetClient {
     /// Removes a key. [`Version::applied`] tells whether it existed.
     pub async fn remove(&self, key: &Value) -> Result<Version, Error<()>> {
         self.remote
-            .write(KeyedOperation::Remove(Raw(&self.key(key).await?)))
+            .write(KeyedOperation::Remove(Raw(&self.stored_key(key).await?)))
             .await
     }
 }
@@ -372,7 +391,7 @@ impl DynamicQueueClient {
         key: &Value,
         value: &Value,
     ) -> Result<Version, Error<()>> {
-        let (priority, key) = (self.priority(priority)?, self.key(key).await?);
+        let (priority, key) = (self.priority(priority)?, self.stored_key(key).await?);
         let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
         self.remote
             .with(writer)
@@ -385,14 +404,49 @@ impl DynamicQueueClient {
     /// Removes a job. [`Version::applied`] tells whether it existed.
     pub async fn remove(&self, key: &Value) -> Result<Version, Error<()>> {
         self.remote
-            .write(QueueOperation::Remove(Raw(&self.key(key).await?)))
+            .write(QueueOperation::Remove(Raw(&self.stored_key(key).await?)))
             .await
+    }
+
+    /// Removes all jobs.
+    pub async fn clear(&self) -> Result<Version, Error<()>> {
+        self.remote.write(QueueOperation::Clear).await
+    }
+
+    /// Returns the value of the job with this key.
+    pub async fn get(&self, key: &Value) -> Result<Option<Value>, Error<()>> {
+        let job = self.remote.get(&self.stored_key(key).await?).await?;
+        let job = job.as_ref().and_then(without_priority);
+        self.codec.decode_value(&self.remote, job.as_ref())
+    }
+
+    /// Lists each job's key with its progress.
+    pub fn pending(&self) -> Listing<(Value, Progress)> {
+        let codec = Arc::clone(&self.codec);
+        self.remote.pending(move |key| codec.decode_key(key))
+    }
+
+    repairs!(remote, [] Value);
+
+    delays!(i128, &Value, &Value);
+
+    async fn schedule(
+        &self,
+        due: Due,
+        priority: i128,
+        key: &Value,
+        value: &Value,
+    ) -> Result<Version, Error<()>> {
+        let (priority, key) = (self.priority(priority)?, self.stored_key(key).await?);
+        let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
+        let operation = QueueOperation::Schedule(pushed(&priority, &key, &value[0]), due);
+        self.remote.with(writer).write(operation).await
     }
 
     /// Lets a dead letter be claimed again.
     pub async fn requeue(&self, key: &Value) -> Result<Version, Error<()>> {
         self.remote
-            .write(QueueOperation::Requeue(Raw(&self.key(key).await?)))
+            .write(QueueOperation::Requeue(Raw(&self.stored_key(key).await?)))
             .await
     }
 

@@ -21,6 +21,16 @@ use {
 
 pub(super) type Writer = Access<Keyed<MapKind>>;
 
+/// One change in a transaction of an untyped map.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum MapChange {
+    /// Sets the value of a key, with an optional time to live.
+    Insert(Value, Value, Option<Duration>),
+    /// Removes a key if it exists.
+    Remove(Value),
+}
+
 /// Returns the values' type, if the replicated state can add to it.
 fn integer(of: &CollectionType) -> Option<Integer> {
     match of.value_outline().split_at_checked(1) {
@@ -104,11 +114,7 @@ pub(super) trait Edits {
         loop {
             let stored = self.stored(&key).await?;
             let current = self.codec().decode_value(self.access(), stored.as_ref())?;
-            let holds = match (stored.as_ref().zip(current.as_ref()), expected) {
-                (Some((item, current)), Some(expected)) => self.is_same(item, current, expected),
-                (current, expected) => current.is_none() && expected.is_none(),
-            };
-            if !holds {
+            if !self.holds(stored.as_ref().zip(current.as_ref()), expected) {
                 // A malformed value is a mistake that no retry corrects, so report it first.
                 for value in expected.into_iter().chain(new) {
                     self.codec().encode_values(self.access(), &[value])?;
@@ -124,6 +130,68 @@ pub(super) trait Edits {
             }
             conflicts.pause().await;
         }
+    }
+
+    fn holds(&self, current: Option<(&Item, &Value)>, expected: Option<&Value>) -> bool {
+        match (current, expected) {
+            (Some((item, current)), Some(expected)) => self.is_same(item, current, expected),
+            (current, expected) => current.is_none() && expected.is_none(),
+        }
+    }
+
+    async fn change_if(
+        &self,
+        expected: &[(Value, Option<Value>)],
+        changes: &[MapChange],
+    ) -> Result<bool, Error<()>> {
+        let (codec, access) = (self.codec(), self.access());
+        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        for change in changes {
+            let (MapChange::Insert(key, ..) | MapChange::Remove(key)) = change;
+            keys.push(codec.encode_key(access, key)?);
+            if let MapChange::Insert(_, value, _) = change {
+                values.push(value);
+            }
+        }
+        // A value that does not fit is a mistake that no retry corrects, so report it first.
+        let compared: Vec<_> = expected.iter().filter_map(|it| it.1.as_ref()).collect();
+        let has_values = !values.is_empty();
+        codec.encode_values(access, &compared)?;
+        let (writer, values) = codec.encode_values(access, &values)?;
+        self.refresh().await?;
+        let mut conditions = Vec::new();
+        for (key, expected) in expected {
+            let key = codec.encode_key(access, key)?;
+            let stored = self.stored(&key).await?;
+            let current = codec.decode_value(access, stored.as_ref())?;
+            let current = stored.as_ref().zip(current.as_ref());
+            if !self.holds(current, expected.as_ref()) {
+                return Ok(false);
+            }
+            // The new values may derive from this one, under its key or another.
+            if let Some((item, current)) = current.filter(|_| has_values && keys.contains(&key)) {
+                self.check_known(item, current)?;
+            }
+            conditions.push((key, stored));
+        }
+        let mut values = values.iter();
+        let changes = changes
+            .iter()
+            .zip(&keys)
+            .filter_map(|(change, key)| match change {
+                MapChange::Insert(_, _, ttl) => {
+                    Some(Edit::Insert(entry(key, values.next()?, *ttl)))
+                }
+                MapChange::Remove(_) => Some(Edit::Remove(Raw(key))),
+            });
+        let expected = conditions.iter();
+        let operation = KeyedOperation::Transact {
+            expected: expected
+                .map(|(key, stored)| (Raw(key), stored.as_ref().map(|it| Raw(it.value()))))
+                .collect(),
+            changes: changes.collect(),
+        };
+        Ok(self.commit(writer, operation).await?.applied())
     }
 
     /// Fails if `current`, which this handle has read from `item`, lacks some of the stored fields.

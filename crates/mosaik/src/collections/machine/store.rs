@@ -9,7 +9,7 @@ use {
             state::{
                 Census, Cx, History, Item, Notes, State, Step,
                 merge::{self, Findings, Journal, Rewriter},
-                snapshot::{Command, Content, SUCCESSION_REVISION},
+                snapshot::{Command, Content, EXTENDED_REVISION, SUCCESSION_REVISION},
             },
         },
         groups::{Carrier, Handover},
@@ -322,7 +322,13 @@ impl<S: State> Carrier for Store<S> {
     }
 
     fn is_portable(&self, command: &[u8], revision: u8) -> bool {
+        let is_extension = matches!(
+            postcard::from_bytes(command),
+            Ok(Command::Operate(_, operation) | Command::Fenced(_, _, operation) | Command::Guarded(_, operation) | Command::Displaced(_, operation))
+                if S::extends(&operation)
+        );
         match revision {
+            _ if is_extension => revision >= EXTENDED_REVISION,
             _ if self.is_transition(command) => revision >= SUCCESSION_REVISION,
             0 => merge::is_portable::<S>(command),
             1 => !matches!(postcard::from_bytes(command), Ok(Command::<()>::Salt(_))),

@@ -65,6 +65,8 @@ pub(crate) struct Access<S> {
     pub(super) token: Option<Token>,
     /// Whether this handle's writes may erase what the program cannot read.
     pub(super) is_lossy: bool,
+    /// The encoded remark that follows this handle's operations.
+    pub(super) remark: Option<bytes::Bytes>,
 }
 
 impl<S: State> Access<S> {
@@ -74,6 +76,7 @@ impl<S: State> Access<S> {
             reader: Arc::new(reader),
             token: None,
             is_lossy: false,
+            remark: None,
         }
     }
 

@@ -38,6 +38,8 @@ use {
     ticking::Ticker,
 };
 
+use mosaik_state::collections::Remark;
+
 pub(crate) use opening::{Blueprint, Opening, Role, Typed};
 
 /// Interval between log messages while a call waits on a stalled collection.
@@ -56,6 +58,8 @@ pub(crate) struct Replicated<S: State> {
     duties: Option<Arc<Duties>>,
     permit: Arc<Permit>,
     pub(super) tasks: Tasks,
+    /// How claims name this node.
+    pub(super) worker: Arc<str>,
 }
 
 impl<S: State> Deref for Replicated<S> {
@@ -87,6 +91,14 @@ impl<S: State> Replicated<S> {
     pub(super) fn fenced(&self, token: Token) -> Self {
         self.with(Access {
             token: Some(token),
+            ..self.access.clone()
+        })
+    }
+
+    /// Returns a clone whose operations carry `remark`.
+    pub(super) fn remarking(&self, remark: Remark<'_>) -> Self {
+        self.with(Access {
+            remark: Some(remark.encode().into()),
             ..self.access.clone()
         })
     }
@@ -274,20 +286,24 @@ impl<S: State> Replicated<S> {
             return Err(Refusal::OtherType(mismatch));
         }
         let schema = self.value_type();
-        let pack = |command: &Command<'_, S::Operation<'_>>| {
-            encode(command)
-                .map(|bytes| Packed(bytes.into()))
-                .map_err(Refusal::Encoding)
+        let pack = |command: &Command<'_, S::Operation<'_>>, remark: &[u8]| {
+            let mut bytes = encode(command).map_err(Refusal::Encoding)?;
+            bytes.extend_from_slice(remark);
+            Ok::<_, Refusal>(Packed(bytes.into()))
         };
-        let operation = pack(&match self.token {
+        let command = match self.token {
             None => Command::Operate(schema.fingerprint, operation),
             Some(token) => Command::Fenced(token.stored(), schema.fingerprint, operation),
-        })?;
+        };
+        let operation = pack(&command, self.remark.as_deref().unwrap_or_default())?;
         let is_known = self.store.read().schemas.has(schema);
         if is_known {
             return Ok(vec![operation]);
         }
-        Ok(vec![pack(&Command::Declare(schema.declared()))?, operation])
+        Ok(vec![
+            pack(&Command::Declare(schema.declared()), &[])?,
+            operation,
+        ])
     }
 
     /// Like [`Replicated::submit`], for a batch. An empty batch is a no-op.

@@ -257,6 +257,7 @@ impl<S: Served> Blueprint<S> {
             votes: is_voter,
             duties: None,
             permit: Arc::new(permit),
+            worker: site.worker().into(),
             tasks,
         };
         replica.duties = Some(Arc::new(Duties::start(site, &replica, role, &opening)));

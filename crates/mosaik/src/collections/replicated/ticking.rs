@@ -85,7 +85,7 @@ pub(crate) struct Time {
 
 impl Time {
     pub(crate) fn see(&self, timers: Option<&Timers>) {
-        let timers = timers.filter(|timers| timers.len() > 0);
+        let timers = timers.filter(|timers| timers.is_running());
         // Fast path: most collections have no timers.
         if timers.is_none() && self.due.borrow().is_none() {
             return;

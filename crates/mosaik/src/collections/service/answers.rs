@@ -15,7 +15,12 @@ use {
             dynamic::undeclared,
             reading::Access,
             replicated::Replicated,
-            state::{Schema, merge::Rules, planted::planted, snapshot::UPGRADED_REVISION},
+            state::{
+                Remark, Schema,
+                merge::Rules,
+                planted::planted,
+                snapshot::{EXTENDED_REVISION, UPGRADED_REVISION},
+            },
         },
         groups::{GroupConfig, Role, Shared},
         util::inspection::node,
@@ -23,7 +28,10 @@ use {
     core::time::Duration,
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::grants::Need,
+    mosaik_state::{
+        cluster::grants::Need,
+        work::{MAX_ERROR_BYTES, MAX_WORKER_BYTES, clip},
+    },
     std::{collections::BTreeSet, sync::Arc},
     tokio::time::timeout,
 };
@@ -186,17 +194,20 @@ impl<S: Served> Replicated<S> {
     }
 
     async fn answer_writes(&self, writes: &[Write]) -> Result<Answers, Fault> {
-        let upgrades = |write: &Write| {
-            postcard::from_bytes(&write.operation).is_ok_and(|it| S::Merge::upgrades(&it))
+        let revision = |write: &Write| match postcard::from_bytes(&write.operation) {
+            Ok(operation) if S::extends(&operation) => EXTENDED_REVISION,
+            Ok(operation) if S::Merge::upgrades(&operation) => UPGRADED_REVISION,
+            _ => 0,
         };
-        let outdated = if S::HAS_LEASES && writes.iter().any(upgrades) {
-            self.check_revision(UPGRADED_REVISION)
-                .await
-                .err()
-                .map(Fault::from)
-        } else {
-            None
-        };
+        // The lowest revision that a write needs and a member lacks.
+        let mut outdated = None;
+        for needed in [UPGRADED_REVISION, EXTENDED_REVISION] {
+            if S::HAS_LEASES && outdated.is_none() && writes.iter().any(|it| revision(it) == needed)
+            {
+                let refusal = self.check_revision(needed).await.err();
+                outdated = refusal.map(|error| (needed, Fault::from(error)));
+            }
+        }
         // Waiting here, and not in each write, keeps their order and bounds the time.
         if self.gate.is_waiting()
             || writes
@@ -220,9 +231,17 @@ impl<S: Served> Replicated<S> {
             let writer = self.on_behalf(&run[0].author);
             submitted.extend(run.iter().map(|write| {
                 let writer = writer.as_ref().map_err(Fault::clone)?;
-                let operation = postcard::from_bytes(&write.operation).map_err(|_| malformed())?;
+                let (operation, trailer) =
+                    postcard::take_from_bytes(&write.operation).map_err(|_| malformed())?;
+                let remarked = match (Remark::decode(trailer), &write.claim) {
+                    (Some(Remark::Error(_, error)), Some((claim, _))) => {
+                        Some(writer.remarking(Remark::Error(*claim, clip(error, MAX_ERROR_BYTES))))
+                    }
+                    _ => None,
+                };
+                let writer = remarked.as_ref().unwrap_or(writer);
                 match &outdated {
-                    Some(fault) if S::Merge::upgrades(&operation) => Err(fault.clone()),
+                    Some((needed, fault)) if revision(write) >= *needed => Err(fault.clone()),
                     _ => Ok(self
                         .has_claim_of(write)
                         .then(|| writer.submit((), Ok(operation)))),
@@ -335,7 +354,10 @@ impl<S: Served> Replicated<S> {
                 break;
             }
             self.check_revision(UPGRADED_REVISION).await?;
-            let claimed = self.submit((), Ok(S::claim(&candidates, take).ok_or_else(malformed)?));
+            let worker = Remark::Worker(clip(&take.worker, MAX_WORKER_BYTES));
+            let claimed = self
+                .remarking(worker)
+                .submit((), Ok(S::claim(&candidates, take).ok_or_else(malformed)?));
             let (claim, content) = (claimed.await?.as_u64(), self.store.read());
             if let Some((item, timers)) =
                 content.state.claimed_job(claim).zip(content.state.timers())

@@ -1,7 +1,7 @@
 //! [`Served`]: the reads that each kind of collection answers.
 
 use {
-    super::wire::Take,
+    super::wire::{STANDING, Take},
     crate::{
         collections::{
             self, Cell, Lock, Locks, Map, Once, OrderedKey, Set, Token, UnboundedPriorityQueue,
@@ -47,6 +47,10 @@ pub(crate) trait Served: State {
     }
 
     fn dead_jobs(&self) -> Items<'_> {
+        Box::new(core::iter::empty())
+    }
+
+    fn standings(&self) -> Box<dyn Iterator<Item = Item> + Send + '_> {
         Box::new(core::iter::empty())
     }
 
@@ -126,6 +130,13 @@ impl<P: OrderedKey> Served for Queue<P> {
 
     fn dead_jobs(&self) -> Items<'_> {
         Box::new(self.dead_letters())
+    }
+
+    fn standings(&self) -> Box<dyn Iterator<Item = Item> + Send + '_> {
+        Box::new(self.unfinished().map(|(job, standing)| {
+            let standing = postcard::to_stdvec(&standing).expect("numbers and text can be encoded");
+            Item::new(STANDING, job.key(), &standing)
+        }))
     }
 
     fn free_jobs(&self, lease: u64) -> impl Iterator<Item = &Item> {

@@ -10,6 +10,7 @@ use {
         state::{Item, ItemChange, planted::planted},
     },
     core::pin::pin,
+    std::borrow::Cow,
     tokio::time::{Instant, sleep_until, timeout},
 };
 
@@ -22,6 +23,7 @@ struct Scanner<'a, S: Served> {
     replica: &'a Replicated<S>,
     out: &'a Outlet<'a>,
     selection: Selection,
+    wants_standings: bool,
     stamp: Option<u64>,
     sent_at: Instant,
 }
@@ -36,6 +38,7 @@ pub(super) async fn run<S: Served>(
         replica,
         out,
         selection: scan.selection,
+        wants_standings: scan.wants_standings,
         stamp: None,
         sent_at: Instant::now(),
     };
@@ -137,16 +140,16 @@ impl<S: Served> Scanner<'_, S> {
             .store
             .after(None)
             .expect_err("nothing has been seen");
-        let all = if matches!(self.selection, Selection::DeadLetters) {
-            state.dead_jobs()
-        } else {
-            state.listed()
+        let all: Box<dyn Iterator<Item = Cow<'_, Item>> + Send> = match self.selection {
+            _ if self.wants_standings => Box::new(state.standings().map(Cow::Owned)),
+            Selection::DeadLetters => Box::new(state.dead_jobs().map(Cow::Borrowed)),
+            _ => Box::new(state.listed().map(Cow::Borrowed)),
         };
         let (mut items, mut bytes) = (Vec::new(), 0);
         for (count, item) in (1..).zip(all) {
-            if self.selects(item) || planted("ignores-prefix") {
+            if self.selects(&item) || planted("ignores-prefix") {
                 bytes += item.bytes().len();
-                items.push(pack(item));
+                items.push(pack(&item));
             }
             let is_pause = count % SLICE == 0;
             if bytes >= BATCH_BYTES && !planted("unbounded-page")

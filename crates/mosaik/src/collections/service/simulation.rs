@@ -77,6 +77,7 @@ impl Subject {
             .map(|key| self.sizes[key])
             .sum();
         let scan = Scan {
+            wants_standings: false,
             selection: Selection::Prefix(prefix),
             is_watch: false,
         };

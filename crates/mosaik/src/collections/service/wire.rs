@@ -133,6 +133,7 @@ pub(crate) struct Author {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Write {
     pub(crate) author: Author,
+    /// May be followed by a `Remark`.
     pub(crate) operation: Bytes,
     /// The claim that the operation names, and its job's key. A merge or recovery may reuse the number.
     pub(crate) claim: Option<(u64, Bytes)>,
@@ -151,6 +152,8 @@ pub(crate) struct Take {
     /// The hashes of the items that the worker cannot decode.
     #[serde(deserialize_with = "at_most::<MAX_SKIPPED, _, _>")]
     pub(crate) skipped: Vec<Digest>,
+    #[serde(default)]
+    pub(crate) worker: String,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -266,7 +269,13 @@ pub(crate) struct Scan {
     pub(crate) selection: Selection,
     /// Whether the changes follow the content.
     pub(crate) is_watch: bool,
+    /// Asks a queue for items of the type [`STANDING`], in place of its jobs.
+    #[serde(default)]
+    pub(crate) wants_standings: bool,
 }
+
+/// The type of an item that has a job's key and its `Standing`.
+pub(crate) const STANDING: Fingerprint = Fingerprint::MAX;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Selection {

@@ -11,7 +11,7 @@ mod unreadable;
 mod upgrade;
 
 pub use admission::Admission;
-pub(in crate::collections) use unreadable::Skipped;
+pub(in crate::collections) use unreadable::{Skipped, without_priority};
 use {
     crate::{
         collections::{
@@ -335,7 +335,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
         let stored = self.shared.find::<K, K>(key);
-        let stored = stored.as_ref().and_then(unreadable::without_priority);
+        let stored = stored.as_ref().and_then(without_priority);
         let encoded = Encoded::default().key(key).and_then(|key| {
             let (place, stored) = (Place::key::<K>(), stored.as_ref());
             Ok((

@@ -49,7 +49,8 @@ pub(crate) fn export(bytes: &[u8]) -> bool {
         topic
             .groups
             .values()
-            .all(|group| group.lag(topic.end.offset) <= topic.end.offset)
+            .all(|group| group.floor() <= topic.end.offset
+                && topic.lag(group) <= 2 * topic.end.offset)
     );
     list.version > 0
 }

@@ -117,21 +117,18 @@ impl Host {
             let state = Some(replica.store.state.read())
                 .filter(|it| it.exists)
                 .ok_or(Fault::from(topics::Error::NotFound))?;
-            (state.export(), state.segments.clone())
+            let files = state.files().map(|it| (it, state.export_file(it)));
+            (state.export(), files.collect::<Vec<_>>())
         };
         for step in first {
             out.send(encode(&step)).await?;
         }
-        for segment in segments {
+        for (segment, step) in segments {
             if replica.store.state.read().segment(segment.id()).is_none() {
                 return Err(Error::Unavailable("retention has removed items during the export; try again, or export from a backup".to_owned()));
             }
             let records = replica.whole(segment, false).await.map_err(Fault::from)?;
-            out.send(encode(&Import::Segment {
-                position: segment.id(),
-                records,
-            }))
-            .await?;
+            out.send(encode(&step(records))).await?;
         }
         for step in last {
             out.send(encode(&step)).await?;

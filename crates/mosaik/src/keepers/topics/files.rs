@@ -3,7 +3,7 @@
 //! The group's log makes an item durable at first. These files are written later, and synced before that log is compacted.
 
 use {
-    crate::topics::state::{Appended, Segment},
+    crate::topics::state::{Appended, SHELF_POSITIONS, Segment},
     bytes::Bytes,
     mosaik_storage::{
         create_private,
@@ -56,7 +56,9 @@ pub(super) struct Files {
     directory: PathBuf,
     /// Consecutive records that are not in the files yet.
     unwritten: Mutex<VecDeque<Part>>,
-    /// Held while writing. Lock it before `unwritten`.
+    /// Whole shelves that have no file yet, by id.
+    shelves: Mutex<BTreeMap<u64, Bytes>>,
+    /// Held while writing. Lock it before `unwritten` and `shelves`.
     writer: Mutex<Writer>,
     /// Why the disk should get no further items.
     pub(super) trouble: Mutex<Option<String>>,
@@ -76,6 +78,7 @@ impl Files {
         Self {
             directory,
             unwritten: Mutex::default(),
+            shelves: Mutex::default(),
             // An earlier process may have created the directories and died.
             writer: Mutex::new(Writer {
                 unsynced_directories: DEPTH,
@@ -104,6 +107,10 @@ impl Files {
         }: Appended,
     ) {
         records.shrink_to_fit();
+        if segment >= SHELF_POSITIONS {
+            self.shelves.lock().insert(segment, records.into());
+            return;
+        }
         self.unwritten.lock().push_back(Part {
             segment,
             position,
@@ -111,6 +118,17 @@ impl Files {
         });
     }
 
+    /// Returns the size of all queued records.
+    pub(super) fn backlog_bytes(&self) -> u64 {
+        let shelves: usize = self.shelves.lock().values().map(Bytes::len).sum();
+        shelves as u64 + self.unwritten_bytes()
+    }
+
+    pub(super) fn is_unwritten_shelf(&self, id: u64) -> bool {
+        self.shelves.lock().contains_key(&id)
+    }
+
+    /// Returns the size of the log's queued records.
     pub(super) fn unwritten_bytes(&self) -> u64 {
         let parts = self.unwritten.lock();
         parts
@@ -125,6 +143,7 @@ impl Files {
         self.unwritten
             .lock()
             .retain(|part| part.position >= position);
+        self.shelves.lock().retain(|id, _| *id >= position);
     }
 
     fn open(&self, segment: u64, position: u64, writer: &mut Writer) -> io::Result<File> {
@@ -174,6 +193,13 @@ impl Files {
                 file.set_len(len)?;
             }
             self.unwritten.lock().drain(..run.len());
+        }
+        let shelves = self.shelves.lock().clone();
+        for (id, records) in shelves {
+            let mut file = self.open(id, id, writer)?;
+            file.write_all(&records)?;
+            file.set_len(records.len() as u64)?;
+            self.shelves.lock().remove(&id);
         }
         self.failure
             .get()
@@ -248,6 +274,13 @@ impl Files {
 
     /// Returns the queued bytes in a range, which are at its end. Does not block.
     pub(super) fn queued(&self, from: u64, len: usize) -> Vec<u8> {
+        if from >= SHELF_POSITIONS {
+            let shelves = self.shelves.lock();
+            let shelf = shelves.range(..=from).next_back();
+            let bytes =
+                shelf.and_then(|(id, records)| records.get((from - id) as usize..)?.get(..len));
+            return bytes.unwrap_or_default().to_vec();
+        }
         let (parts, end, mut bytes) = (self.unwritten.lock(), from + len as u64, Vec::new());
         for part in parts
             .range(parts.partition_point(|it| it.end() <= from)..)

@@ -1,7 +1,7 @@
 //! What each request to a topic needs, and how the changes among them are logged.
 
 use {
-    crate::topics::wire::Request,
+    crate::topics::wire::{Action, Repair, Request},
     mosaik_state::{
         cluster::grants::{Need, Target},
         topics::{Operation, Rules, Settings},
@@ -11,13 +11,23 @@ use {
 pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
     let (need, group) = match request {
         Request::Hello { create: true, .. } => (Need::Prepare, None),
-        Request::Hello { .. } | Request::Status | Request::List => (Need::See, None),
+        Request::Hello { .. } | Request::Status | Request::List | Request::Preview(_) => {
+            (Need::See, None)
+        }
         Request::Seek(_) => (Need::Seek, None),
-        Request::Read(_) => (Need::Read, None),
-        Request::Claim(_, claim) => (Need::Work, Some(&claim.group)),
+        Request::Read(_) | Request::Select { .. } => (Need::Read, None),
+        // Readers may list every group's items, and workers those of their own.
+        Request::Pending(group, _) => (Need::Seek, Some(group)),
+        Request::Repair(..) => (Need::Manage, None),
+        Request::Claim(_, claim) | Request::Lease(_, claim, _) => (Need::Work, Some(&claim.group)),
         Request::Execute(_, operation) => match operation {
-            Operation::Publish(_) | Operation::Declare(..) => (Need::Write, None),
-            Operation::Join(group, _) | Operation::Settle(group, _) => (Need::Work, Some(group)),
+            Operation::Publish(_)
+            | Operation::Append(..)
+            | Operation::Cancel(_)
+            | Operation::Declare(..) => (Need::Write, None),
+            Operation::Join(group, _)
+            | Operation::Select(group, ..)
+            | Operation::Settle(group, _) => (Need::Work, Some(group)),
             Operation::Configure(_)
             | Operation::Delete
             | Operation::Reset(..)
@@ -25,6 +35,12 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
             | Operation::Buried(..) => (Need::Manage, None),
             Operation::Create { .. }
             | Operation::Claim(..)
+            | Operation::Lease(..)
+            | Operation::Advance(..)
+            | Operation::Hasten(..)
+            | Operation::Skip(..)
+            | Operation::Resolve(_)
+            | Operation::Shelve(..)
             | Operation::Tick
             | Operation::Holds(..)
             | Operation::Roll => (Need::Administer, None),
@@ -49,6 +65,22 @@ pub(super) fn deed(operation: &Operation) -> Option<String> {
         _ if operation.is_accept_loss() => "gave up the lost items of".to_owned(),
         _ => return None,
     })
+}
+
+pub(super) fn repaired(repair: &Repair, count: u32) -> String {
+    let verb = match repair.action {
+        Action::Retry => "retried",
+        Action::Skip => "skipped",
+        Action::Discard => "discarded",
+    };
+    let items = repair.offset.map_or_else(
+        || format!("{count} dead letters"),
+        |it| format!("item {it}"),
+    );
+    format!(
+        "{verb} {items} for the consumer group {:?} of",
+        repair.group
+    )
 }
 
 pub(super) fn configured(settings: &Settings) -> String {

@@ -1,36 +1,23 @@
-//! The duties of a topic's leader: advancing the clock, moving dead letters, and handing over if it cannot store items.
+//! The duties of a topic's leader: advancing the clock, and handing over if it cannot store items.
 
 use {
     super::{
-        Host,
         machine::wall_clock,
         replica::Replica,
         resting::{INTERVAL, Rest},
     },
     crate::{
-        collections::state::Raw,
-        topics::{
-            DeadLetter, Error, MAX_ITEM_BYTES,
-            state::{DEAD, Draft, Grant, MAX_CLAIMED, Operation, Settings, hash},
-            wire::{Fault, POLL},
-        },
+        topics::{state::Operation, wire::POLL},
         util::inspection::problem_kind,
     },
     core::time::Duration,
-    mosaik_storage::segments::Record,
-    std::sync::Weak,
     tokio::time::Instant,
 };
-
-/// Creating the topic of dead letters normally takes less than this.
-const GRACE: Duration = Duration::from_secs(15);
 
 /// Longer than an attempt to hand over takes.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
 /// How far a topic's time may be ahead of its leader's clock before that is a problem.
 const MAX_AHEAD_MS: u64 = 60_000;
-
-type Letters = Vec<(Grant, u64, String)>;
 
 /// Describes the difference coarsely, because each new text is logged.
 fn ahead(time: u64, clock: u64) -> Option<String> {
@@ -98,109 +85,6 @@ impl Replica {
             is_busy = is_unfit || detail.is_some();
             self.show(problem_kind::CLOCK_AHEAD, false, detail, remedy);
         }
-    }
-
-    pub(super) async fn move_dead_letters(&self, host: &Weak<Host>) {
-        let (mut failing_since, mut rest) = (None, Rest::new(&self.store));
-        loop {
-            let mut failure = None;
-            while failure.is_none()
-                && self.group.is_leader()
-                && let Some((group, letters)) = self.dead_letters()
-                && let Some(host) = host.upgrade()
-            {
-                failure = Box::pin(self.bury(&host, group, letters)).await.err();
-            }
-            failing_since = failure
-                .as_ref()
-                .and(failing_since.or_else(|| Some(Instant::now())));
-            let detail = failure
-                .filter(|_| failing_since.is_some_and(|at| at.elapsed() > GRACE))
-                .map(|fault| {
-                    format!(
-                        "dead letters cannot be moved to their topic: {}",
-                        Error::from(fault)
-                    )
-                });
-            self.show(
-                problem_kind::STUCK_DEAD_LETTERS,
-                false,
-                detail,
-                "Remove the cause. Until then, they count as unacknowledged.",
-            );
-            rest.pause(INTERVAL, failing_since.is_some()).await;
-        }
-    }
-
-    fn dead_letters(&self) -> Option<(String, Letters)> {
-        self.store
-            .state
-            .read()
-            .groups
-            .iter()
-            .find_map(|(name, group)| {
-                let mut bytes = 0;
-                let letters = group
-                    .dead()
-                    .take(MAX_CLAIMED as usize)
-                    .take_while(|(grant, ..)| {
-                        bytes += grant.size as usize;
-                        bytes <= 2 * MAX_ITEM_BYTES
-                    });
-                Some(letters.collect::<Letters>())
-                    .filter(|it| !it.is_empty())
-                    .map(|it| (name.clone(), it))
-            })
-    }
-
-    async fn bury(&self, host: &Host, group: String, letters: Letters) -> Result<(), Fault> {
-        let target = host.create(&format!("{}{DEAD}", self.name)).await?;
-        target.refresh().await?;
-        if !target.store.state.read().exists {
-            let checked = target.store.state.read().settings.rules.clone();
-            target
-                .commit(Operation::Create {
-                    declared: Settings::default(),
-                    checked,
-                })
-                .await?;
-        }
-        let types = self.store.state.read().types.clone();
-        for one in types {
-            if !target.store.state.read().knows(one.fingerprint) {
-                let after = target.store.state.read().types_version;
-                target.commit(Operation::Declare(one, after)).await?;
-            }
-        }
-        let (mut drafts, mut buried) = (Vec::new(), Vec::new());
-        for (grant, token, reason) in letters {
-            let (offset, deliveries) = (grant.at.offset, grant.deliveries);
-            let note = postcard::to_allocvec(&DeadLetter {
-                group: group.clone(),
-                offset,
-                deliveries,
-                reason,
-            })
-            .map_err(Error::invalid)?;
-            // A new leader may move the same letter again.
-            let id = Some(hash(&[&token.to_le_bytes()[..], &note].concat()));
-            for Record {
-                schema, key, value, ..
-            } in Record::all(&self.granted(&[grant]).await?)
-            {
-                Draft {
-                    id,
-                    schema,
-                    key: Raw(key),
-                    note: Raw(&note),
-                    value: Raw(value),
-                }
-                .encode(&mut drafts);
-            }
-            buried.push((offset, token));
-        }
-        target.commit(Operation::Publish(drafts.into())).await?;
-        self.commit(Operation::Buried(group, buried)).await
     }
 }
 

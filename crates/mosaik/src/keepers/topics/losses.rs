@@ -6,7 +6,7 @@ use {
         functions::CallError,
         topics::{
             Error,
-            state::{MAX_BATCH, Operation, Outcome, Segment, Turn},
+            state::{MAX_BATCH, Outcome, Segment, Turn},
             wire::Fault,
         },
     },
@@ -88,9 +88,8 @@ impl Replica {
             return Ok(earlier.unwrap_or(Outcome::Published(Vec::new(), None)));
         }
         let segments = lost.len();
-        let outcome = self
-            .execute(Some(turn), Operation::accept_loss(lost))
-            .await?;
+        let operation = self.store.state.read().loss_of(lost);
+        let outcome = self.execute(Some(turn), operation).await?;
         tracing::warn!(
             topic = self.name,
             segments,

@@ -5,7 +5,7 @@ use {
     crate::{
         groups::{ApplyContext, LogReplaySync, StateMachine},
         topics::{
-            state::{Entry, Outcome, Segment, State},
+            state::{Entry, Frozen, Kept, Outcome, Segment, State},
             wire::unix_ms,
         },
     },
@@ -19,6 +19,8 @@ use {
 const FORMAT: u8 = 1;
 /// The same encoding, for a state with holes, which 0.6.0 would misread.
 const FORMAT_WITH_HOLES: u8 = 2;
+/// The same encoding, followed by what 0.6.0 does not know.
+const EXTENDED_FORMAT: u8 = 3;
 /// The amounts of unwritten records at which the background task writes, at which applying waits for the
 /// disk, and at which the group stops on this node.
 const FLUSH_BYTES: u64 = 1 << 20;
@@ -48,6 +50,8 @@ pub(super) struct Store {
     /// How often the server has asked for the files to be reviewed.
     pub(super) reviews: AtomicU64,
     pub(super) should_flush: Notify,
+    /// When the next delayed item is due.
+    pub(super) due: watch::Sender<Option<u64>>,
 }
 
 impl Store {
@@ -61,7 +65,20 @@ impl Store {
             changed: watch::Sender::new(()),
             reviews: AtomicU64::new(0),
             should_flush: Notify::new(),
+            due: watch::Sender::new(None),
         }
+    }
+
+    fn note_due(&self, state: &State) {
+        let next = state.next_due();
+        self.due
+            .send_if_modified(|due| core::mem::replace(due, next) != next);
+    }
+
+    pub(super) fn locate_kept(&self, handle: u64) -> Option<(Kept, Segment)> {
+        let state = self.state.read();
+        let item = state.kept(handle)?;
+        Some((item, state.file_of(&item)?))
     }
 
     pub(super) fn wake(&self) {
@@ -114,12 +131,13 @@ impl Store {
         let lost_from = self.state.read().end.position - self.files.unwritten_bytes();
         self.files.discard(u64::MAX);
         let (mut state, mut doubts) = (self.state.write(), self.doubts.lock());
-        for segment in &new.segments {
-            if state.segment(segment.id()) != Some(*segment) || segment.end.position > lost_from {
+        for segment in new.files() {
+            if state.segment(segment.id()) != Some(segment) || segment.end.position > lost_from {
                 doubts.entry(segment.id()).or_default().upto = segment.end.position;
             }
         }
         *state = new;
+        self.note_due(&state);
         self.marks.clear();
         self.wake();
     }
@@ -129,14 +147,20 @@ pub(super) fn wall_clock() -> u64 {
     unix_ms(SystemTime::now())
 }
 
-fn snapshot(state: &State) -> Vec<u8> {
-    let format = state.holes().next().map_or(FORMAT, |_| FORMAT_WITH_HOLES);
-    [&[format][..], &state.encode()].concat()
+fn snapshot(state: &State) -> (u8, Frozen) {
+    let format = match state.holes().next() {
+        _ if state.is_extended => EXTENDED_FORMAT,
+        Some(_) => FORMAT_WITH_HOLES,
+        None => FORMAT,
+    };
+    (format, state.freeze())
 }
 
 pub(super) fn restored(snapshot: &[u8]) -> io::Result<State> {
     match snapshot {
-        [FORMAT | FORMAT_WITH_HOLES, state @ ..] => State::decode(state).map_err(io::Error::other),
+        [FORMAT | FORMAT_WITH_HOLES | EXTENDED_FORMAT, state @ ..] => {
+            State::decode(state).map_err(io::Error::other)
+        }
         _ => Err(io::Error::other(
             "the topic was saved by a later version of mosaik",
         )),
@@ -145,7 +169,7 @@ pub(super) fn restored(snapshot: &[u8]) -> io::Result<State> {
 
 pub(super) struct Machine {
     store: Arc<Store>,
-    frozen: Option<Vec<u8>>,
+    frozen: Option<(u8, Frozen)>,
 }
 
 impl Machine {
@@ -188,9 +212,10 @@ impl StateMachine for Machine {
         for records in appended {
             files.append(records);
         }
+        self.store.note_due(&state);
         drop(state);
         changed.send_replace(());
-        match files.unwritten_bytes() {
+        match files.backlog_bytes() {
             ..FLUSH_BYTES => {}
             FLUSH_BYTES..BLOCK_BYTES => should_flush.notify_one(),
             BLOCK_BYTES..HALT_BYTES => files.flush(),
@@ -224,9 +249,13 @@ impl StateMachine for Machine {
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
         // The snapshot replaces the log entries that have been the items' only durable copy.
         self.store.files.sync()?;
-        match &self.frozen {
-            Some(state) => out.write_all(state)?,
-            None => out.write_all(&snapshot(&self.store.state.read()))?,
+        let current = self
+            .frozen
+            .is_none()
+            .then(|| snapshot(&self.store.state.read()));
+        for (format, state) in self.frozen.iter().chain(&current) {
+            out.write_all(&[*format])?;
+            state.write(out)?;
         }
         Ok(true)
     }

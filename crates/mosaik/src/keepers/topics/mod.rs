@@ -5,19 +5,24 @@
 
 mod admin;
 mod bundles;
+mod delaying;
 mod disks;
 mod files;
 mod grants;
 mod leading;
+mod letters;
 mod losses;
 mod machine;
 mod marks;
+mod pending;
 mod polling;
 mod reading;
+mod repairs;
 mod replica;
 mod report;
 mod requests;
 mod resting;
+mod scanning;
 mod shares;
 pub(crate) mod stored;
 mod upkeep;
@@ -284,6 +289,8 @@ impl Host {
                         own.follow_leadership(),
                         own.keep_files(),
                         own.tick(),
+                        own.tick_when_due(),
+                        own.free_the_log(),
                         own.review_leading(),
                         own.move_dead_letters(&host)
                     );

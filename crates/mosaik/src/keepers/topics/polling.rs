@@ -4,19 +4,17 @@ use {
     super::{machine::wall_clock, reading::PAGE_BYTES, replica::Replica},
     crate::topics::{
         Error,
-        state::{Claim, Listing, MAX_CLAIMED, Operation, Outcome, Place, Turn, hash},
+        state::{Claim, Filter, Operation, Outcome, Place, Scan, Turn},
         wire::{Answer, Fault, POLL},
     },
     bytes::Bytes,
-    mosaik_storage::segments::Record,
     tokio::time::{Instant, timeout_at},
 };
 
 enum Step {
     Wait,
     Drained,
-    /// Commit a claim, with a listing from this place if there is one.
-    Claim(Option<Place>),
+    Claim { with_scan: bool },
 }
 
 impl Replica {
@@ -45,47 +43,45 @@ impl Replica {
             .filter(|_| state.sessions.recall(turn).is_none())
         {
             Some(group)
-                if group.wants_listing(claim.count, state.end.offset)
-                    && self.may_look_ahead(group) =>
+                if group.wants_scan(claim.count, state.reach()) && self.may_look_ahead(group) =>
             {
-                Step::Claim(Some(group.next))
+                Step::Claim { with_scan: true }
             }
-            Some(group) if group.has_news(wall_clock()) => Step::Claim(None),
-            Some(group) if claim.until_drained && group.floor() == state.end.offset => {
-                Step::Drained
-            }
+            Some(group) if group.has_news(wall_clock()) => Step::Claim { with_scan: false },
+            Some(group) if claim.until_drained && state.is_drained(group) => Step::Drained,
             Some(_) => Step::Wait,
-            None => Step::Claim(None),
+            None => Step::Claim { with_scan: false },
         }
     }
 
-    async fn listing(&self, at: Place, claim: &Claim) -> Result<Listing, Error> {
-        let (at, records) = match self.page(at, PAGE_BYTES).await {
-            Err(Error::Gap { .. }) => return Ok(Listing::default()),
-            // The items before the damage can still be delivered.
-            Err(_)
-                if self
-                    .store
-                    .state
-                    .read()
-                    .groups
-                    .get(&claim.group)
-                    .is_some_and(|it| it.has_news(0)) =>
-            {
-                return Ok(Listing::default());
-            }
-            page => page?,
+    async fn scan_for(&self, group: &str) -> Result<Scan, Error> {
+        let (scan, outcome) = self.scan(group, None).await;
+        // The items before a damaged segment can still be delivered.
+        let has_news = || {
+            !scan.from.covers(&scan.to)
+                || self.with_group(group, |_, it| it.has_news(0)) == Ok(true)
         };
-        let items = Record::all(&records).take(MAX_CLAIMED as usize).map(|it| {
-            (
-                it.size() as u32,
-                (!it.key.is_empty()).then(|| hash(it.key) as u64),
-            )
-        });
-        Ok(Listing {
-            at,
-            items: items.collect(),
-        })
+        match outcome {
+            Err(error @ Error::Damaged { .. }) if !has_news() => Err(error),
+            // The state machine answers the other cases.
+            _ => Ok(scan),
+        }
+    }
+
+    /// Returns the refusal of a worker whose group has been created again with another filter.
+    pub(super) async fn check_filter(
+        &self,
+        group: &str,
+        ours: &Filter,
+    ) -> Result<Option<Outcome>, Fault> {
+        let other = || {
+            let theirs = self.with_group(group, |_, it| it.filter().cloned()).ok()?;
+            (theirs.as_ref() != Some(ours)).then_some(Outcome::OtherFilter(theirs))
+        };
+        if other().is_some() {
+            self.refresh().await?;
+        }
+        Ok(other())
     }
 
     /// Unless the claim `may_wait`, `Nothing` only means that no item is ready at this keeper.
@@ -93,14 +89,15 @@ impl Replica {
         &self,
         turn: Turn,
         claim: Claim,
+        worker: String,
         may_wait: bool,
     ) -> Result<Answer, Fault> {
         let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
         let (mut waking, mut is_confirmed) = (None, false);
-        let from = loop {
+        let with_scan = loop {
             let step = self.step(&turn, &claim);
-            if let Step::Claim(from) = step {
-                break from;
+            if let Step::Claim { with_scan } = step {
+                break with_scan;
             }
             waking = None;
             match step {
@@ -118,16 +115,21 @@ impl Replica {
                 }
             }
         };
-        let listing = match from {
-            Some(from) => self.listing(from, &claim).await?,
-            None => Listing::default(),
+        let group = claim.group.clone();
+        let scan = if with_scan {
+            self.scan_for(&group).await?
+        } else {
+            Scan::default()
         };
-        let outcome = self
-            .execute(Some(turn), Operation::Claim(claim, listing))
-            .await?;
+        let operation = if self.is_upgraded() {
+            Operation::Lease(claim, worker, scan)
+        } else {
+            Operation::Claim(claim, scan.listing())
+        };
+        let outcome = self.execute(Some(turn), operation).await?;
         drop(waking);
         let records = match &outcome {
-            Outcome::Claimed { grants, .. } => self.granted(grants).await?,
+            Outcome::Claimed { grants, .. } => self.granted(&group, grants).await?,
             _ => Bytes::new(),
         };
         Ok(Answer::Done(outcome, records))

@@ -5,7 +5,7 @@ use {
     crate::{
         topics::{
             Error,
-            state::{Grant, Place, Segment},
+            state::{Grant, Kept, Place, Segment},
             wire::{self, Answer, Call, Request, Seek},
         },
         util::PeerId,
@@ -41,6 +41,10 @@ fn excerpt(records: &[u8], position: u64, offset: u64, len: usize) -> (Place, By
         Place { offset, position },
         Bytes::copy_from_slice(&records[from..upto]),
     )
+}
+
+fn is_record_of(item: &Kept, bytes: &[u8]) -> bool {
+    bytes.starts_with(&item.crc.to_le_bytes()) && segments::verify(bytes).0 == bytes.len()
 }
 
 impl Replica {
@@ -189,9 +193,93 @@ impl Replica {
         Ok(excerpt(&whole, segment.id(), at.offset, len))
     }
 
-    /// Returns the records of `grants`, except for those that retention has removed.
-    pub(super) async fn granted(&self, grants: &[Grant]) -> Result<Bytes, Error> {
-        let mut records = Vec::new();
+    /// Returns the record of each kept item, or no bytes for one that has been finished since.
+    pub(super) async fn kept(&self, handles: Vec<u64>) -> Result<Vec<Bytes>, Error> {
+        if handles.is_empty() {
+            return Ok(Vec::new());
+        }
+        let permit = self.node.reads.acquire().await;
+        let read = self.blocking(move |store| {
+            let read = |handle| {
+                let (item, file) = store.locate_kept(handle)?;
+                let bytes = store
+                    .files
+                    .read(file.id(), item.position, item.size as usize);
+                bytes.ok().filter(|it| is_record_of(&item, it))
+            };
+            handles
+                .into_iter()
+                .map(|it| (it, read(it)))
+                .collect::<Vec<_>>()
+        });
+        let (read, mut records) = (read.await, Vec::new());
+        drop(permit);
+        let mut whole = None;
+        for (handle, bytes) in read {
+            records.push(match bytes {
+                Some(bytes) => bytes.into(),
+                None => Box::pin(self.kept_in_whole(handle, &mut whole)).await?,
+            });
+        }
+        Ok(records)
+    }
+
+    /// Takes a kept item from its verified file, which `whole` may already have.
+    async fn kept_in_whole(
+        &self,
+        handle: u64,
+        whole: &mut Option<(Segment, Bytes)>,
+    ) -> Result<Bytes, Error> {
+        while let Some((item, file)) = self.store.locate_kept(handle) {
+            let bytes = match whole.take().filter(|it| it.0 == file) {
+                Some((_, bytes)) => Ok(bytes),
+                None => self.whole(file, true).await,
+            };
+            match bytes {
+                Ok(bytes) => {
+                    let from = (item.position - file.id()) as usize;
+                    let record = Bytes::copy_from_slice(&bytes[from..][..item.size as usize]);
+                    *whole = Some((file, bytes));
+                    return Ok(record);
+                }
+                // The item may have been moved meanwhile.
+                Err(_) if self.store.state.read().segment(file.id()).is_none() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Bytes::new())
+    }
+
+    /// Returns the records of a group's `grants`, except for those that have been removed.
+    pub(super) async fn granted(&self, group: &str, grants: &[Grant]) -> Result<Bytes, Error> {
+        let handles: Vec<_> = {
+            let state = self.store.state.read();
+            let group = state.groups.get(group);
+            grants
+                .iter()
+                .map(|it| group?.handle(it.at.offset))
+                .collect()
+        };
+        let mut kept = self
+            .kept(handles.iter().copied().flatten().collect())
+            .await?
+            .into_iter();
+        let (mut records, mut grants) = (Vec::new(), grants);
+        for run in handles.chunk_by(|a, b| a.is_some() == b.is_some()) {
+            let ours;
+            (ours, grants) = grants.split_at(run.len());
+            if run[0].is_some() {
+                kept.by_ref()
+                    .take(run.len())
+                    .for_each(|it| records.extend_from_slice(&it));
+            } else {
+                self.read_log(ours, &mut records).await?;
+            }
+        }
+        Ok(records.into())
+    }
+
+    async fn read_log(&self, grants: &[Grant], records: &mut Vec<u8>) -> Result<(), Error> {
         for mut run in grants.chunk_by(|a, b| a.at.offset + 1 == b.at.offset) {
             while let Some(first) = run.first() {
                 let page = match self
@@ -205,7 +293,7 @@ impl Replica {
                 run = &run[Record::all(&page).count().clamp(1, run.len())..];
             }
         }
-        Ok(records.into())
+        Ok(())
     }
 
     /// Returns a place whose position is only a hint.

@@ -8,6 +8,7 @@ use {
     crate::{
         groups::{ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Shared},
         topics::{
+            released,
             state::{Command, Entry, Operation, Outcome, Turn},
             wire::Fault,
         },
@@ -62,7 +63,7 @@ fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicRep
         .voters()
         .map(|voter| (node(&voter.peer), voter.incarnation));
     let others = others.filter(|voter| {
-        voter.0 != local && !state.segments.is_empty() && !state.holders.contains(voter)
+        voter.0 != local && state.file_from(0).is_some() && !state.holders.contains(voter)
     });
     let own = (!store.is_current() || !store.doubts.lock().is_empty()).then_some(local);
     TopicReport {
@@ -149,6 +150,12 @@ impl Replica {
             .expect("`open` has set the function")
     }
 
+    /// Returns whether every server can apply the commands that 0.6.0 does not know.
+    pub(super) fn is_upgraded(&self) -> bool {
+        let is_extended = self.store.state.read().is_extended;
+        is_extended || self.node.keeper.state.borrow().is_upgraded()
+    }
+
     fn offline(&self) -> String {
         let known = self.group.status().obstacle();
         known.unwrap_or_else(|| "the servers have no leader or no majority".to_owned())
@@ -179,7 +186,12 @@ impl Replica {
         turn: Option<Turn>,
         operation: Operation,
     ) -> Result<Outcome, Fault> {
-        if matches!(operation, Operation::Publish(_))
+        let operation = if operation.is_released() || self.is_upgraded() {
+            operation
+        } else {
+            released::operation(operation).ok_or_else(released::outdated)?
+        };
+        if operation.adds_items()
             && turn.is_none_or(|turn| self.store.state.read().sessions.recall(&turn).is_none())
         {
             // An idle topic may not have noticed yet that the disk has filled up, or been freed.
@@ -190,7 +202,7 @@ impl Replica {
             self.check_room()?;
         }
         // If no intact copy of a segment is left, new items in it would be lost with the old ones.
-        if matches!(operation, Operation::Publish(_)) && self.store.doubts_open_segment() {
+        if operation.adds_items() && self.store.doubts_open_segment() {
             self.group
                 .execute(Command(None, Operation::Roll).into())
                 .await

@@ -25,19 +25,22 @@ pub(super) fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
         groups: state
             .groups
             .iter()
-            .map(|(name, group)| of_group(group, name, state.end.offset, now))
+            .map(|(name, group)| of_group(state, group, name, now))
             .collect(),
         incomplete: Vec::new(),
+        delayed: state.delayed_count(),
     }
 }
 
-fn of_group(group: &Consumers, name: &str, end: u64, now: u64) -> ConsumerGroupReport {
-    let lag = group.lag(end);
+fn of_group(state: &State, group: &Consumers, name: &str, now: u64) -> ConsumerGroupReport {
+    let (lag, (leased, failing)) = (state.lag(group), group.leased_and_failing());
     ConsumerGroupReport {
         name: name.to_owned(),
-        offset: group.floor(),
+        offset: group.oldest(),
         lag,
-        leased: group.leased_count(),
+        leased,
+        failing,
+        has_filter: group.filter().is_some(),
         dead_letters: group.dead_letter_count(),
         missed: group.missed,
         stalled_ms: if lag == 0 {

@@ -1,17 +1,20 @@
 //! Checks and answers the calls to a keeper's topics.
 
 use {
-    super::{Host, grants, reading::PAGE_BYTES, replica::Replica},
+    super::{Host, grants, machine::wall_clock, reading::PAGE_BYTES, replica::Replica},
     crate::{
         peer::PeerInfo,
         tickets::Policy,
         topics::{
             Error, MAX_ITEM_BYTES,
             envelope::Envelope,
-            state::{MAX_BATCH, Operation, Outcome, Rules, Settings, check_name, root},
-            wire::{self, Answer, Call, Fault, Reply, Request, admit},
+            released,
+            state::{
+                Claim, MAX_BATCH, Operation, Outcome, Rules, Settings, Turn, check_name, root,
+            },
+            wire::{self, Answer, Applicant, Call, Fault, Reply, Request, admit},
         },
-        util::PeerId,
+        util::{PeerId, progress::worker_label},
     },
     bytes::Bytes,
     futures::future::try_join_all,
@@ -31,10 +34,15 @@ pub(super) enum Right {
 
 fn right_to(operation: &Operation) -> Result<Right, Error> {
     Ok(match operation {
-        Operation::Publish(drafts) if drafts.len() <= 3 * MAX_ITEM_BYTES => Right::Publish,
+        Operation::Publish(drafts) | Operation::Append(drafts, _)
+            if drafts.len() <= 3 * MAX_ITEM_BYTES =>
+        {
+            Right::Publish
+        }
+        Operation::Cancel(ids) if ids.len() <= MAX_BATCH => Right::Publish,
         Operation::Declare(..) => Right::Publish,
         Operation::Settle(_, settlements) if settlements.len() <= MAX_BATCH => Right::Work,
-        Operation::Join(..) => Right::Work,
+        Operation::Join(..) | Operation::Select(..) => Right::Work,
         Operation::Configure(_)
         | Operation::Delete
         | Operation::Reset(..)
@@ -161,8 +169,11 @@ impl Host {
     ) -> Result<Envelope<Reply>, Fault> {
         let peer = client.id();
         let is_bare = matches!(call, Envelope::Bare(_));
-        let wrap = |stamp, reply| {
+        let wrap = |stamp, mut reply: Reply| {
             if is_bare {
+                if let Answer::Reports(reports) = &reply.answer {
+                    reply.answer = Answer::Topics(released::from_reports(reports));
+                }
                 Envelope::Bare(reply)
             } else {
                 Envelope::Stamped(stamp, reply)
@@ -199,7 +210,7 @@ impl Host {
                 .map_err(|it| super::fault(&it))
         };
         permit().await?;
-        let waits = matches!(request, Request::Read(_) | Request::Claim(..));
+        let waits = request.waits();
         let replica = match (&request, self.find(&topic).await?) {
             (_, Some(replica)) => replica,
             (
@@ -250,6 +261,32 @@ impl Host {
         ))
     }
 
+    async fn require(&self, replica: &Replica, right: Right, peer: &PeerId) -> Result<(), Fault> {
+        replica.follow().await?;
+        let rules = self.authorize(&replica.name, right, peer).await?;
+        rules.map(drop).ok_or(Error::NotFound.into())
+    }
+
+    async fn lease(
+        &self,
+        replica: &Replica,
+        (turn, claim, worker): (Turn, Claim, Applicant),
+        peer: &PeerId,
+        is_alone: bool,
+    ) -> Result<Answer, Fault> {
+        self.require(replica, Right::Work, peer).await?;
+        replica.check_session(&turn, peer)?;
+        if let Some(filter) = &worker.filter
+            && let Some(refusal) = Box::pin(replica.check_filter(&claim.group, filter)).await?
+        {
+            return Ok(Answer::Done(refusal, Bytes::new()));
+        }
+        let label = worker_label(&worker.name, peer);
+        let answer = replica.claim(turn, claim, label, is_alone).await?;
+        self.require(replica, Right::Work, peer).await?;
+        Ok(answer)
+    }
+
     async fn answer(
         &self,
         replica: &Replica,
@@ -258,12 +295,7 @@ impl Host {
         is_alone: bool,
     ) -> Result<Answer, Fault> {
         let peer = client.id();
-        let require = async |right| {
-            replica.follow().await?;
-            self.authorize(&replica.name, right, peer)
-                .await?
-                .ok_or(Fault::Refused(Error::NotFound))
-        };
+        let require = |right| self.require(replica, right, peer);
         Ok(match request {
             Request::Hello { declared, create } => {
                 Answer::Settings(Box::pin(self.hello(replica, declared, create, client)).await?)
@@ -271,7 +303,7 @@ impl Host {
             Request::Status | Request::List => {
                 replica.refresh().await?;
                 require(Right::Either).await?;
-                Answer::Topics(vec![
+                Answer::Reports(vec![
                     Some(replica.report())
                         .filter(|it| it.exists)
                         .ok_or(Error::NotFound)?,
@@ -293,12 +325,48 @@ impl Host {
                 require(Right::Read).await?;
                 answer
             }
-            Request::Claim(turn, claim) => {
-                require(Right::Work).await?;
-                replica.check_session(&turn, peer)?;
-                let answer = replica.claim(turn, claim, is_alone).await?;
-                require(Right::Work).await?;
+            Request::Select { at, end, filter } => {
+                require(Right::Read).await?;
+                filter.check()?;
+                let answer = Box::pin(replica.select(at, end, &filter)).await?;
+                require(Right::Read).await?;
                 answer
+            }
+            Request::Claim(turn, claim) => {
+                let request = (turn, claim, Applicant::default());
+                Box::pin(self.lease(replica, request, peer, is_alone)).await?
+            }
+            Request::Lease(turn, claim, worker) => {
+                self.lease(replica, (turn, claim, worker), peer, is_alone)
+                    .await?
+            }
+            Request::Pending(group, cursor) => {
+                require(Right::Read).await?;
+                check_name(&group)?;
+                Box::pin(self.pending(replica, &group, cursor)).await?
+            }
+            Request::Repair(turn, repair) => {
+                require(Right::Both).await?;
+                check_name(&repair.group)?;
+                replica.check_session(&turn, peer)?;
+                let answer = Box::pin(self.repair(replica, turn, repair.clone())).await?;
+                if let Answer::Repaired(count @ 1.., _) = answer {
+                    let deed = grants::repaired(&repair, count);
+                    let keeper = &self.node.keeper;
+                    keeper.audit(client, format_args!("{deed} the topic {:?}", replica.name));
+                }
+                answer
+            }
+            Request::Preview(settings) => {
+                replica.refresh().await?;
+                require(Right::Either).await?;
+                Answer::Count(
+                    replica
+                        .store
+                        .state
+                        .read()
+                        .removed_by(&settings, wall_clock()),
+                )
             }
             Request::Execute(turn, operation) => {
                 // A repeated request may be the one that has changed the rules.
@@ -434,12 +502,12 @@ impl Host {
         });
         let reports = replicas.iter().map(async |replica| {
             match self.answer(replica, Request::Status, peer, true).await {
-                Ok(Answer::Topics(reports)) => Ok(reports),
+                Ok(Answer::Reports(reports)) => Ok(reports),
                 Ok(_) | Err(Fault::Refused(_)) => Ok(Vec::new()),
                 Err(fault) => Err(fault),
             }
         });
-        Ok(Answer::Topics(
+        Ok(Answer::Reports(
             try_join_all(reports.collect::<Vec<_>>()).await?.concat(),
         ))
     }

@@ -66,13 +66,16 @@ impl Replica {
 
     pub(super) fn check_memory(&self, operation: &Operation) -> Result<(), Error> {
         match operation {
-            Operation::Join(name, _) | Operation::Reset(name, _)
+            Operation::Join(name, _) | Operation::Reset(name, _) | Operation::Select(name, ..)
                 if self.is_full() && !self.store.state.read().groups.contains_key(name) =>
             {
                 Err(Error::DiskFull(
                     "they have reached --max-bytes or the prefix's limit, and create no consumer group".to_owned(),
                 ))
             }
+            Operation::Append(..) if self.is_full() && operation.has_delays() => Err(Error::DiskFull(
+                "they have reached --max-bytes or the prefix's limit, and delay no further item".to_owned(),
+            )),
             _ => Ok(()),
         }
     }

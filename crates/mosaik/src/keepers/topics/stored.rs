@@ -10,7 +10,7 @@ use {
     },
     crate::{
         collections::service::Sink, groups::replay, network::keepers::stored_registry,
-        topics::state::Import, util::GroupId,
+        util::GroupId,
     },
     core::ops::Range,
     mosaik_storage::{DiskStore, segments},
@@ -31,7 +31,7 @@ pub(crate) fn missing_items(
             continue;
         };
         let mut state = machine::restored(&snapshot)?;
-        let saved = state.segments.clone();
+        let saved: Vec<_> = state.files().collect();
         for (entry, cx) in stored.commands {
             state.apply_entry(entry, cx.at, &mut Vec::new());
         }
@@ -94,17 +94,15 @@ pub(crate) fn export(store: &mut DiskStore, id: GroupId, sink: Sink<'_>) -> io::
     }
     let [first, last] = state.export();
     first.iter().try_for_each(|step| sink(encode(step)))?;
-    for segment in &state.segments {
+    for segment in state.files() {
         let missing = || {
             io::Error::other(format!(
                 "the items from offset {} are missing or damaged",
                 segment.start.offset
             ))
         };
-        sink(encode(&Import::Segment {
-            position: segment.id(),
-            records: files.read_whole(segment).ok_or_else(missing)?.into(),
-        }))?;
+        let records = files.read_whole(&segment).ok_or_else(missing)?;
+        sink(encode(&state.export_file(segment)(records.into())))?;
     }
     last.iter().try_for_each(|step| sink(encode(step)))
 }

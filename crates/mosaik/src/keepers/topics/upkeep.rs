@@ -9,7 +9,7 @@ use {
     crate::{
         topics::{
             Error,
-            state::{Operation, Segment},
+            state::{Operation, SHELF_POSITIONS, Segment},
         },
         util::inspection::{node, problem_kind},
     },
@@ -47,20 +47,24 @@ fn describe_loss(lost: &[(Error, Segment)]) -> Option<String> {
 impl Store {
     /// Removes the files that the state does not list, and doubts the segments whose files are too short.
     pub(super) fn sweep(&self) -> io::Result<()> {
-        let (segments, first, written) = {
+        let (segments, first) = {
             let state = self.state.read();
+            let written = state.end.position - self.files.unwritten_bytes();
+            let segments = state.files().map(|it| match it.id() {
+                id if self.files.is_unwritten_shelf(id) => (it, id),
+                SHELF_POSITIONS.. => (it, it.end.position),
+                _ => (it, written.min(it.end.position)),
+            });
+            let oldest = state.file_from(0).map_or(u64::MAX, |it| it.id());
             (
-                state.segments.clone(),
-                state.first().position,
-                state.end.position - self.files.unwritten_bytes(),
+                segments.collect::<Vec<_>>(),
+                oldest.min(state.first().position),
             )
         };
         self.files.discard(first);
         let mut lengths = self.files.list()?;
-        for segment in &segments {
-            if segment.id() + lengths.remove(&segment.id()).unwrap_or(0)
-                < written.min(segment.end.position)
-            {
+        for (segment, written) in &segments {
+            if segment.id() + lengths.remove(&segment.id()).unwrap_or(0) < *written {
                 self.judge(segment, false);
             }
         }
@@ -154,7 +158,7 @@ impl Replica {
         let (mut next, mut changed) = (0, self.store.changed.subscribe());
         loop {
             self.caught_up().await;
-            while self.store.state.read().segments.is_empty() {
+            while self.store.state.read().file_from(0).is_none() {
                 // `self` keeps the channel open.
                 let _ = changed.changed().await;
             }
@@ -162,7 +166,7 @@ impl Replica {
             sleep(SCRUB_INTERVAL).await;
             let segment = [next, 0]
                 .into_iter()
-                .find_map(|id| self.store.state.read().segment_from(id));
+                .find_map(|id| self.store.state.read().file_from(id));
             if let Some(segment) = segment {
                 Box::pin(self.verify(segment)).await;
                 self.seal(segment).await;
@@ -196,7 +200,7 @@ impl Replica {
         let (files, mut rest) = (&self.store.files, Rest::new(&self.store));
         loop {
             if rest.takes_review(&self.store)
-                || files.unwritten_bytes() > 0
+                || files.backlog_bytes() > 0
                 || files.trouble.lock().is_some()
             {
                 let mut flushed = pin!(self.blocking(|store| store.files.flush()));
@@ -219,14 +223,14 @@ impl Replica {
     }
 
     async fn tidy(&self) {
-        let mut swept = 0;
+        let mut swept = [0; 3];
         let mut sealed = 0;
         let mut rest = Rest::new(&self.store);
         loop {
             self.caught_up().await;
             let mut unchecked = self.store.doubted(false);
             let mut outcome = None;
-            let first = {
+            let removals = {
                 let state = self.store.state.read();
                 sealed = state.end.position.min(sealed);
                 while let Some(segment) =
@@ -235,7 +239,7 @@ impl Replica {
                     unchecked.push(segment);
                     sealed = segment.end.position;
                 }
-                state.first().position
+                state.removals()
             };
             for batch in unchecked.chunks(64).map(<[_]>::to_vec) {
                 outcome = outcome.or(self
@@ -248,14 +252,14 @@ impl Replica {
                 self.store.marks.forget_part();
             }
             // A running backup may still need the files of removed items.
-            if (is_review || first != swept)
+            if (is_review || removals != swept)
                 && let Ok(hold) = Arc::clone(&self.node.keeper.item_files).try_read_owned()
             {
                 outcome = outcome.or(self
                     .blocking(move |store| (store.sweep(), hold).0)
                     .await
                     .err());
-                swept = first;
+                swept = removals;
             }
             if is_review || outcome.is_some() {
                 self.show(
@@ -265,7 +269,7 @@ impl Replica {
                     DISK,
                 );
             }
-            let is_busy = first != swept || !self.store.doubted(false).is_empty();
+            let is_busy = removals != swept || !self.store.doubted(false).is_empty();
             rest.pause(INTERVAL, is_busy).await;
         }
     }

@@ -25,7 +25,16 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     if group.role != "leader" {
         return;
     }
-    if let Some(slowest) = &topic.blocked_by {
+    if topic.blocked_by.as_deref() == Some("") {
+        let detail = "it refuses items, because delayed ones fill it";
+        let remedy = "Raise the topic's max_bytes, or cancel some of them.";
+        problems.push(error(
+            problem_kind::FULL_TOPIC,
+            subject,
+            detail.to_owned(),
+            remedy,
+        ));
+    } else if let Some(slowest) = &topic.blocked_by {
         let detail =
             format!("it refuses items until consumer group {slowest:?} acknowledges older ones");
         let remedy = "Start that group's workers, raise the topic's max_bytes, or reset or delete the group.";
@@ -48,7 +57,7 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
         .collect();
     if !stalled.is_empty() {
         let detail = stalled.join("; ");
-        let remedy = "Start or repair its workers. If it is no longer used, delete it with `mosaik topic delete --group`.";
+        let remedy = "Start or repair its workers; `mosaik topic pending` shows their items and errors. If it is no longer used, delete it with `mosaik topic delete --group`.";
         problems.push(warning(
             problem_kind::STALLED_CONSUMER_GROUP,
             subject,

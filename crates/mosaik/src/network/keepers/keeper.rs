@@ -90,13 +90,17 @@ impl Keeper {
         if let Some(access) = &settings.access {
             access.decide_by(&state);
         }
+        let mut consensus = super::registry::consensus();
+        if settings.is_first {
+            consensus.bootstrap_delay = Duration::from_millis(1);
+        }
         let registry = local
             .groups
             .with_key(super::registry::NAME)
             .with_name(super::registry::NAME)
             .with_custody(Custody::Registry(of))
             .with_state_machine(Registry(sender, local.groups.changes().clone()))
-            .with_consensus_config(super::registry::consensus())
+            .with_consensus_config(consensus)
             .join_gated(rules);
         let keeper = Arc::new(Self {
             node: Arc::clone(local),

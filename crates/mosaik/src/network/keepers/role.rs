@@ -112,6 +112,8 @@ pub(crate) struct Settings {
     pub(crate) cluster: Option<super::ClusterId>,
     pub(crate) pinned: Option<BTreeSet<PeerId>>,
     pub(crate) access: Option<Arc<Access>>,
+    /// Whether this process has made up the network's name, so that there are no other keepers to wait for.
+    pub(crate) is_first: bool,
 }
 
 impl Settings {

@@ -10,7 +10,7 @@ use {
 
 pub(super) const CAPACITY: usize = 65_536;
 
-pub(super) struct Queued<T, R>(pub(super) T, oneshot::Sender<Result<R, Error>>);
+pub(super) struct Queued<T, R>(pub(super) T, pub(super) oneshot::Sender<Result<R, Error>>);
 
 impl<T, R> Queued<T, R> {
     pub(super) fn answer(self, result: Result<R, Error>) {

@@ -401,7 +401,7 @@ impl Connection {
                 sleep(delay.next_jittered()).await;
             }
         };
-        let waits = matches!(request, Request::Read(_) | Request::Claim(..));
+        let waits = request.waits();
         let outcome = tokio::select! {
             outcome = timeout(self.target.timeout.saturating_add(POLL * u32::from(waits)), attempts) => outcome,
             () = self.target.discovery.tasks().cancelled() => return Err(Error::Closed),
@@ -411,12 +411,17 @@ impl Connection {
         } else {
             *self.server.lock() = None;
         }
-        let is_uncertain = is_uncertain && matches!(request, Request::Execute(..));
+        let is_uncertain =
+            is_uncertain && matches!(request, Request::Execute(..) | Request::Repair(..));
         match outcome.unwrap_or(Err(failure)) {
             Ok(Answer::Done(Outcome::Forgotten, _)) if is_uncertain => Err(Error::Unknown(
                 "the servers no longer remember the first attempt".to_owned(),
             )),
             Ok(Answer::Done(Outcome::Refused(refusal), _)) => Err(refusal.into()),
+            Ok(Answer::Done(Outcome::Moved(next), _)) => Err(Error::Conflict { next }),
+            Ok(Answer::Done(Outcome::OtherFilter(theirs), _)) => Err(Error::OtherFilter(
+                theirs.map_or_else(|| "all items".to_owned(), |it| it.to_string()),
+            )),
             Err(error) if is_uncertain => Err(Error::Unknown(error.to_string())),
             outcome => outcome,
         }
@@ -453,7 +458,7 @@ impl Probe for Connection {
                 &self.unreadable,
                 false,
                 problem_kind::UNREADABLE_JOB,
-                "Upgrade the workers, and publish the dead letters again.",
+                "Upgrade the workers, and run `mosaik topic retry --all`.",
             ),
         ] {
             let recent = latest

@@ -137,7 +137,7 @@ impl Courier {
             return self.send_alone(server, stamp, call).await;
         }
         // A claim may wait for items, and must then hold up no other request.
-        let may_wait = matches!(call.request, wire::Request::Claim(..));
+        let may_wait = call.request.waits();
         if !may_wait && let Some(_flight) = self.start_alone(server) {
             return self.send_alone(server, stamp, call).await;
         }

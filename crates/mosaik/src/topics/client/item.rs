@@ -1,6 +1,10 @@
-//! [`Item`]: a value from a topic, with its offset, time and key.
+//! [`Item`]: a value from a topic, with its offset, time, key and headers.
 
 use {
+    crate::{
+        topics::state::{Note, decode_headers},
+        util::progress::system_time,
+    },
     core::{ops::Deref, time::Duration},
     mosaik_storage::segments::Record,
     serde::{Deserialize, Serialize},
@@ -28,7 +32,31 @@ pub struct Item<T> {
     offset: u64,
     time_ms: u64,
     key: Box<[u8]>,
-    dead_letter: Option<Box<DeadLetter>>,
+    /// Most items have none of these.
+    extras: Option<Box<Extras>>,
+}
+
+#[derive(Clone, Debug)]
+struct Extras {
+    dead_letter: Option<DeadLetter>,
+    due_ms: Option<u64>,
+    headers: Box<[u8]>,
+}
+
+impl Extras {
+    fn of(note: &[u8]) -> Self {
+        let Note { origin, annex } = Note::decode(note);
+        Self {
+            dead_letter: origin.map(|it| DeadLetter {
+                group: it.group.to_owned(),
+                offset: it.offset,
+                deliveries: it.deliveries,
+                reason: it.reason.to_owned(),
+            }),
+            due_ms: annex.due,
+            headers: annex.headers.0.into(),
+        }
+    }
 }
 
 impl<T> Item<T> {
@@ -38,7 +66,7 @@ impl<T> Item<T> {
             offset: record.offset,
             time_ms: record.time,
             key: record.key.into(),
-            dead_letter: postcard::from_bytes(record.note).ok(),
+            extras: (!record.note.is_empty()).then(|| Box::new(Extras::of(record.note))),
         }
     }
 
@@ -64,14 +92,33 @@ impl<T> Item<T> {
             .unwrap_or(SystemTime::UNIX_EPOCH)
     }
 
-    /// Returns the [ordering key](super::publisher::Publish::key), which is empty if there is none.
+    /// Returns the [ordering key](super::publish::Publish::key), which is empty if there is none.
     pub const fn key(&self) -> &[u8] {
         &self.key
     }
 
     /// Returns the origin of an item from [`Topic::dead_letters`](super::Topic::dead_letters).
     pub fn dead_letter(&self) -> Option<&DeadLetter> {
-        self.dead_letter.as_deref()
+        self.extras.as_ref()?.dead_letter.as_ref()
+    }
+
+    /// Returns when a [delayed](super::publish::Publish::after) item is due. Readers get it before that time, and even if
+    /// it has been cancelled.
+    ///
+    /// Call this as `Item::due(&item)`, also for a job. As a method, it would hide one of `T` with the same name.
+    pub fn due(item: &Self) -> Option<SystemTime> {
+        item.extras.as_ref()?.due_ms.map(system_time)
+    }
+
+    /// Returns the names and values of an item's headers. Like [`due`](Self::due), this is not a method.
+    pub fn headers(item: &Self) -> impl Iterator<Item = (&str, &str)> {
+        decode_headers(item.extras.as_ref().map_or(&[], |it| &it.headers))
+    }
+
+    /// Returns the value of a header. The case of `name` does not matter. Like [`due`](Self::due), this is not a method.
+    pub fn header<'a>(item: &'a Self, name: &str) -> Option<&'a str> {
+        let found = Self::headers(item).find(|it| it.0.eq_ignore_ascii_case(name));
+        found.map(|it| it.1)
     }
 }
 

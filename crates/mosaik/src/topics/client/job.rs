@@ -14,6 +14,7 @@ use {
         util::{impl_debug, inspection::millis},
     },
     core::{fmt::Display, ops::Deref, time::Duration},
+    mosaik_state::work::clip,
     tokio::{sync::mpsc, time::Instant},
 };
 
@@ -72,10 +73,18 @@ pub(super) struct Lease {
     pub(super) asked: Instant,
     /// The verdict if the lease is dropped.
     pub(super) fallback: Option<Verdict>,
+    /// The text that a failure carries.
+    pub(super) error: Option<String>,
 }
 
 impl Lease {
     fn send(&self, verdict: Option<Verdict>) -> impl Future<Output = Result<(), Error>> + use<> {
+        let verdict = match (verdict, self.error.clone()) {
+            (Some(Verdict::Retry { delay_ms }), Some(error)) => {
+                Some(Verdict::Fail { delay_ms, error })
+            }
+            (verdict, _) => verdict,
+        };
         batches::submit(
             &self.verdicts,
             Ok(verdict.map(|verdict| {
@@ -150,6 +159,13 @@ impl<T> Job<T> {
     #[doc(hidden)]
     pub const fn leased_at(&self) -> Instant {
         self.lease.asked
+    }
+
+    /// Says why this attempt fails, if the job then ends with [`retry`](Self::retry), [`retry_after`](Self::retry_after) or
+    /// a drop. [`Topic::pending`](super::Topic::pending) and a dead letter show the first 512 bytes of the text.
+    pub fn with_error(mut self, error: impl Display) -> Self {
+        self.lease.error = Some(clip(&error.to_string(), MAX_REASON_BYTES).to_owned());
+        self
     }
 
     /// Marks the item as done for this consumer group.

@@ -6,15 +6,18 @@ mod courier;
 mod held;
 pub(super) mod item;
 pub(super) mod job;
+mod outbox;
+pub(super) mod publish;
 pub(super) mod publisher;
 pub(super) mod reader;
+pub(super) mod repairs;
 mod trail;
 mod types;
 pub(super) mod worker;
 
 use {
     super::{
-        Config, Error, Publisher, Reader, Start, Worker,
+        Config, Error, Publisher, Reader, Start, Worker, released,
         state::{DEAD, Operation, Outcome, Settings},
         wire::{Answer, Request},
     },
@@ -61,18 +64,15 @@ impl<T> Clone for Topic<T> {
 
 async fn reports(target: &Target, request: Request) -> Result<Vec<TopicReport>, Error> {
     match target.connect(false).request(request).await? {
-        Answer::Topics(topics) => Ok(topics),
+        Answer::Reports(topics) => Ok(topics),
+        Answer::Topics(topics) => Ok(released::to_reports(&topics)),
         _ => Err(unexpected()),
     }
 }
 
 /// Returns the topics that this node may use, by name.
 pub async fn list(network: &Network) -> Result<Vec<TopicReport>, Error> {
-    reports(
-        &Target::new(network, "", Settings::default()),
-        Request::List,
-    )
-    .await
+    Topic::<()>::new(network, "").list_all().await
 }
 
 impl<T: Datum> Topic<T> {
@@ -120,6 +120,12 @@ impl<T> Topic<T> {
         self
     }
 
+    /// Like [`list`], for bindings that cannot borrow the network while they wait.
+    #[doc(hidden)]
+    pub async fn list_all(&self) -> Result<Vec<TopicReport>, Error> {
+        reports(&self.0, Request::List).await
+    }
+
     /// Returns the topic's name.
     pub fn name(&self) -> &str {
         &self.0.name
@@ -146,6 +152,19 @@ impl<T> Topic<T> {
             .ok_or_else(unexpected)
     }
 
+    /// Returns how many items [`configure`](Self::configure) would remove now, and changes nothing.
+    pub async fn would_remove(&self, config: &Config) -> Result<u64, Error> {
+        config.0.validate()?;
+        let mut target = self.0.clone();
+        target.declared = Settings::default();
+        let preview = Request::Preview(config.0.clone());
+        match target.connect(false).request(preview).await {
+            Ok(Answer::Count(count)) => Ok(count),
+            Err(Error::NotFound) => Ok(0),
+            failed => Err(failed.err().unwrap_or_else(unexpected)),
+        }
+    }
+
     /// Changes the settings that `config` states, and creates the topic if necessary. Lower limits remove
     /// items at once. Access rules replace all earlier ones.
     pub async fn configure(&self, config: Config) -> Result<(), Error> {
@@ -170,8 +189,8 @@ impl<T> Topic<T> {
             .map(drop)
     }
 
-    /// Moves a consumer group, or creates it, and returns its new offset. Running jobs become stale. An offset
-    /// that has been removed gives [`Error::Gap`].
+    /// Moves a consumer group, or creates it, and returns its new offset. Running jobs become stale, and a
+    /// filter stays. An offset that has been removed gives [`Error::Gap`].
     pub async fn reset_group(&self, group: &str, to: Start) -> Result<u64, Error> {
         self.0
             .connect(false)

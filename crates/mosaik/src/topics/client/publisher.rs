@@ -2,16 +2,18 @@
 
 use {
     super::{
-        batches::{self, Queued},
-        connection::{Connection, Session, unexpected},
+        batches,
+        connection::{Connection, unexpected},
+        outbox::{self, Outgoing, Parcel, Queue, Receipt},
+        publish::{Batch, Publish},
         types::schema_of,
     },
     crate::{
-        collections::state::{Raw, Schema},
+        collections::state::Schema,
         dynamic::Value,
         topics::{
             Error,
-            state::{Draft, Operation, Outcome, Type, hash},
+            state::{Draft, hash},
             wire::Request,
         },
         util::impl_debug,
@@ -21,22 +23,10 @@ use {
     futures::{FutureExt, future::BoxFuture},
     mosaik_primitives::Datum,
     std::sync::Arc,
-    tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    tokio::sync::{Semaphore, mpsc},
 };
 
 const MAX_QUEUED_BYTES: usize = 64 << 20;
-
-struct Outgoing {
-    id: Option<u128>,
-    key: Vec<u8>,
-    schema: u32,
-    value: Bytes,
-    /// A dynamic value that is encoded again once the topic's types are known.
-    unfitted: Option<Box<Value>>,
-    _room: OwnedSemaphorePermit,
-}
-
-type Queue = mpsc::Sender<Queued<Outgoing, u64>>;
 
 /// Appends items to a topic. Clones share one queue, and their concurrent items share commits.
 ///
@@ -75,7 +65,7 @@ impl<T: Datum> Publisher<T> {
             mpsc::channel(batches::CAPACITY),
             Arc::new(schema_of::<T>(&connection.target)),
         );
-        connection.target.discovery.tasks().spawn(run(
+        connection.target.discovery.tasks().spawn(outbox::run(
             connection.session(),
             Arc::clone(&schema),
             queued,
@@ -137,184 +127,44 @@ impl<T: Datum> Publisher<T> {
                 .filter(|_| schema == 0)
                 .cloned()
                 .map(Box::new);
-            Ok(Outgoing {
-                id: None,
-                key: Vec::new(),
-                schema,
-                value,
-                unfitted,
-                _room: room,
-            })
+            Ok(Outgoing::new((schema, value), unfitted, room))
         });
         Publish {
             queue: self.queue.clone(),
             item,
         }
     }
-}
 
-/// An item that has not been sent yet.
-#[must_use = "an item is published when this is awaited or sent"]
-pub struct Publish {
-    queue: Queue,
-    item: Result<Outgoing, Error>,
-}
-
-impl_debug! { Publish { .. } }
-
-impl Publish {
-    /// Sets an id. If one of the topic's last 100,000 ids equals it, nothing is stored, and the result is the
-    /// earlier item's offset. Use ids to publish again after a restart, or after [`Error::Unknown`].
-    pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
-        if let Ok(item) = &mut self.item {
-            item.id = Some(hash(id.as_ref()));
-        }
-        self
+    /// Prepares a batch of this publisher's items, which are stored together or not at all. They get consecutive offsets,
+    /// except for those whose ids the topic already has.
+    ///
+    /// ```
+    #[doc = crate::util::example!(server)]
+    /// use mosaik::topics::{Error, Topic};
+    ///
+    /// let ledger = Topic::<i64>::new(network, "ledger").publisher();
+    /// let transfer = || [ledger.publish(-5).key("ada"), ledger.publish(5).key("bob")];
+    /// assert_eq!(ledger.batch(transfer()).expect_end(0).await?, [0, 1]);
+    ///
+    /// let late = ledger.batch(transfer()).expect_end(0).await;
+    /// assert!(matches!(late, Err(Error::Conflict { next: 2, .. })));
+    /// # Ok(()) }
+    /// ```
+    pub fn batch(&self, items: impl IntoIterator<Item = Publish>) -> Batch {
+        Batch::new(&self.queue, &mut items.into_iter())
     }
 
-    /// Sets an ordering key of up to 255 bytes. A consumer group works on one item of a key at a time, in order.
-    /// An empty key is no key.
-    pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
-        self.item = self.item.and_then(|item| {
-            Draft::check(key.as_ref(), &[])?;
-            Ok(Outgoing {
-                key: key.as_ref().to_vec(),
-                ..item
-            })
-        });
-        self
-    }
-
-    /// Fails now if sending would fail at once, so that a program can stop before it sends later items.
-    pub fn checked(self) -> Result<Self, Error> {
-        Ok(Self {
-            item: Ok(self.item?),
-            ..self
-        })
-    }
-
-    /// Sends the item now, so that a program can send many in order before it awaits their offsets.
-    pub fn send(self) -> impl Future<Output = Result<u64, Error>> + Send + 'static {
-        batches::submit(&self.queue, self.item)
+    /// Cancels the [delayed](Publish::after) item with this id, and frees the id. The result is `false` if there is none,
+    /// or the item is already due. The request is sent at once, in order with this publisher's items.
+    pub fn cancel(&self, id: impl AsRef<[u8]>) -> BoxFuture<'static, Result<bool, Error>> {
+        cancel(&self.queue, hash(id.as_ref()))
     }
 }
 
-impl IntoFuture for Publish {
-    type IntoFuture = BoxFuture<'static, Self::Output>;
-    type Output = Result<u64, Error>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        self.send().boxed()
-    }
-}
-
-#[mosaik_macros::precompiled]
-async fn run(
-    mut session: Session,
-    schema: Arc<Schema>,
-    mut queue: mpsc::Receiver<Queued<Outgoing, u64>>,
-) {
-    while let Some(mut batch) =
-        batches::gather(&mut queue, |item| item.key.len() + item.value.len()).await
-    {
-        let (runs, refusal) = send(&mut session, &schema, &mut batch)
-            .await
-            .unwrap_or_else(|error| (Vec::new(), Some(error)));
-        // Storing the later items would leave a hole in the publisher's order.
-        let mut later = Vec::new();
-        while refusal.is_some()
-            && let Ok(item) = queue.try_recv()
-        {
-            later.push(item);
-        }
-        let mut offsets = runs
-            .into_iter()
-            .flat_map(|(first, count)| first..first.saturating_add(count.into()));
-        for item in batch.into_iter().chain(later) {
-            item.answer(
-                offsets
-                    .next()
-                    .ok_or_else(|| refusal.clone().unwrap_or_else(unexpected)),
-            );
-        }
-    }
-}
-
-/// Encodes the dynamic values that were sent before the topic had a known type. Those that do not fit fail.
-fn fit(connection: &Connection, batch: &mut Vec<Queued<Outgoing, u64>>) {
-    let types = connection.types();
-    for mut item in core::mem::take(batch) {
-        if let Some(value) = item
-            .0
-            .unfitted
-            .take()
-            .filter(|_| types.schemas.iter().len() > 0)
-        {
-            match types.encode(&value) {
-                Ok(fitted) => (item.0.schema, item.0.value) = fitted,
-                Err(error) => {
-                    item.answer(Err(error));
-                    continue;
-                }
-            }
-        }
-        batch.push(item);
-    }
-}
-
-/// Encodes a batch, in the `nested` form of its type if there is one.
-fn drafts(batch: &[Queued<Outgoing, u64>], nested: Option<&Schema>) -> Result<Bytes, Error> {
-    let mut drafts = Vec::with_capacity(batch.iter().map(|item| item.0.value.len() + 16).sum());
-    for item in batch.iter().map(|item| &item.0) {
-        let value = nested
-            .and_then(Schema::shape)
-            .map(|it| it.nest(item.value.clone()));
-        let value = value.transpose().map_err(Error::invalid)?;
-        Draft {
-            id: item.id,
-            schema: nested.map_or(item.schema, |it| it.fingerprint),
-            key: Raw(&item.key),
-            note: Raw(&[]),
-            value: Raw(value.as_ref().unwrap_or(&item.value)),
-        }
-        .encode(&mut drafts);
-    }
-    Ok(drafts.into())
-}
-
-async fn send(
-    session: &mut Session,
-    ours: &Schema,
-    batch: &mut Vec<Queued<Outgoing, u64>>,
-) -> Result<(Vec<(u64, u32)>, Option<Error>), Error> {
-    if ours.is_undeclared() {
-        if !session.connection.has_greeted() {
-            session.connection.request(Request::Status).await?;
-        }
-        fit(&session.connection, batch);
-    }
-    loop {
-        let form = session.connection.types().schemas.form_of(ours);
-        let nested = (form.fingerprint != ours.fingerprint).then_some(form);
-        match session
-            .execute(Operation::Publish(drafts(batch, nested)?))
-            .await?
-        {
-            Outcome::Published(runs, refusal) => return Ok((runs, refusal.map(Error::from))),
-            Outcome::Undeclared if ours.is_undeclared() => {
-                return Err(Error::WrongType(
-                    "the topic has been created anew".to_owned(),
-                ));
-            }
-            Outcome::Undeclared => {
-                let types = session.connection.types();
-                types.check_publisher(ours)?;
-                let form = Type::of(types.schemas.form_of(ours));
-                session
-                    .execute(Operation::Declare(form, types.version))
-                    .await?;
-            }
-            _ => return Err(unexpected()),
-        }
-    }
+fn cancel(queue: &Queue, id: u128) -> BoxFuture<'static, Result<bool, Error>> {
+    let sent = batches::submit(queue, Ok(Parcel::Cancel(id))).map(|sent| match sent? {
+        Receipt::Cancelled(is_cancelled) => Ok(is_cancelled),
+        _ => Err(unexpected()),
+    });
+    sent.boxed()
 }

@@ -10,10 +10,10 @@ use {
     crate::{
         topics::{
             Error, Start,
-            state::Place,
+            state::{Filter, Place},
             wire::{Answer, Request},
         },
-        util::impl_debug,
+        util::{impl_debug, progress::system_time},
     },
     bytes::{Buf, Bytes},
     core::{marker::PhantomData, time::Duration},
@@ -27,9 +27,6 @@ use {
 
 /// How often a reader looks for a topic that does not exist yet.
 const ABSENT_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Keeps a server's times within what every platform can represent.
-const MAX_TIME_MS: u64 = 1 << 46;
 
 type Page = Result<(Bytes, Arc<Types>), Error>;
 
@@ -45,6 +42,7 @@ pub struct Reader<T> {
     start: Start,
     until_end: bool,
     selector: Option<Selector>,
+    filter: Option<Filter>,
     decoder: Decoder,
     /// The task that reads ahead, once the start has been found.
     pages: Option<(mpsc::Receiver<Page>, AbortOnDropHandle<()>)>,
@@ -64,6 +62,7 @@ impl<T: Datum> Reader<T> {
             start,
             until_end: false,
             selector: None,
+            filter: None,
             pages: None,
             records: Bytes::new(),
             types: None,
@@ -76,6 +75,21 @@ impl<T: Datum> Reader<T> {
     #[must_use]
     pub fn with_criteria(mut self, criteria: Criteria) -> Self {
         self.selector = Some(Selector::new(criteria));
+        self
+    }
+
+    /// Returns only the items with this key. The servers select them, so no others are transferred. A gap then counts the
+    /// removed items of all keys. Call this before reading begins.
+    #[must_use]
+    pub fn with_key(mut self, key: impl AsRef<[u8]>) -> Self {
+        self.filter = Some(Filter::Key(key.as_ref().to_vec()));
+        self
+    }
+
+    /// Like [`with_key`](Self::with_key), for the items whose keys begin with `prefix`.
+    #[must_use]
+    pub fn with_key_prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.filter = Some(Filter::Prefix(prefix.as_ref().to_vec()));
         self
     }
 
@@ -100,6 +114,7 @@ impl<T: Datum> Reader<T> {
                 ));
             }
         }
+        self.filter.iter().try_for_each(Filter::check)?;
         while self.pages.is_none() {
             match self.connection.seek(self.start).await {
                 Err(Error::NotFound) if !self.until_end => {
@@ -116,6 +131,7 @@ impl<T: Datum> Reader<T> {
                         Arc::clone(&self.connection),
                         at,
                         if self.until_end { end } else { u64::MAX },
+                        self.filter.clone(),
                         sender,
                     );
                     self.pages = Some((pages, discovery.tasks().spawn_owned(fetching)));
@@ -171,6 +187,7 @@ async fn fetch(
     connection: Arc<Connection>,
     mut next: Place,
     mut end: u64,
+    filter: Option<Filter>,
     pages: mpsc::Sender<Page>,
 ) {
     let (mut resets, mut read_until) = (connection.resets(), SystemTime::now());
@@ -178,10 +195,26 @@ async fn fetch(
     while next.offset < end
         && let Ok(slot) = pages.reserve().await
     {
-        match connection
-            .request_after(Some(resets), Request::Read(next))
-            .await
-        {
+        let request = filter
+            .clone()
+            .map_or(Request::Read(next), |filter| Request::Select {
+                at: next,
+                end,
+                filter,
+            });
+        match connection.request_after(Some(resets), request).await {
+            Ok(Answer::Selected {
+                records,
+                next: after,
+                last_time,
+            }) if after.offset >= next.offset => {
+                if let Some(time) = last_time.filter(|_| after.offset > next.offset) {
+                    trail.note(after.offset - 1, time);
+                    read_until = system_time(time.saturating_add(1));
+                }
+                next = after;
+                slot.send(Ok((records, connection.types())));
+            }
             Ok(Answer::Records { at, records }) if at.offset == next.offset => {
                 let mut last = None;
                 next = Record::all(&records)
@@ -190,8 +223,7 @@ async fn fetch(
                     .fold(at, |at, record| at.after(record.size()));
                 if let Some((offset, time)) = last {
                     trail.note(offset, time);
-                    read_until =
-                        SystemTime::UNIX_EPOCH + Duration::from_millis(time.min(MAX_TIME_MS) + 1);
+                    read_until = system_time(time.saturating_add(1));
                 }
                 slot.send(Ok((
                     records.slice(..(next.position - at.position) as usize),

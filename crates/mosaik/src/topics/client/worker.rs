@@ -11,8 +11,8 @@ use {
     crate::{
         topics::{
             Error, Start,
-            state::{Claim, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
-            wire::{Answer, Request},
+            state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
+            wire::{Answer, Applicant, Request},
         },
         util::{Backoff, impl_debug, inspection::millis},
     },
@@ -60,6 +60,7 @@ pub struct Worker<T> {
     connection: Arc<Connection>,
     claim: Claim,
     backoff: Backoff,
+    filter: Option<Filter>,
     /// Where a new group starts. `None` once the group has been joined.
     start: Option<Start>,
     claimer: Arc<Mutex<(Session, Decoder)>>,
@@ -92,6 +93,7 @@ impl<T: Datum> Worker<T> {
                 until_drained: false,
             },
             backoff: Backoff::new(Duration::from_secs(1), Duration::from_mins(10)),
+            filter: None,
             start: Some(Start::First),
             verdicts,
             claiming: None,
@@ -102,6 +104,20 @@ impl<T: Datum> Worker<T> {
     /// Sets where the group starts if it does not exist yet. Default: [`Start::First`].
     pub fn start(mut self, start: Start) -> Self {
         self.start = self.start.and(Some(start));
+        self
+    }
+
+    /// Makes a new group select only the items with this key. Other items cost it nothing, and it holds none of them back.
+    ///
+    /// A group keeps its filter. A worker without one gets its group's, and a worker with another gets [`Error::OtherFilter`].
+    pub fn with_key(mut self, key: impl AsRef<[u8]>) -> Self {
+        self.filter = Some(Filter::Key(key.as_ref().to_vec()));
+        self
+    }
+
+    /// Like [`with_key`](Self::with_key), for the items whose keys begin with `prefix`.
+    pub fn with_key_prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.filter = Some(Filter::Prefix(prefix.as_ref().to_vec()));
         self
     }
 
@@ -148,7 +164,7 @@ impl<T: Datum> Worker<T> {
         self.with_prefetch(count)
     }
 
-    /// Makes `next` return `None` when the group has no unacknowledged item.
+    /// Makes `next` return `None` when the group has no unacknowledged item. Items that are not due yet do not count.
     pub const fn until_empty(mut self) -> Self {
         self.claim.until_drained = true;
         self
@@ -171,6 +187,7 @@ impl<T: Datum> Worker<T> {
             ..
         } = &self.claim;
         check_name(group)?;
+        self.filter.iter().try_for_each(Filter::check)?;
         if !(1..=MAX_CLAIMED).contains(count) || *lease_ms < 100 || *max_deliveries == 0 {
             return Err(Error::Invalid(format!(
                 "a worker needs a prefetch of 1 to {MAX_CLAIMED}, a lease of at least 100 ms, and at least one delivery"
@@ -181,9 +198,12 @@ impl<T: Datum> Worker<T> {
             // A wrong program must not leave a group behind, which would hold items back.
             self.connection.request(Request::Status).await?;
             decoder.update(self.connection.types())?;
-            session
-                .place(start, |offset| Operation::Join(group.clone(), offset))
-                .await?;
+            let filter = &self.filter;
+            let join = |offset| match filter.clone() {
+                Some(filter) => Operation::Select(group.clone(), offset, filter),
+                None => Operation::Join(group.clone(), offset),
+            };
+            session.place(start, join).await?;
             self.start = None;
         }
         Ok(())
@@ -233,10 +253,21 @@ impl<T: Datum> Worker<T> {
         if request.max_deliveries == 1 {
             request.count = 1;
         }
+        let applicant = Applicant {
+            name: self
+                .connection
+                .target
+                .discovery
+                .links()
+                .probes()
+                .name()
+                .to_owned(),
+            filter: self.filter.clone(),
+        };
         let (sender, claimed) = oneshot::channel();
         self.connection.target.discovery.tasks().spawn(async move {
             let (session, decoder) = &mut *claimer.lock().await;
-            let claimed = claim(session, decoder, &request, &verdicts).await;
+            let claimed = claim(session, decoder, &request, &applicant, &verdicts).await;
             let tasks = session.connection.target.discovery.tasks();
             // If the worker is gone, dropping the jobs hands them back.
             drop(sender.send(claimed.map(|jobs| Some(Held::new(jobs?, verdicts, tasks)))));
@@ -249,11 +280,12 @@ async fn claim<T: Datum>(
     session: &mut Session,
     decoder: &mut Decoder,
     claim: &Claim,
+    applicant: &Applicant,
     verdicts: &Verdicts,
 ) -> Result<Option<VecDeque<Job<T>>>, Error> {
     let asked = Instant::now();
     let (token, grants, records) = match session
-        .request(|turn| Request::Claim(turn, claim.clone()))
+        .request(|turn| Request::Lease(turn, claim.clone(), applicant.clone()))
         .await?
     {
         Answer::Done(Outcome::Claimed { token, grants }, records) => (token, grants, records),
@@ -271,6 +303,7 @@ async fn claim<T: Datum>(
         length,
         asked,
         fallback: Some(Verdict::Release),
+        error: None,
     });
     let leases: Vec<_> = leases.collect();
     let types = session.connection.types();

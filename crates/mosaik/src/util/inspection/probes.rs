@@ -52,9 +52,19 @@ struct Inner {
     probes: Mutex<Vec<Weak<dyn Probe>>>,
     /// The most recent first.
     refusals: Mutex<VecDeque<Refusal>>,
+    name: std::sync::OnceLock<String>,
 }
 
 impl Probes {
+    pub(crate) fn set_name(&self, name: &str) {
+        self.0.name.get_or_init(|| name.to_owned());
+    }
+
+    /// Returns the name under which reports show this node.
+    pub(crate) fn name(&self) -> &str {
+        self.0.name.get().map_or("", String::as_str)
+    }
+
     /// Includes `probe` in reports for as long as it exists.
     pub(crate) fn add(&self, probe: &Arc<impl Probe + 'static>) {
         let mut probes = self.0.probes.lock();

@@ -245,12 +245,14 @@ reports! {
         pub drops_oldest: bool,
         /// Whether the topic has access rules of its own.
         pub requires_tickets: bool,
-        /// The slowest consumer group, while the topic is full and refuses items.
+        /// The slowest consumer group, while the topic is full and refuses items. Empty if delayed items fill it.
         pub blocked_by: Option<String>,
         /// The consumer groups, by name.
         pub groups: Vec<ConsumerGroupReport>,
         /// The keepers that are not known to have every item.
         pub incomplete: Vec<Digest>,
+        /// The items that are not due yet. They count towards no group's lag.
+        pub delayed: u64,
     }
 
     /// A consumer group of a topic. Its counts start when it is created or reset.
@@ -259,16 +261,21 @@ reports! {
         pub name: String,
         /// The oldest offset that the group has not acknowledged.
         pub offset: u64,
-        /// The items that the group has not acknowledged.
+        /// The items that the group has not acknowledged. A group that has a filter and is more than 1,024 items
+        /// behind also counts the later ones that it will not select.
         pub lag: u64,
         /// The items that workers hold.
         pub leased: u64,
-        /// The items that have become dead letters.
+        /// The items that have become dead letters, less those that were retried or discarded.
         pub dead_letters: u64,
         /// The unacknowledged items that retention has removed.
         pub missed: u64,
         /// How long the group has had items without finishing any.
         pub stalled_ms: u64,
+        /// The items that wait for another attempt after a failure.
+        pub failing: u64,
+        /// Whether the group selects items by their keys.
+        pub has_filter: bool,
     }
 
     /// The jobs of a queue.

@@ -17,7 +17,7 @@ use {
             self, Cell, Lock, Locks, Map, Once, PriorityQueue, RetryPolicy, Set,
             dynamic::{
                 CollectionType, DynamicCellClient, DynamicMap, DynamicMapClient, DynamicQueue,
-                DynamicQueueClient, DynamicSetClient,
+                DynamicQueueClient, DynamicSetClient, MapChange,
             },
         },
         dynamic::{Shape, Value},
@@ -25,7 +25,7 @@ use {
         keepers::{Cluster, Grant, Right, Selection},
         topics::{self, Start, Topic},
     },
-    std::{fs, path::Path},
+    std::{fs, path::Path, time::SystemTime},
 };
 
 const LEASE: Duration = Duration::from_mins(5);
@@ -207,6 +207,25 @@ impl Table<'_> {
             WRITE => insert(0, 50, 1), insert_if_absent(0, 51, 1), extend([(0, 52, 1)]), update_priority(&50, 1), remove(&50),
                 requeue(&1), clear();
         );
+        rows!(self, "collections/client/queue", remote; ANY => pending().try_next(););
+        let now = SystemTime::now();
+        rows!(self, "collections/claims/repairs", remote;
+            WRITE => retry(&1), skip(&1), discard(&1), cancel(&1), insert_after(LEASE, 0, 60, 1), insert_at(now, 0, 61, 1);
+        );
+        rows!(self, "collections/claims/repairs", replica;
+            WRITE => retry(&1), skip(&1), discard(&1), cancel(&1), insert_after(LEASE, 0, 60, 1), insert_at(now, 0, 61, 1);
+        );
+        let dead_letter = async || {
+            let theirs = Queue::client(self.secured.admin(), self.id("remote"));
+            succeeds("a job", theirs.insert(0, 70, 1)).await;
+            succeeds(
+                "a letter",
+                succeeds("a claim", theirs.claim_next(LEASE)).await.reject(),
+            )
+            .await;
+            &remote
+        };
+        rows!(self, "collections/claims/repairs", dead_letter().await; WRITE => retry_dead_letters(), discard_dead_letters(););
         rows!(self, "collections/claims/next", replica;
             WORK => claim(LEASE), claim_with(LEASE, policy), claim_next(LEASE), claim_next_with(LEASE, policy);
         );
@@ -233,6 +252,7 @@ impl Table<'_> {
             self.jobs("dynamic-remote").await,
         );
         let (pairs, keys) = (&[(one.clone(), one.clone())], core::slice::from_ref(one));
+        let changes = &[MapChange::Remove(one.clone())];
         let (maps, queues) = (
             CollectionType::map(shape, shape),
             CollectionType::queue(shape, shape, shape),
@@ -241,7 +261,7 @@ impl Table<'_> {
         rows!(self, "collections/dynamic/clients", map;
             READ => get(one), contains_key(one), keys("").try_next(), entries("").try_next(), changes("").try_next();
             WRITE => insert(one, one, None), extend(pairs, None), compare_exchange(one, None, Some(one), None), add(one, one, None),
-                remove(keys);
+                remove(keys), transact(&[], changes), clear();
         );
         let set =
             DynamicSetClient::open(node, there, &CollectionType::set(shape), config()).unwrap();
@@ -252,13 +272,14 @@ impl Table<'_> {
         let queue = DynamicQueueClient::open(node, there, &queues, config()).unwrap();
         rows!(self, "collections/dynamic/clients", queue;
             WORK => claim(LEASE, policy), claim_next(LEASE, policy);
-            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one);
+            ANY => get(one), pending().try_next();
+            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one), clear();
         );
         let map = DynamicMap::open(node, here, &maps, config()).unwrap();
         rows!(self, "collections/dynamic/mod", map; READ => refreshed(););
         rows!(self, "collections/dynamic/map", map;
             WRITE => insert(one, one, None), extend(pairs, None), compare_exchange(one, None, Some(one), None), add(one, one, None),
-                remove(keys);
+                remove(keys), transact(&[], changes);
         );
         let (dead, theirs) = (
             &Value::Unsigned(0),
@@ -295,24 +316,31 @@ impl Table<'_> {
         let orders = Topic::<u8>::new(&self.node, &self.name("orders"));
         let listed = succeeds("a listing", topics::list(&self.node)).await;
         assert_eq!(listed.len(), if ANY.contains(self.right) { 2 } else { 0 });
-        self.rows
-            .borrow_mut()
-            .push(("topics/client/mod".into(), "list".into()));
+        let listings = ["list", "list_all"].map(|it| ("topics/client/mod".into(), it.into()));
+        self.rows.borrow_mut().extend(listings);
         for topic in [orders.dead_letters(), orders] {
             let (publisher, worker) = (
                 topic.publisher(),
                 tokio::sync::Mutex::new(topic.worker(self.right).start(Start::First)),
             );
-            rows!(self, "topics/client/publisher", publisher; "write work manage" => online(););
-            rows!(self, "topics/client/publisher", publisher.publish(1); WRITE => send(););
+            rows!(self, "topics/client/publisher", publisher; "write work manage" => online(); WRITE => cancel("id"););
+            rows!(self, "topics/client/publish", publisher.publish(1); WRITE => send(););
+            rows!(self, "topics/client/publish", publisher.batch([publisher.publish(1).after(LEASE)]); WRITE => send(););
             rows!(self, "topics/client/reader", topic.reader(Start::First); "read work manage" => online(); "read manage" => next(););
             rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(););
             rows!(self, "topics/client/worker", topic.worker("of-another-service"); "manage" => online(););
             rows!(self, "topics/client/job", some(worker.lock().await.next().await)?;
                 WORK => done(), ack(), retry(), retry_after(LEASE), release(), renew(), extend(), reject("bad");
             );
+            let theirs = Topic::<u8>::new(self.secured.admin(), topic.name());
+            succeeds("a group", theirs.reset_group(self.right, Start::First)).await;
+            rows!(self, "topics/client/repairs", topic;
+                "read work manage" => pending(self.right).try_next();
+                "manage" => retry(self.right, 0), skip(self.right, 0), discard(self.right, 0), retry_dead_letters(self.right),
+                    discard_dead_letters(self.right);
+            );
             rows!(self, "topics/client/mod", topic;
-                ANY => status();
+                ANY => status(), would_remove(&topics::Config::default());
                 "manage" => configure(topics::Config::default()), reset_group(self.right, Start::Now), delete_group(self.right),
                     accept_loss(), delete();
             );

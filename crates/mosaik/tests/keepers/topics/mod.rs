@@ -1,6 +1,7 @@
 //! Topics, through the public API. The tool's tests run seeded histories of faults on real servers.
 
 mod access;
+mod features;
 mod files;
 mod handles;
 mod many;

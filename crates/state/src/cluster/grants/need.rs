@@ -4,7 +4,7 @@ use {
     super::{MAX_PATTERN_BYTES, Right},
     crate::{
         cluster::registry::TOPIC_PREFIX,
-        collections::{State, snapshot::Command, succession::Transition},
+        collections::{Remark, State, snapshot::Command, succession::Transition},
         topics::root,
     },
     mosaik_primitives::Digest,
@@ -89,7 +89,7 @@ impl Need {
                 | Transition::Discard,
             ) => Self::Manage,
             // Only merges send these, and a trailer can change times to live.
-            _ if !trailer.is_empty() => Self::Grow,
+            _ if !trailer.is_empty() && Remark::decode(trailer).is_none() => Self::Grow,
             Command::Guarded(..) | Command::Displaced(..) | Command::RaiseTokens(_) => Self::Grow,
             Command::Declare(_)
             | Command::Tick

@@ -123,6 +123,11 @@ pub trait Rules<S: State> {
         false
     }
 
+    /// Replaces an operation's delay with its time in the losing side's `state`, so that it does not start again.
+    fn anchor<'a>(_state: &S, operation: S::Operation<'a>) -> S::Operation<'a> {
+        operation
+    }
+
     /// Like [`Rules::carry`], for an operation that is carried as its lasting effect on `content`,
     /// the losing side's content. Returns `None` to leave the operation to the other rules.
     fn carry_effect<'a>(

@@ -3,9 +3,12 @@
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
-    crate::collections::{
-        Cx, Item, Notes, Priority, Pushed, Queue, QueueOperation, Queued, Raw, State,
-        snapshot::Content,
+    crate::{
+        collections::{
+            Cx, Item, Notes, Priority, Pushed, Queue, QueueOperation, Queued, Raw, Repair, State,
+            snapshot::Content,
+        },
+        work::Due,
     },
     mosaik_primitives::Digest,
     std::collections::HashSet,
@@ -32,6 +35,21 @@ impl<P: Priority> Rules<Self> for Queue<P> {
 
     fn upgrades(operation: &QueueOperation<'_>) -> bool {
         operation.upgrades()
+    }
+
+    /// A job that has gone keeps its delay, or it could run before its removal is replayed.
+    fn anchor<'a>(
+        state: &Self,
+        operation: <Self as State>::Operation<'a>,
+    ) -> <Self as State>::Operation<'a> {
+        match operation {
+            QueueOperation::Schedule(entry, _)
+                if state.table.get(entry.key.0).and_then(job) == Some(pushed(&entry)) =>
+            {
+                QueueOperation::Schedule(entry, Due::At(state.due_at(entry.key.0).unwrap_or(0)))
+            }
+            other => other,
+        }
     }
 
     /// Attempts cannot be replayed, because claims end in a merge and leases expire without a
@@ -90,14 +108,23 @@ impl<P: Priority> Rules<Self> for Queue<P> {
                 _,
             )
             | (QueueOperation::Clear | QueueOperation::Settle { .. }, Some([])) => return None,
-            (QueueOperation::Requeue(_), _) => {
+            (QueueOperation::Requeue(_) | QueueOperation::Repair(_, Repair::Hasten), _)
+            | (QueueOperation::Repair(..), None) => {
                 return past.can_guard.then(|| Carried::new(Form::Plain, operation));
             }
-            (QueueOperation::InsertEvicting(..), _) if past.can_guard => push(operation),
+            (QueueOperation::InsertEvicting(..) | QueueOperation::Schedule(..), _)
+                if past.can_guard =>
+            {
+                push(operation)
+            }
             (
                 QueueOperation::InsertIfAbsent(entry) | QueueOperation::InsertEvicting(entry, _),
                 _,
             ) => push(QueueOperation::Insert(*entry)),
+            // A member that knows no delays would run the job early.
+            (QueueOperation::Schedule(entry, _), _) => {
+                Carried::new(Form::Displaced, QueueOperation::Insert(*entry))
+            }
             (QueueOperation::Insert(_) | QueueOperation::Extend(_), _) => push(operation),
             (QueueOperation::Exchange { .. }, _) => {
                 Carried::new(Form::Plain, operation).finding(found)
@@ -130,7 +157,9 @@ impl<P: Priority> Rules<Self> for Queue<P> {
         let is_unchanged = |key: &Raw<'_>| current(key).is_none_or(|job| found.contains(&job));
         let is_there = |entry: &Pushed<'_>| current(&entry.key) == Some(pushed(entry));
         let holds = match &operation {
-            QueueOperation::Insert(entry) => is_unchanged(&entry.key),
+            QueueOperation::Insert(entry) | QueueOperation::Schedule(entry, _) => {
+                is_unchanged(&entry.key)
+            }
             // Only the entry whose eviction the caller was told of may make room.
             QueueOperation::InsertEvicting(entry, _) if is_unchanged(&entry.key) => {
                 let evicted = found.iter().find(|(key, ..)| *key != entry.key.0);
@@ -182,6 +211,7 @@ impl<P: Priority> Rules<Self> for Queue<P> {
         let written: Vec<Item> = match operation {
             QueueOperation::Insert(entry)
             | QueueOperation::InsertIfAbsent(entry)
+            | QueueOperation::Schedule(entry, _)
             | QueueOperation::InsertEvicting(entry, _) => vec![item(cx.schema, pushed(&entry))],
             QueueOperation::Extend(entries) => {
                 let jobs = entries.iter().map(pushed);
@@ -209,6 +239,7 @@ impl<P: Priority> Rules<Self> for Queue<P> {
             | QueueOperation::Take { .. }
             | QueueOperation::Fail { .. }
             | QueueOperation::Requeue(_)
+            | QueueOperation::Repair(..)
             | QueueOperation::Adopt { .. } => return None,
         };
         let is_there = |item: &Item| current(Raw(item.key())).and_then(job) == job(item);

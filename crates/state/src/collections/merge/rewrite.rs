@@ -113,6 +113,7 @@ impl<S: State> Rewriter<S> {
                 return command.to_vec();
             }
         };
+        let operation = S::Merge::anchor(&self.content.state, operation);
         if let Some(carried) = S::Merge::carry_effect(&self.content, &operation, past) {
             return Self::pack_carried(schema, carried);
         }

@@ -4,7 +4,10 @@
 
 use {
     super::{Failures, Next, Policy, Queue, Queued},
-    crate::collections::{Cx, Item, Notes, Priority, Raw, Timer},
+    crate::{
+        collections::{Cx, Item, Notes, Priority, Raw, Timer},
+        work::LEASE_ENDED,
+    },
     core::time::Duration,
     mosaik_primitives::Digest,
     mosaik_primitives::backoff::Backoff,
@@ -71,7 +74,9 @@ impl<P: Priority> Queue<P> {
     }
 
     pub(super) fn is_held(&self, key: &[u8]) -> bool {
-        self.timers.get(key).is_some() || self.dead.contains(key)
+        self.timers.get(key).is_some()
+            || self.dead.contains(key)
+            || self.schedule.by_key.contains_key(key)
     }
 
     pub fn has_free(&self) -> bool {
@@ -95,12 +100,12 @@ impl<P: Priority> Queue<P> {
         self.progress.get(key).map_or(0, |it| it.attempts)
     }
 
-    /// Returns the failures of the job at `key`, or `None` if it has not been tried.
+    /// Returns the failures of the job at `key`, or `None` if it has neither been tried nor delayed.
     pub fn failures(&self, key: &[u8]) -> Option<Failures> {
-        let progress = self.progress.get(key).filter(|it| !it.is_replaced)?;
-        let delay = self.timers.left(key).filter(|_| !self.is_claimed(key));
+        let progress = self.progress.get(key).filter(|it| !it.is_replaced);
+        let delay = self.delay_left(key);
         Some(Failures {
-            attempts: progress.attempts,
+            attempts: progress.map(|it| it.attempts).or(delay.map(|_| 0))?,
             delay: (!self.dead.contains(key)).then(|| delay.unwrap_or(0)),
         })
     }
@@ -110,7 +115,7 @@ impl<P: Priority> Queue<P> {
     }
 
     /// Takes an entry out of the free ones.
-    fn hold(&mut self, key: &[u8]) {
+    pub(super) fn hold(&mut self, key: &[u8]) {
         let rank = self.table.get(key).and_then(|item| self.rank(item));
         let free = self.free.get_or_insert_with(|| self.order.clone());
         if let Some(rank) = rank {
@@ -119,8 +124,8 @@ impl<P: Priority> Queue<P> {
     }
 
     /// Returns an entry that is no longer held to the free ones.
-    fn offer(&mut self, key: &[u8]) {
-        if self.timers.len() == 0 && self.dead.is_empty() {
+    pub(super) fn offer(&mut self, key: &[u8]) {
+        if !self.timers.is_running() && self.dead.is_empty() {
             self.free = None;
             return;
         }
@@ -132,7 +137,7 @@ impl<P: Priority> Queue<P> {
     }
 
     /// Ends the claim or delay of `key`. Returns whether there was one.
-    fn stop_timer(&mut self, key: &[u8]) -> bool {
+    pub(super) fn stop_timer(&mut self, key: &[u8]) -> bool {
         let timer = self.timers.remove(key);
         timer
             .map(|timer| self.claims.remove(&timer.given))
@@ -142,7 +147,8 @@ impl<P: Priority> Queue<P> {
     /// Makes the entry at `key` a free job that has never been tried.
     pub(super) fn reset(&mut self, key: &[u8]) {
         let was_dead = self.progress.remove(key).is_some() && self.dead.remove(key).is_some();
-        if self.stop_timer(key) || was_dead {
+        self.remarks.remove(key);
+        if self.unschedule(key) | self.stop_timer(key) || was_dead {
             self.offer(key);
         }
     }
@@ -163,6 +169,7 @@ impl<P: Priority> Queue<P> {
     fn grant(&mut self, key: &[u8], lease: u64, cx: Cx) {
         self.timers.set(key, lease, cx.index);
         self.claims.insert(cx.index, key.into());
+        self.note_attempt(key);
         self.hold(key);
     }
 
@@ -212,8 +219,10 @@ impl<P: Priority> Queue<P> {
         if is_done && !progress.is_replaced {
             return self.remove(&key, notes);
         }
+        let remarks = self.remarks.get(&key).cloned();
         self.reset(&key);
         if progress.attempts > 1 && !progress.is_replaced {
+            self.remarks.extend(remarks.map(|it| (key.clone(), it)));
             progress.attempts -= 1;
             self.progress.insert(key, progress);
         }
@@ -225,6 +234,7 @@ impl<P: Priority> Queue<P> {
             return false;
         };
         self.stop_timer(item.key());
+        self.note_failure(item.key(), None);
         self.after_failure(item.key(), next);
         notes.findings.found.push(item);
         true
@@ -233,6 +243,10 @@ impl<P: Priority> Queue<P> {
     /// Ends a delay, or a claim whose worker has not reported. `timer` has already been removed.
     pub(super) fn expire(&mut self, key: &[u8], timer: Timer) {
         if self.claims.remove(&timer.given).is_some() {
+            // Before the upgrade, a worker that fails lets its lease end.
+            if self.is_upgraded {
+                self.note_failure(key, Some(LEASE_ENDED));
+            }
             self.after_failure(key, Next::AfterBackoff);
         } else {
             self.offer(key);
@@ -244,6 +258,7 @@ impl<P: Priority> Queue<P> {
         let progress = self.progress.get(key).copied().unwrap_or_default();
         if progress.is_replaced {
             self.progress.remove(key);
+            self.remarks.remove(key);
             self.offer(key);
         } else {
             self.postpone(key, progress.delay(next));
@@ -288,7 +303,8 @@ impl<P: Priority> Queue<P> {
                 progress.policy.max_attempts = Some(0);
             }
         } else if !self.dead.contains(key) {
-            let ours = self.timers.left(key).unwrap_or(0);
+            let ours = self.delay_left(key).unwrap_or(0);
+            self.unschedule(key);
             self.stop_timer(key);
             self.postpone(key, theirs.delay.map(|delay| delay.max(ours)));
         }

@@ -1,7 +1,7 @@
 //! [`QueueOperation`]: the commands of a queue, as they are stored in the log.
 
 use {
-    crate::collections::Raw,
+    crate::{collections::Raw, work::Due},
     core::ops::Bound,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
@@ -96,6 +96,20 @@ pub enum QueueOperation<'a> {
         /// The losing side's highest fencing token, which future tokens must exceed.
         token: u64,
     },
+    /// Like `InsertIfAbsent`, for a job that cannot be claimed until it is due.
+    Schedule(#[serde(borrow)] Pushed<'a>, Due),
+    Repair(#[serde(borrow)] Raw<'a>, Repair),
+}
+
+/// A change that applies to a job only in one state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Repair {
+    /// Ends the delay after a failure.
+    Hasten,
+    /// Removes a delayed job that has not been tried.
+    Cancel,
+    /// Removes a dead letter.
+    Discard,
 }
 
 impl QueueOperation<'_> {
@@ -110,7 +124,12 @@ impl QueueOperation<'_> {
                 | Self::InsertIfAbsent(_)
                 | Self::InsertEvicting(..)
                 | Self::Adopt { .. }
-        )
+        ) || self.extends()
+    }
+
+    /// Returns whether nodes of 0.6.0 cannot decode this operation.
+    pub const fn extends(&self) -> bool {
+        matches!(self, Self::Schedule(..) | Self::Repair(..))
     }
 }
 

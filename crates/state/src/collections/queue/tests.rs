@@ -1,12 +1,17 @@
 //! Model tests of upgraded queues, and their behaviour in merges and beside nodes of `bc0eff1`.
 
 use {
-    super::{End, Next, Policy, Pushed, Queue, QueueOperation, Queued, eviction::Forgotten},
-    crate::collections::{
-        Cx, Item, Priority, Raw, State,
-        merge::{Journal, Rewriter, is_portable},
-        snapshot::{Command, Content, encode},
-        tests::{key_hasher, saved_and_restored},
+    super::{
+        End, Next, Policy, Pushed, Queue, QueueOperation, Queued, Repair, eviction::Forgotten,
+    },
+    crate::{
+        collections::{
+            Cx, Item, Priority, Raw, Remark, State,
+            merge::{Journal, Rewriter, is_portable},
+            snapshot::{Command, Content, EXTENDED_REVISION, encode},
+            tests::{key_hasher, saved_and_restored},
+        },
+        work::{self, Due},
     },
     bytes::Bytes,
     core::{num::NonZero, slice::from_ref},
@@ -145,7 +150,7 @@ impl Job {
 type Step = (u64, u8, u8, u8, u8);
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    vec((0..250u64, 0..24u8, 0..6u8, 0..4u8, 0..3u8), 0..150)
+    vec((0..250u64, 0..30u8, 0..6u8, 0..4u8, 0..3u8), 0..150)
 }
 
 #[derive(Clone, Default)]
@@ -252,6 +257,25 @@ impl Model {
                 }
                 (QueueOperation::Fail { claim, next }, is_held)
             }
+            24..=26 => {
+                let (delay, fits) = (
+                    u64::from(value) * 400,
+                    !exists && self.insert(key, priority, value, index),
+                );
+                if let Some(job) = self.jobs.get_mut(&key).filter(|_| fits && delay > 0) {
+                    job.stage = Stage::Delayed { until: now + delay };
+                }
+                let due = [Due::After(delay), Due::At(now + delay)][usize::from(what % 2)];
+                (QueueOperation::Schedule(entry, due), fits)
+            }
+            27..=29 => {
+                let repair =
+                    [Repair::Hasten, Repair::Cancel, Repair::Discard][usize::from(what - 27)];
+                (
+                    QueueOperation::Repair(entry.key, repair),
+                    self.repair(key, repair),
+                )
+            }
             _ => (take(&candidates), self.take(&candidates, index, now)),
         };
         assert_eq!(replica.run(operation), expected);
@@ -259,6 +283,20 @@ impl Model {
             let evicted = replica.state().evicted(index).unwrap();
             assert_eq!(evicted.map(|item| item.key()[0]), self.evicted);
         }
+    }
+
+    fn repair(&mut self, key: u8, repair: Repair) -> bool {
+        let Some(job) = self.jobs.get_mut(&key) else {
+            return false;
+        };
+        match (repair, job.stage, job.attempts) {
+            (Repair::Hasten, Stage::Delayed { .. }, 1..) => job.stage = Stage::Free,
+            (Repair::Cancel, Stage::Delayed { .. }, 0) | (Repair::Discard, Stage::Dead, _) => {
+                self.jobs.remove(&key);
+            }
+            _ => return false,
+        }
+        true
     }
 
     fn take(&mut self, candidates: &[u8], claim: u64, now: u64) -> bool {
@@ -288,6 +326,16 @@ impl Model {
         order.sort_by_key(|(_, job)| (u8::MAX - job.priority, job.since));
         let highest_first = order.iter().map(|it| *it.0);
         assert!(state.highest_first().map(key).eq(highest_first));
+        for (key, job) in &self.jobs {
+            let standing = state.standing(&[*key]);
+            let expected = match job.stage {
+                Stage::Free => (work::Stage::Ready, None),
+                Stage::Claimed { .. } => (work::Stage::Claimed, None),
+                Stage::Delayed { until } => (work::Stage::Delayed, Some(until)),
+                Stage::Dead => (work::Stage::Dead, None),
+            };
+            assert_eq!((standing.stage, standing.next_try), expected);
+        }
         for (claimed, claim) in &self.claims {
             let holds = self.jobs.get(claimed).is_some_and(Job::is_claimed);
             assert_eq!(state.claimed(*claim).map(key), holds.then_some(*claimed));
@@ -330,6 +378,7 @@ proptest! {
         let for_legacy = loser.carried(0, false);
         prop_assert!(for_legacy.iter().all(|command| is_portable::<Queue<u8>>(command)));
         let (mut winner, mut last) = (Replica::<u8>::new(), Replica::<u8>::new());
+        (winner.cx.at, last.cx.at) = (loser.cx.at, loser.cx.at);
         for command in loser.carried(0, true) {
             winner.commit(command);
         }
@@ -422,4 +471,39 @@ fn a_queue_is_compatible_with_older_versions_until_it_is_upgraded() {
         new.run(QueueOperation::Insert(pushed(&2, &2, &2)));
         assert!(!new.run(QueueOperation::Claim(LEASE)));
     }
+}
+
+#[test]
+fn a_worker_and_its_error_are_kept_but_change_nothing_for_older_versions() {
+    let (mut plain, mut remarked) = (Replica::<u8>::new(), Replica::<u8>::new());
+    let (entry, error) = (pushed(&1, &1, &1), "é".repeat(999));
+    let (claim, is_done) = (2, false);
+    for (operation, remark) in [
+        (QueueOperation::Insert(entry), None),
+        (QueueOperation::Claim(LEASE), Some(Remark::Worker("mailer"))),
+        (
+            QueueOperation::Settle { claim: 0, is_done },
+            Some(Remark::Error(claim, &error)),
+        ),
+    ] {
+        plain.run(operation);
+        let trailer = remark.map(|it| it.encode()).unwrap_or_default();
+        remarked.commit([&plain.log.last().unwrap()[..], &trailer].concat().into());
+        remarked.reload();
+        let [ours, theirs] = [&remarked, &plain].map(|it| &it.copy.content);
+        assert_eq!(
+            (ours.digest().unwrap(), ours.revision()),
+            (theirs.digest().unwrap(), 0)
+        );
+    }
+    let standing = remarked.state().standing(&[1]);
+    assert_eq!(standing.worker.as_deref(), Some("mailer"));
+    assert_eq!(
+        standing.error.as_deref(),
+        Some(&error[..work::MAX_ERROR_BYTES])
+    );
+
+    remarked.run(QueueOperation::Schedule(pushed(&2, &2, &2), Due::After(1)));
+    remarked.reload();
+    assert_eq!(remarked.copy.content.revision(), EXTENDED_REVISION);
 }

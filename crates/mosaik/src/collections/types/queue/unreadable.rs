@@ -16,7 +16,7 @@ use {
 };
 
 /// Returns an entry without its priority, in the form that a map stores.
-pub(super) fn without_priority(item: &Item) -> Option<Item> {
+pub(in crate::collections) fn without_priority(item: &Item) -> Option<Item> {
     Some(Item::new(
         item.schema(),
         item.key(),
@@ -94,7 +94,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         if self.is_skipped(item) {
             return None;
         }
-        self.job(item).map_err(|why| self.skip(item, why)).ok()
+        self.job(item).map_err(|why| self.pass_over(item, why)).ok()
     }
 
     /// Returns whether an entry is worth claiming. A value of this program's own type is not
@@ -109,7 +109,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         skipped.get(item.key()).is_some_and(|it| it.is_same(item))
     }
 
-    pub(in crate::collections) fn skip(&self, item: &Item, why: Unreadable) {
+    pub(in crate::collections) fn pass_over(&self, item: &Item, why: Unreadable) {
         self.shared.hide::<()>(Err(why));
         let mut skipped = self.shared.reader.skipped.0.lock();
         skipped.insert(item.key().into(), item.clone());

@@ -1,0 +1,116 @@
+//! The leader's duties towards delayed items and filters (ADR 53).
+
+use {
+    super::{
+        machine::wall_clock,
+        replica::Replica,
+        resting::{INTERVAL, Rest},
+    },
+    crate::topics::{Error, state::Operation, wire::Fault},
+    core::time::Duration,
+    tokio::time::{sleep, timeout},
+};
+
+/// The shortest time between two ticks for due items, so that one serves many.
+const TICK_GAP: Duration = Duration::from_millis(5);
+/// The longest wait without a look at the clock, which may have been set.
+const MAX_WAIT: Duration = Duration::from_mins(1);
+
+impl Replica {
+    /// Commits a tick when an item is due. Other ticks can be late by `INTERVAL`.
+    pub(super) async fn tick_when_due(&self) {
+        let (mut due, mut leadership) = (
+            self.store.due.subscribe(),
+            self.group.shared().leadership.subscribe(),
+        );
+        loop {
+            leadership.mark_unchanged();
+            let next = due.borrow_and_update().filter(|_| self.group.is_leader());
+            let news = async {
+                tokio::select! {
+                    Ok(()) = due.changed() => {}
+                    Ok(()) = leadership.changed() => {}
+                }
+            };
+            match next.map(|due| Duration::from_millis(due.saturating_sub(wall_clock()))) {
+                None => news.await,
+                Some(Duration::ZERO) => match self.commit(Operation::Tick).await {
+                    Ok(()) => sleep(TICK_GAP).await,
+                    Err(fault) => {
+                        tracing::debug!(?fault, "cannot release a topic's delayed items");
+                        sleep(INTERVAL).await;
+                    }
+                },
+                Some(left) => drop(timeout(left.min(MAX_WAIT), news).await),
+            }
+        }
+    }
+
+    /// Moves the items that outlast their segments, and moves idle groups past the items that are not theirs.
+    pub(super) async fn free_the_log(&self) {
+        let (mut rest, mut has_failed) = (Rest::new(&self.store), false);
+        loop {
+            rest.pause(INTERVAL, has_failed).await;
+            has_failed = false;
+            let mut is_busy = true;
+            while is_busy && self.group.is_leader() && self.store.state.read().is_extended {
+                is_busy = false;
+                for outcome in [
+                    Box::pin(self.shelve()).await,
+                    Box::pin(self.advance_idle()).await,
+                ] {
+                    match outcome {
+                        Ok(has_worked) => is_busy |= has_worked,
+                        // Missing items and a missing majority are reported as problems.
+                        Err(fault) => {
+                            tracing::debug!(?fault, "cannot free a topic's log");
+                            has_failed = true;
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    async fn shelve(&self) -> Result<bool, Fault> {
+        let items = self.store.state.read().to_shelve();
+        if items.is_empty() {
+            return Ok(false);
+        }
+        let handles: Vec<_> = items.iter().map(|it| it.handle).collect();
+        let records = self.kept(handles.clone()).await?;
+        let found = handles.into_iter().zip(&records);
+        let handles = found.filter(|it| !it.1.is_empty()).map(|it| it.0).collect();
+        self.commit(Operation::Shelve(handles, records.concat().into()))
+            .await?;
+        Ok(true)
+    }
+
+    async fn advance_idle(&self) -> Result<bool, Fault> {
+        let names: Vec<_> = {
+            let state = self.store.state.read();
+            let idle = state.groups.iter().filter(|(_, it)| state.needs_scan(it));
+            idle.map(|(name, _)| name.clone()).collect()
+        };
+        let (mut has_worked, mut failure) = (false, None);
+        for name in names {
+            match self.advance(&name).await {
+                Ok(()) => has_worked = true,
+                Err(fault) => failure = Some(fault),
+            }
+        }
+        failure.filter(|_| !has_worked).map_or(Ok(has_worked), Err)
+    }
+
+    /// Brings a group's next items into its window.
+    pub(super) async fn advance(&self, name: &str) -> Result<(), Fault> {
+        match self.scan(name, None).await {
+            (scan, Err(error))
+                if scan.from.covers(&scan.to) && !matches!(error, Error::Gap { .. }) =>
+            {
+                Err(error.into())
+            }
+            (scan, _) => self.commit(Operation::Advance(name.to_owned(), scan)).await,
+        }
+    }
+}

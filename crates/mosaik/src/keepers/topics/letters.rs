@@ -1,0 +1,279 @@
+//! Moves dead letters to their topic, and finds there those that are still open.
+
+use {
+    super::{
+        Host,
+        reading::PAGE_BYTES,
+        replica::Replica,
+        resting::{INTERVAL, Rest},
+        scanning::MAX_PAGES,
+    },
+    crate::{
+        collections::state::Raw,
+        topics::{
+            Error, MAX_HEADER_BYTES, MAX_ITEM_BYTES,
+            state::{
+                Annex, Burial, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin, Place,
+                Settings, hash,
+            },
+            wire::{Fault, Seek},
+        },
+        util::inspection::problem_kind,
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_state::work::{Stage, Standing},
+    mosaik_storage::segments::Record,
+    std::sync::Weak,
+    tokio::time::Instant,
+};
+
+/// Creating the topic of dead letters normally takes less than this.
+const GRACE: Duration = Duration::from_secs(15);
+
+/// A dead letter that has been neither retried nor discarded.
+pub(super) struct Open {
+    pub(super) letter: Letter,
+    pub(super) offset: u64,
+    pub(super) key: Vec<u8>,
+    pub(super) standing: Standing,
+    /// The item as its topic had it.
+    pub(super) record: Bytes,
+}
+
+/// A part of the topic of dead letters.
+#[derive(Default)]
+pub(super) struct Search {
+    pub(super) open: Vec<Open>,
+    /// Every letter that was searched precedes this.
+    pub(super) next: Letter,
+    /// The offset at which the search is to end.
+    pub(super) end: u64,
+}
+
+impl Search {
+    pub(super) fn rest(&self) -> Option<u64> {
+        Some(self.next.offset).filter(|next| *next < self.end)
+    }
+}
+
+impl Open {
+    fn of(letter: Letter, record: &Record<'_>, group: &str) -> Option<Self> {
+        let Note { origin, annex } = Note::decode(record.note);
+        let origin = origin.filter(|it| it.group == group)?;
+        let note = Note {
+            origin: None,
+            annex: Annex {
+                time: None,
+                worker: None,
+                ..annex
+            },
+        };
+        let mut original = Vec::new();
+        Record {
+            offset: origin.offset,
+            time: annex.time.unwrap_or(record.time),
+            note: &note.encode(),
+            ..*record
+        }
+        .encode(0, &mut original);
+        Some(Self {
+            letter,
+            offset: origin.offset,
+            key: record.key.to_vec(),
+            standing: Standing {
+                stage: Stage::Dead,
+                attempts: origin.deliveries,
+                worker: annex.worker.map(str::to_owned),
+                error: Some(origin.reason.to_owned()),
+                next_try: None,
+            },
+            record: original.into(),
+        })
+    }
+}
+
+impl Host {
+    /// Searches a group's dead letters up to the first page that has open ones. By default, that covers all of them.
+    pub(super) async fn search_letters(
+        &self,
+        replica: &Replica,
+        group: &str,
+        from: Option<u64>,
+        end: Option<u64>,
+    ) -> Result<Search, Fault> {
+        let Some(dead) = self.find(&format!("{}{DEAD}", replica.name)).await? else {
+            return Ok(Search::default());
+        };
+        dead.refresh().await?;
+        let closed = replica.store.state.read().closed_letters(group);
+        let last = dead.store.state.read().end.offset;
+        let start = from.map_or(Seek::Time(closed.before.time), |it| {
+            Seek::Offset(it.min(last))
+        });
+        let mut search = Search {
+            open: Vec::new(),
+            next: Letter {
+                time: 0,
+                offset: dead.seek(start).await?.offset,
+            },
+            end: end.map_or(last, |end| end.min(last)),
+        };
+        for _ in 0..MAX_PAGES {
+            let Some(offset) = search.rest().filter(|_| search.open.is_empty()) else {
+                break;
+            };
+            let at = Place {
+                offset,
+                position: 0,
+            };
+            let page = match dead.page(at, PAGE_BYTES).await {
+                Err(Error::Gap { first, .. }) => {
+                    search.next.offset = first;
+                    continue;
+                }
+                page => page?.1,
+            };
+            for record in Record::all(&page).take_while(|it| it.offset < search.end) {
+                let letter = Letter {
+                    time: record.time,
+                    offset: record.offset,
+                };
+                if !closed.contains(&letter) {
+                    search.open.extend(Open::of(letter, &record, group));
+                }
+                (search.next.time, search.next.offset) = (record.time, record.offset + 1);
+            }
+        }
+        Ok(search)
+    }
+}
+
+impl Replica {
+    pub(super) async fn move_dead_letters(&self, host: &Weak<Host>) {
+        let (mut failing_since, mut rest) = (None, Rest::new(&self.store));
+        loop {
+            let mut failure = None;
+            while failure.is_none()
+                && self.group.is_leader()
+                && let Some((group, letters)) = self.dead_letters()
+                && let Some(host) = host.upgrade()
+            {
+                failure = Box::pin(self.bury(&host, group, letters)).await.err();
+            }
+            failing_since = failure
+                .as_ref()
+                .and(failing_since.or_else(|| Some(Instant::now())));
+            let detail = failure
+                .filter(|_| failing_since.is_some_and(|at| at.elapsed() > GRACE))
+                .map(|fault| {
+                    format!(
+                        "dead letters cannot be moved to their topic: {}",
+                        Error::from(fault)
+                    )
+                });
+            self.show(
+                problem_kind::STUCK_DEAD_LETTERS,
+                false,
+                detail,
+                "Remove the cause. Until then, they count as unacknowledged.",
+            );
+            rest.pause(INTERVAL, failing_since.is_some()).await;
+        }
+    }
+
+    fn dead_letters(&self) -> Option<(String, Vec<Burial>)> {
+        self.store
+            .state
+            .read()
+            .groups
+            .iter()
+            .find_map(|(name, group)| {
+                let mut bytes = 0;
+                let letters = group.dead().take(MAX_CLAIMED as usize).take_while(
+                    |Burial { grant, .. }| {
+                        bytes += grant.size as usize;
+                        bytes <= 2 * MAX_ITEM_BYTES
+                    },
+                );
+                Some(letters.collect::<Vec<_>>())
+                    .filter(|it| !it.is_empty())
+                    .map(|it| (name.clone(), it))
+            })
+    }
+
+    async fn bury(&self, host: &Host, group: String, letters: Vec<Burial>) -> Result<(), Fault> {
+        let target = host.create(&format!("{}{DEAD}", self.name)).await?;
+        target.refresh().await?;
+        if !target.store.state.read().exists {
+            let checked = target.store.state.read().settings.rules.clone();
+            target
+                .commit(Operation::Create {
+                    declared: Settings::default(),
+                    checked,
+                })
+                .await?;
+        }
+        let types = self.store.state.read().types.clone();
+        for one in types {
+            if !target.store.state.read().knows(one.fingerprint) {
+                let after = target.store.state.read().types_version;
+                target.commit(Operation::Declare(one, after)).await?;
+            }
+        }
+        let (mut drafts, mut buried) = (Vec::new(), Vec::new());
+        let is_extended = self.is_upgraded();
+        for Burial {
+            grant,
+            token,
+            reason,
+            worker,
+        } in letters
+        {
+            let mut note = Note {
+                origin: Some(Origin {
+                    group: &group,
+                    offset: grant.at.offset,
+                    deliveries: grant.deliveries,
+                    reason: &reason,
+                }),
+                annex: Annex::EMPTY,
+            };
+            // A new leader may move the same letter again.
+            let id = Some(hash(&[&token.to_le_bytes()[..], &note.encode()].concat()));
+            let item = self.granted(&group, &[grant]).await?;
+            if let Some(record) = Record::decode(&item) {
+                if is_extended {
+                    note.annex = Annex {
+                        time: Some(record.time),
+                        worker: worker.as_deref(),
+                        ..Note::decode(record.note).annex
+                    };
+                    // Only a forged note has more, and its letter must not hold up the others.
+                    let headers = note.annex.headers.0;
+                    note.annex.headers = Raw(&headers[..headers.len().min(MAX_HEADER_BYTES)]);
+                }
+                let draft = Draft {
+                    id,
+                    schema: record.schema,
+                    key: Raw(record.key),
+                    note: Raw(&note.encode()),
+                    value: Raw(record.value),
+                };
+                if is_extended {
+                    draft.encode_due(None, &mut drafts);
+                } else {
+                    draft.encode(&mut drafts);
+                }
+            }
+            buried.push((grant.at.offset, token));
+        }
+        let publish = if is_extended {
+            Operation::Append(drafts.into(), None)
+        } else {
+            Operation::Publish(drafts.into())
+        };
+        target.commit(publish).await?;
+        self.commit(Operation::Buried(group, buried)).await
+    }
+}

@@ -1,0 +1,257 @@
+//! The task behind a publisher, which sends its items, batches and cancellations in order.
+
+use {
+    super::{
+        batches::{self, Queued},
+        connection::{Session, unexpected},
+        types::Types,
+    },
+    crate::{
+        collections::state::{Raw, Schema},
+        dynamic::Value,
+        topics::{
+            Error,
+            state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
+            wire::Request,
+        },
+    },
+    bytes::Bytes,
+    mosaik_state::work::Due,
+    std::sync::Arc,
+    tokio::sync::{OwnedSemaphorePermit, mpsc},
+};
+
+pub(super) struct Outgoing {
+    pub(super) id: Option<u128>,
+    pub(super) key: Vec<u8>,
+    pub(super) headers: Vec<u8>,
+    pub(super) due: Option<Due>,
+    schema: u32,
+    value: Bytes,
+    /// A dynamic value that is encoded again once the topic's types are known.
+    unfitted: Option<Box<Value>>,
+    _room: OwnedSemaphorePermit,
+}
+
+impl Outgoing {
+    pub(super) fn new(
+        (schema, value): (u32, Bytes),
+        unfitted: Option<Box<Value>>,
+        room: OwnedSemaphorePermit,
+    ) -> Self {
+        Self {
+            id: None,
+            key: Vec::new(),
+            headers: Vec::new(),
+            due: None,
+            schema,
+            value,
+            unfitted,
+            _room: room,
+        }
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.key.len() + self.headers.len() + self.value.len()
+    }
+
+    /// Encodes a dynamic value that was sent before the topic had a known type.
+    fn fit(&mut self, types: &Types) -> Result<(), Error> {
+        if let Some(value) = self.unfitted.take()
+            && types.schemas.iter().len() > 0
+        {
+            (self.schema, self.value) = types.encode(&value)?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) enum Parcel {
+    Item(Outgoing),
+    Batch(Vec<Outgoing>, Whole),
+    Cancel(u128),
+}
+
+pub(super) enum Receipt {
+    Offset(u64),
+    Offsets(Vec<u64>),
+    Cancelled(bool),
+}
+
+impl Parcel {
+    fn items(&self) -> &[Outgoing] {
+        match self {
+            Self::Item(item) => core::slice::from_ref(item),
+            Self::Batch(items, _) => items,
+            Self::Cancel(_) => &[],
+        }
+    }
+
+    fn fit(&mut self, types: &Types) -> Result<(), Error> {
+        match self {
+            Self::Item(item) => item.fit(types),
+            Self::Batch(items, _) => items.iter_mut().try_for_each(|it| it.fit(types)),
+            Self::Cancel(_) => Ok(()),
+        }
+    }
+
+    const fn shares_a_command_with(&self, next: &Self) -> bool {
+        matches!(
+            (self, next),
+            (Self::Item(_), Self::Item(_)) | (Self::Cancel(_), Self::Cancel(_))
+        )
+    }
+}
+
+type Waiting = Queued<Parcel, Receipt>;
+pub(super) type Queue = mpsc::Sender<Waiting>;
+/// The receipts of the first parcels, and why the others have none.
+type Sent = (Vec<Receipt>, Option<Error>);
+
+#[mosaik_macros::precompiled]
+pub(super) async fn run(
+    mut session: Session,
+    schema: Arc<Schema>,
+    mut queue: mpsc::Receiver<Waiting>,
+) {
+    let size = |parcel: &Parcel| parcel.items().iter().map(Outgoing::size).sum();
+    while let Some(mut later) = batches::gather(&mut queue, size).await {
+        while !later.is_empty() {
+            let runs = later.chunk_by(|one, next| one.0.shares_a_command_with(&next.0));
+            let len = runs.map(<[_]>::len).next().unwrap_or(0);
+            let rest = later.split_off(len);
+            let mut parcels = core::mem::replace(&mut later, rest);
+            let (receipts, refusal) = send(&mut session, &schema, &mut parcels)
+                .await
+                .unwrap_or_else(|error| (Vec::new(), Some(error)));
+            // Storing the later items would leave a hole in the publisher's order. A conflict is an expected outcome.
+            if !matches!(refusal, None | Some(Error::Conflict { .. })) {
+                parcels.append(&mut later);
+                parcels.extend(core::iter::from_fn(|| queue.try_recv().ok()));
+            }
+            let mut receipts = receipts.into_iter();
+            for parcel in parcels {
+                let failure = || refusal.clone().unwrap_or_else(unexpected);
+                parcel.answer(receipts.next().ok_or_else(failure));
+            }
+        }
+    }
+}
+
+/// Encodes the items, in the `nested` form of their type if there is one.
+fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, Error> {
+    let items = parcels.iter().flat_map(|it| it.0.items());
+    let whole = match parcels {
+        [Queued(Parcel::Batch(_, whole), ..)] => Some(*whole),
+        _ => None,
+    };
+    let is_plain = |item: &Outgoing| item.headers.is_empty() && item.due.is_none();
+    let is_released = whole.is_none() && items.clone().all(is_plain);
+    let mut drafts = Vec::with_capacity(items.clone().map(|item| item.size() + 16).sum());
+    for item in items {
+        let value = nested
+            .and_then(Schema::shape)
+            .map(|it| it.nest(item.value.clone()));
+        let value = value.transpose().map_err(Error::invalid)?;
+        let draft = Draft {
+            id: item.id,
+            schema: nested.map_or(item.schema, |it| it.fingerprint),
+            key: Raw(&item.key),
+            note: Raw(&[]),
+            value: Raw(value.as_ref().unwrap_or(&item.value)),
+        };
+        if is_released {
+            draft.encode(&mut drafts);
+            continue;
+        }
+        let annex = Annex {
+            headers: Raw(&item.headers),
+            ..Annex::EMPTY
+        };
+        let note = Note {
+            origin: None,
+            annex,
+        }
+        .encode();
+        Draft {
+            note: Raw(&note),
+            ..draft
+        }
+        .encode_due(item.due, &mut drafts);
+    }
+    Ok(if is_released {
+        Operation::Publish(drafts.into())
+    } else {
+        Operation::Append(drafts.into(), whole)
+    })
+}
+
+async fn cancel(session: &mut Session, ids: Vec<u128>) -> Result<Sent, Error> {
+    let count = ids.len() as u32;
+    let Outcome::Settled(unknown) = session.execute(Operation::Cancel(ids)).await? else {
+        return Err(unexpected());
+    };
+    let receipts = (0..count).map(|nth| Receipt::Cancelled(unknown.binary_search(&nth).is_err()));
+    Ok((receipts.collect(), None))
+}
+
+/// Sends parcels that share a command. Those whose dynamic values do not fit the topic are answered, and removed.
+async fn send(
+    session: &mut Session,
+    ours: &Schema,
+    parcels: &mut Vec<Waiting>,
+) -> Result<Sent, Error> {
+    let ids = parcels.iter().map_while(|it| match it.0 {
+        Parcel::Cancel(id) => Some(id),
+        _ => None,
+    });
+    let ids: Vec<_> = ids.collect();
+    if !ids.is_empty() {
+        return cancel(session, ids).await;
+    }
+    if ours.is_undeclared() {
+        if !session.connection.has_greeted() {
+            session.connection.request(Request::Status).await?;
+        }
+        let types = session.connection.types();
+        for mut parcel in core::mem::take(parcels) {
+            match parcel.0.fit(&types) {
+                Ok(()) => parcels.push(parcel),
+                Err(error) => parcel.answer(Err(error)),
+            }
+        }
+    }
+    loop {
+        let form = session.connection.types().schemas.form_of(ours);
+        let nested = (form.fingerprint != ours.fingerprint).then_some(form);
+        match session.execute(operation(parcels, nested)?).await? {
+            Outcome::Published(runs, refusal) => {
+                let count = parcels.iter().map(|it| it.0.items().len()).sum();
+                let runs = runs.into_iter();
+                let offsets = runs.flat_map(|(first, len)| first..first.saturating_add(len.into()));
+                let receipts = match (&parcels[..], &refusal) {
+                    ([Queued(Parcel::Batch(..), ..)], Some(_)) => Vec::new(),
+                    ([Queued(Parcel::Batch(..), ..)], None) => {
+                        vec![Receipt::Offsets(offsets.take(count).collect())]
+                    }
+                    _ => offsets.take(count).map(Receipt::Offset).collect(),
+                };
+                return Ok((receipts, refusal.map(Error::from)));
+            }
+            Outcome::Undeclared if ours.is_undeclared() => {
+                return Err(Error::WrongType(
+                    "the topic has been created anew".to_owned(),
+                ));
+            }
+            Outcome::Undeclared => {
+                let types = session.connection.types();
+                types.check_publisher(ours)?;
+                let form = Type::of(types.schemas.form_of(ours));
+                session
+                    .execute(Operation::Declare(form, types.version))
+                    .await?;
+            }
+            _ => return Err(unexpected()),
+        }
+    }
+}

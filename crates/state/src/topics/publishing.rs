@@ -1,0 +1,207 @@
+//! Appends items to the log: one by one, or all or none.
+
+use {
+    super::{
+        Appended, Draft, Kept, MAX_SEGMENT_BYTES, Note, Outcome, Place, Refusal,
+        SEGMENTS_PER_LIMIT, Segment, State, Whole, delays::MAX_KEPT, key_hash, shelves::crc,
+    },
+    crate::{
+        collections::Raw,
+        work::{Due, MAX_DELAY_MS},
+    },
+    std::collections::BTreeSet,
+};
+
+/// Beyond this number, as when a stopped group holds old items back, segments end only by size.
+const MAX_SMALL_SEGMENTS: usize = 4_096;
+/// Clients check the limit on delays by their own clocks.
+const CLOCK_TOLERANCE_MS: u64 = 86_400_000;
+
+/// A draft with the time at which it is due.
+struct Timed<'a> {
+    draft: Draft<'a>,
+    /// That time, and the draft's note with it.
+    due: Option<(u64, Vec<u8>)>,
+}
+
+impl Timed<'_> {
+    fn draft(&self) -> Draft<'_> {
+        Draft {
+            note: self.due.as_ref().map_or(self.draft.note, |it| Raw(&it.1)),
+            ..self.draft
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.draft().record(0, 0).size()
+    }
+}
+
+impl State {
+    pub(super) fn segment_bytes(&self) -> u64 {
+        MAX_SEGMENT_BYTES.min(self.settings.max_bytes() / SEGMENTS_PER_LIMIT)
+    }
+
+    fn timed<'a>(&self, (draft, due): (Draft<'a>, Option<Due>)) -> Result<Timed<'a>, Refusal> {
+        let Some(time) = due.map(|it| it.time(self.now)) else {
+            return Ok(Timed { draft, due: None });
+        };
+        if time > self.now + MAX_DELAY_MS + CLOCK_TOLERANCE_MS {
+            return Err(Refusal::invalid(
+                "by the servers' clock, the item is due in more than 366 days",
+            ));
+        }
+        let mut note = Note::decode(draft.note.0);
+        note.annex.due = Some(time);
+        Ok(Timed {
+            draft,
+            due: Some((time, note.encode())),
+        })
+    }
+
+    fn offset_of(&self, id: Option<u128>) -> Option<u64> {
+        let delayed = || Some(self.kept.with_id(id?)?.handle);
+        self.ids.get(id?).or_else(delayed)
+    }
+
+    pub(super) fn publish(
+        &mut self,
+        drafts: Vec<(Draft<'_>, Option<Due>)>,
+        whole: Option<Whole>,
+        out: &mut Vec<Appended>,
+    ) -> Result<Outcome, Refusal> {
+        if !drafts.iter().all(|(draft, _)| self.knows(draft.schema)) {
+            return Ok(Outcome::Undeclared);
+        }
+        let items = drafts.into_iter().map(|it| self.timed(it));
+        let items = items.collect::<Result<Vec<_>, _>>()?;
+        let delayed = items.iter().filter(|it| it.due.is_some()).count();
+        if delayed > 0 && self.kept.len + delayed > MAX_KEPT {
+            return Err(Refusal::DiskFull(format!(
+                "a topic has at most {MAX_KEPT} delayed items"
+            )));
+        }
+        if let Some(Whole { expected_end }) = whole {
+            let mut ids = BTreeSet::new();
+            let new = items.iter().filter(|Timed { draft, .. }| {
+                self.offset_of(draft.id).is_none() && draft.id.is_none_or(|id| ids.insert(id))
+            });
+            let bytes: usize = new.map(Timed::size).sum();
+            // A batch that is repeated with its ids has moved the end itself.
+            let is_repeat = bytes == 0 && !items.is_empty();
+            if expected_end.is_some_and(|end| end != self.end.offset) && !is_repeat {
+                return Ok(Outcome::Moved(self.end.offset));
+            }
+            if bytes > 0 {
+                self.make_room(bytes as u64)?;
+            }
+        }
+        let end = self.reach();
+        for group in self.groups.values_mut() {
+            group.note_news(end, self.now);
+        }
+        let mut runs: Vec<(u64, u32)> = Vec::new();
+        let mut left = items.iter().map(Timed::size).sum();
+        // An id may leave the table of the latest ones during the batch, and must then need no room.
+        let known = whole.map(|_| items.iter().map(|it| self.offset_of(it.draft.id)));
+        let mut known = known.map(Vec::from_iter).unwrap_or_default().into_iter();
+        for item in &items {
+            let known = known.next().flatten();
+            let known = known.or_else(|| self.offset_of(item.draft.id));
+            let offset = known.map_or_else(|| self.append(item, left, out), Ok);
+            left -= item.size();
+            match (offset, runs.last_mut()) {
+                (Ok(offset), Some((first, count))) if *first + u64::from(*count) == offset => {
+                    *count += 1;
+                }
+                (Ok(offset), _) => runs.push((offset, 1)),
+                (Err(error), _) => return Ok(Outcome::Published(runs, Some(error))),
+            }
+        }
+        Ok(Outcome::Published(runs, None))
+    }
+
+    /// `left` is the size of the batch's records from this one on.
+    fn append(
+        &mut self,
+        item: &Timed<'_>,
+        left: usize,
+        out: &mut Vec<Appended>,
+    ) -> Result<u64, Refusal> {
+        let (at, time, draft) = (self.end, self.now, item.draft());
+        let record = draft.record(at.offset, time);
+        let (bytes, limit) = (record.size() as u64, self.segment_bytes());
+        self.make_room(bytes)?;
+        let has_room = |last: &Segment| {
+            last.len() as u64 + bytes <= limit
+                && (time - last.first_time <= self.settings.max_age_ms() / SEGMENTS_PER_LIMIT
+                    || self.segments.len() >= MAX_SMALL_SEGMENTS)
+        };
+        if !self.is_open || !self.segments.back().is_some_and(has_room) {
+            self.is_open = true;
+            self.segments.push_back(Segment {
+                start: at,
+                end: at,
+                first_time: time,
+                last_time: time,
+                checksum: 0,
+            });
+        }
+        let segment = self
+            .segments
+            .back_mut()
+            .expect("there is a segment with room");
+        if out.last().is_none_or(|last| last.segment != segment.id()) {
+            out.push(Appended {
+                segment: segment.id(),
+                position: at.position,
+                records: Vec::with_capacity(left.min(limit as usize)),
+            });
+        }
+        let records = &mut out.last_mut().expect("not empty").records;
+        let start = records.len();
+        segment.checksum = record.encode(segment.checksum, records);
+        self.end = at.after(record.size());
+        (segment.end, segment.last_time, self.refused_bytes) = (self.end, time, 0);
+        match item.due.as_ref().map(|it| it.0).filter(|due| *due > time) {
+            Some(due) => self.delay(&draft, at, due, &records[start..]),
+            None => self.offer(&draft, at),
+        }
+        Ok(at.offset)
+    }
+
+    fn offer(&mut self, draft: &Draft<'_>, at: Place) {
+        if let Some(id) = draft.id {
+            self.ids.insert(id, at.offset);
+        }
+        // Groups that have a filter follow the end, so that the items of others cost them nothing.
+        if self.is_extended {
+            let end = self.reach();
+            for group in self.groups.values_mut() {
+                group.offer(at, draft.key.0, end);
+            }
+        }
+    }
+
+    fn delay(&mut self, draft: &Draft<'_>, at: Place, due: u64, record: &[u8]) {
+        let (end, mut audience) = (self.reach(), 0);
+        for group in self.groups.values_mut() {
+            audience = match group.tag_if_selecting(draft.key.0) {
+                Some(tag) if audience == 0 || audience == tag => tag,
+                Some(_) => u32::MAX,
+                None => audience,
+            };
+            group.pass_over(at, end);
+        }
+        self.kept.put(Kept {
+            handle: at.offset,
+            position: at.position,
+            size: record.len() as u32,
+            crc: crc(record),
+            due,
+            key: key_hash(draft.key.0).unwrap_or(0),
+            id: draft.id.unwrap_or(0).to_le_bytes(),
+            audience,
+        });
+    }
+}
