@@ -10,11 +10,7 @@ use {
 };
 
 /// The tests that start with the programs of `testkit::released`.
-const TESTS: [&str; 3] = [
-    "released_clients_with_a_ticket",
-    "_are_upgraded_",
-    "killing_any_role",
-];
+const TESTS: [&str; 3] = ["released_clients_", "_are_upgraded_", "killing_any_role"];
 
 pub(crate) fn run(root: &Path) -> Result<()> {
     let target = root.canonicalize()?.join("target");

@@ -29,6 +29,7 @@ pub(crate) mod subscribe;
 pub(crate) mod ticket;
 pub(crate) mod top;
 pub(crate) mod topic;
+mod work;
 #[cfg(feature = "attest")]
 pub(crate) mod zone;
 

@@ -314,6 +314,7 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
             members,
             failed_writes: total(parts.iter().map(|part| part.now[0].failed_writes)),
             access: roster.text(&view.access),
+            pending: BTreeMap::new(),
             topic: view.topic.clone().filter(|it| it.exists).map(|mut topic| {
                 let groups = topic.groups.iter_mut().map(|it| &mut it.name);
                 for name in groups
@@ -332,6 +333,57 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
         })
     });
     let mut groups: Vec<_> = groups.collect();
+    for group in &mut groups {
+        group.pending = pending_commands(group);
+    }
     groups.sort_by(|a, b| (&a.network, &a.name).cmp(&(&b.network, &b.name)));
     groups
+}
+
+/// Quotes a name for a POSIX shell, unless it needs no quotes.
+fn quoted(name: &str) -> String {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-/:@".contains(it);
+    if !name.is_empty() && name.chars().all(is_plain) {
+        return name.to_owned();
+    }
+    format!("'{}'", name.replace('\'', r"'\''"))
+}
+
+/// Reports have no items and no error texts (I1), so the views lead to a command that has the right to list them.
+fn pending_commands(group: &Group) -> BTreeMap<String, String> {
+    let command = |kind: &str, name: &str| {
+        format!(
+            "mosaik {kind} pending -n {} {}",
+            quoted(&group.network),
+            quoted(name)
+        )
+    };
+    let queue = group
+        .queue
+        .iter()
+        .filter(|it| it.depth > 0 || it.dead_letters > 0);
+    let consumers = group.topic.iter().flat_map(|topic| {
+        let lagging = topic
+            .groups
+            .iter()
+            .filter(|it| it.lag > 0 || it.dead_letters > 0);
+        lagging.map(|it| {
+            let command = format!(
+                "{} --group {}",
+                command("topic", &topic.name),
+                quoted(&it.name)
+            );
+            (it.name.clone(), command)
+        })
+    });
+    let queue = queue.map(|_| (String::new(), command("queue", &group.name)));
+    queue.chain(consumers).collect()
+}
+
+#[test]
+fn names_stay_text_in_commands() {
+    assert_eq!(
+        ["orders.eu/1", "a b", "$(id)'; x", ""].map(quoted),
+        ["orders.eu/1", "'a b'", r"'$(id)'\''; x'", "''"]
+    );
 }

@@ -176,6 +176,8 @@ pub(crate) struct Group {
     pub(crate) topic: Option<TopicReport>,
     /// Who may do what with a topic.
     pub(crate) access: String,
+    /// The command that lists the unfinished work, for each consumer group that has any. A queue's has an empty name.
+    pub(crate) pending: std::collections::BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -26,6 +26,11 @@ use {
 /// The process ids of the running jobs.
 static RUNNING: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
 
+/// Returns the error that a worker records for a command that has failed.
+pub(crate) fn failure(status: impl core::fmt::Display) -> String {
+    format!("the command failed ({status})")
+}
+
 /// Returns the command for a program and its arguments.
 pub(crate) fn command(line: &[OsString]) -> Command {
     let (program, args) = line.split_first().expect("clap requires a command");

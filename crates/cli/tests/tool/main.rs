@@ -33,6 +33,7 @@ mod proxy;
 mod queue;
 #[cfg(feature = "relay")]
 mod relay;
+mod repairs;
 mod secrets;
 mod servers;
 #[cfg(target_os = "linux")]

@@ -1,12 +1,12 @@
 //! `mosaik topic list`, `configure`, `reset`, `delete` and `accept-loss`.
 
 use {
-    super::{Client, Target, parse},
+    super::{Client, FilterArgs, Target, parse},
     crate::{
         admission::TopicTickets,
         failure::Failure,
         inspection::text::sections,
-        io::{confirm::confirm, shown::escape_controls},
+        io::{confirm::confirm, shown::escape_controls, units},
         names,
         session::{say, unless_interrupted},
         terminal::text::{printable, safe},
@@ -48,6 +48,9 @@ pub(crate) struct ConfigureArgs {
     /// Whether to keep unacknowledged items and refuse new ones, as a new topic does, or to remove them too.
     #[arg(long, value_name = "POLICY", ignore_case = true)]
     when_full: Option<Policy>,
+    /// Only say how many items the limits would remove.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     tickets: TopicTickets,
 }
@@ -62,6 +65,8 @@ pub(crate) struct ResetArgs {
     /// The group's next item: first, now, an offset, an age such as 2h, or a time such as 2026-01-31T08:00:00Z
     #[arg(long, value_name = "START", value_parser = parse::start)]
     to: Start,
+    #[command(flatten)]
+    filter: FilterArgs,
 }
 
 #[derive(Debug, Args)]
@@ -93,7 +98,7 @@ pub(crate) struct LossArgs {
 }
 
 fn print(topics: &[TopicReport]) -> Result<(), Failure> {
-    let table = sections::topics(topics.iter().map(|topic| ([""; 2], topic))).with_details();
+    let table = sections::topics(topics.iter().map(|topic| ([""; 2], topic, None))).with_details();
     Ok(io::stdout().write_all(printable(&table.lines(usize::MAX), false).as_bytes())?)
 }
 
@@ -146,7 +151,34 @@ pub(super) async fn configure(args: &ConfigureArgs) -> Result<(), Failure> {
     let config = args.max_age.into_iter().fold(config, Config::with_max_age);
     args.target
         .run(async |topic| {
+            let has_limits = args.max_bytes.is_some() || args.max_age.is_some() || policy.is_some();
+            let removed = if has_limits {
+                topic.would_remove(&config).await
+            } else {
+                Ok(0)
+            };
+            let removed = removed.map(|count| (count, units::counted(count as usize, "item")));
+            if args.dry_run {
+                // A mistyped name must not look like a topic that would lose nothing.
+                topic.status().await?;
+                return Ok(writeln!(
+                    io::stdout(),
+                    "the limits would remove {}",
+                    removed?.1
+                )?);
+            }
+            if let Err(error @ (Error::Unavailable(_) | Error::Closed)) = removed {
+                return Err(error.into());
+            }
             topic.configure(config).await?;
+            match removed {
+                Ok((0, _)) => {}
+                Ok((_, items)) => say!("the limits have removed {items}"),
+                Err(why) => say!(
+                    "the number of removed items is unknown: {}",
+                    safe(&why.to_string())
+                ),
+            }
             match topic.status().await {
                 Ok(status) => print(&[status])?,
                 Err(why) => say!("the settings are changed, but cannot be shown: {why}"),
@@ -165,6 +197,10 @@ pub(super) async fn reset(args: &ResetArgs) -> Result<(), Failure> {
                 .groups
                 .into_iter()
                 .find(|it| it.name == args.group);
+            if args.filter.is_given() {
+                let worker = topic.worker(&args.group).start(args.to);
+                args.filter.worker(worker).online().await?;
+            }
             let offset = topic.reset_group(&args.group, args.to).await?;
             match before {
                 Some(before) => say!(

@@ -21,6 +21,19 @@ pub(super) fn start(text: &str) -> Result<Start, &'static str> {
     }
 }
 
+pub(super) fn offset(text: &str) -> Result<u64, &'static str> {
+    let digits = text.trim().replace('_', "");
+    digits
+        .parse()
+        .map_err(|_| "expected an offset, such as 17; separate several with spaces")
+}
+
+/// Accepts `NAME=VALUE`, and HTTP's `NAME: VALUE`.
+pub(super) fn header(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once(['=', ':']).ok_or("expected NAME=VALUE")?;
+    Ok((name.trim().to_owned(), value.trim().to_owned()))
+}
+
 pub(crate) fn size(text: &str) -> Result<u64, &'static str> {
     const EXPECTED: &str = "expected a size such as 1048576, 500MB or 4GiB";
     let text = text.trim().to_ascii_lowercase();
@@ -79,5 +92,9 @@ fn arguments_are_read_as_people_write_them() {
             .iter()
             .all(|it| size(it).is_err())
     );
+    for text in ["a=b=c:d", " a : b=c:d\r"] {
+        assert_eq!(header(text), Ok(("a".to_owned(), "b=c:d".to_owned())));
+    }
+    assert!(header("a").is_err() && offset("1,2").is_err() && offset(" 17\r") == Ok(17));
     assert!(age("7").is_err() && age("7d").is_ok() && age("None") == Ok(Duration::MAX));
 }

@@ -1,9 +1,10 @@
 //! `mosaik topic pub`.
 
 use {
-    super::Target,
+    super::{Target, parse},
     crate::{
         collection::values::{FormatArgs, plain},
+        commands::work::{Delay, DelayArgs},
         failure::Failure,
         io::{
             input::{self, Framing},
@@ -17,7 +18,7 @@ use {
     core::cell::Cell,
     mosaik::{
         dynamic::Value,
-        topics::{Publish, Publisher},
+        topics::{Batch, Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, Publish, Publisher},
     },
     std::{
         io::{self, IsTerminal, Write},
@@ -51,6 +52,17 @@ pub(crate) struct PubArgs {
     /// Take each item's id from this field, or with `.`, from the whole item.
     #[arg(long, value_name = "PATH")]
     id_field: Option<String>,
+    /// A header of all items. Can be repeated.
+    #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = parse::header)]
+    headers: Vec<(String, String)>,
+    #[command(flatten)]
+    delay: DelayArgs,
+    /// Store all items or none. There can be 8,192 of them, with 2 MiB in all.
+    #[arg(long)]
+    atomic: bool,
+    /// Like --atomic, but exit with code 4 unless the first item gets this offset.
+    #[arg(long, value_name = "OFFSET", value_parser = parse::offset)]
+    expect_end: Option<u64>,
     #[command(flatten)]
     format: FormatArgs,
 }
@@ -173,7 +185,18 @@ impl PubArgs {
             publisher.publish(value).key(key.unwrap_or_default()),
             Publish::id,
         );
+        let headers = self.headers.iter();
+        let item = headers.fold(item, |item, (name, value)| item.header(name, value));
+        let item = match self.delay.get() {
+            Some(Delay::After(delay)) => item.after(delay),
+            Some(Delay::At(time)) => item.at(time),
+            None => item,
+        };
         Ok(item.checked()?)
+    }
+
+    const fn is_atomic(&self) -> bool {
+        self.atomic || self.expect_end.is_some()
     }
 
     /// Publishes numbered lines up to the first that is refused, and returns their offsets.
@@ -197,6 +220,18 @@ impl PubArgs {
                     break;
                 }
             }
+        }
+        if self.is_atomic() {
+            outcome?;
+            let batch = self
+                .expect_end
+                .into_iter()
+                .fold(publisher.batch(items), Batch::expect_end);
+            let offsets = batch.await?;
+            for offset in &offsets {
+                tally.add(*offset);
+            }
+            return Ok(offsets);
         }
         for sent in items.into_iter().map(Publish::send).collect::<Vec<_>>() {
             offsets.push(sent.await.inspect(|offset| tally.add(*offset))?);
@@ -235,6 +270,7 @@ pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
             say!("reading one item per line from standard input; end it with Ctrl-D");
         }
         let (mut input, mut numbers) = (input::read(io::stdin(), Framing::Lines)?, 1..);
+        let (mut held, mut held_bytes) = (Vec::new(), 0);
         while let Some(lines) = input.recv().await {
             let mut lines = lines?;
             // A pipe gives little at a time, and each batch waits for a commit.
@@ -246,10 +282,22 @@ pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
                 .zip(&mut numbers)
                 .filter(|(line, _)| !line.trim_ascii().is_empty())
                 .collect();
-            for batch in lines.chunks(BATCH) {
-                args.publish(&publisher, batch, &tally).await?;
+            if args.is_atomic() {
+                held_bytes += lines.iter().map(|(line, _)| line.len()).sum::<usize>();
+                held.extend(lines);
+                // JSON can be far longer than its encoding, which the library checks.
+                if held.len() > MAX_BATCH_ITEMS || held_bytes > 16 * MAX_BATCH_BYTES {
+                    return Err(Error::BatchTooLarge.into());
+                }
+            } else {
+                for batch in lines.chunks(BATCH) {
+                    args.publish(&publisher, batch, &tally).await?;
+                }
             }
             more?;
+        }
+        if args.is_atomic() {
+            args.publish(&publisher, &held, &tally).await?;
         }
         Ok(())
     });

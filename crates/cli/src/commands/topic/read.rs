@@ -1,9 +1,9 @@
 //! `mosaik topic sub`.
 
 use {
-    super::{Target, Topic, parse},
+    super::{FilterArgs, Target, Topic, parse},
     crate::{
-        commands::subscribe::parse_criteria,
+        commands::{subscribe::parse_criteria, work::timestamp},
         failure::Failure,
         io::{
             output::{self, Output},
@@ -42,13 +42,15 @@ pub(crate) struct ReadArgs {
     /// Exit after the items that the topic has now, instead of waiting for more.
     #[arg(long)]
     until_end: bool,
+    #[command(flatten)]
+    filter: FilterArgs,
     /// Print only the items that match this selection. See `mosaik sub --help` for the syntax.
     #[arg(long = "where", value_name = "SELECTION", value_parser = parse_criteria)]
     criteria: Option<Criteria>,
     /// Print every item as JSON, even if it is text. Text with control characters always is.
     #[arg(long)]
     json: bool,
-    /// Print JSON objects with the item's offset, time, key and value, and the origin of a dead letter. A binary key is also in `key_hex`.
+    /// Print JSON objects with the item's offset, time, key and value, and any headers, due time and origin of a dead letter. A binary key is also in `key_hex`.
     #[arg(long)]
     details: bool,
 }
@@ -75,8 +77,15 @@ impl ReadArgs {
                     .dead_letter()
                     .map(|it| format!(r#","dead_letter":{}"#, json!(it)))
                     .unwrap_or_default();
+                let headers = Item::headers(item).next().map(|_| super::headers(item));
+                let headers = headers
+                    .map(|it| format!(r#","headers":{it}"#))
+                    .unwrap_or_default();
+                let due = Item::due(item)
+                    .map(|it| format!(r#","due":"{}""#, timestamp(it)))
+                    .unwrap_or_default();
                 escape_controls(&format!(
-                    r#"{{"offset":{offset},"time":{time},"key":{key}{exact_key},"value":{}{origin}}}"#,
+                    r#"{{"offset":{offset},"time":{time},"key":{key}{exact_key},"value":{}{headers}{due}{origin}}}"#,
                     value.to_json()
                 ))
             }
@@ -95,8 +104,9 @@ impl ReadArgs {
         output: &Output,
         skipped: &Cell<u64>,
     ) -> Result<(), Failure> {
-        let reader = topic
-            .reader(self.from)
+        let reader = self
+            .filter
+            .reader(topic.reader(self.from))
             .with_criteria(self.criteria.clone().unwrap_or_default());
         let mut reader = if self.until_end {
             reader.until_end()

@@ -1,7 +1,7 @@
 //! `mosaik topic work`.
 
 use {
-    super::{Target, Topic, parse},
+    super::{FilterArgs, Target, Topic, parse},
     crate::{
         args::parse_time,
         collection::{parse_lease, values::plain},
@@ -23,8 +23,9 @@ use {
 
 pub(super) const HELP: &str = "\
 The command runs directly, without a shell. It gets the item and a line feed on its standard input, and
-MOSAIK_JOB_OFFSET, MOSAIK_JOB_KEY and MOSAIK_JOB_ATTEMPT in its environment. Exit code 0 acknowledges the
-item. After any other outcome the item is delivered again later, until it becomes a dead letter.
+MOSAIK_JOB_OFFSET, MOSAIK_JOB_KEY, MOSAIK_JOB_ATTEMPT and MOSAIK_JOB_HEADERS (JSON) in its environment.
+Exit code 0 acknowledges the item. After any other outcome the item is delivered again later, until it becomes
+a dead letter.
 
 On SIGTERM, SIGINT or SIGHUP, running commands finish and no new ones start. Another signal, a second or
 more later, kills them. A command is also stopped if its lease cannot be renewed.";
@@ -42,19 +43,21 @@ pub(crate) struct WorkArgs {
     /// Where the group starts if it is new, as for `sub`.
     #[arg(long, value_name = "START", default_value = "first", value_parser = parse::start)]
     from: Start,
+    #[command(flatten)]
+    filter: FilterArgs,
     /// How many commands to run at the same time.
     #[arg(long, visible_alias = "concurrency", value_name = "JOBS", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     at_once: u16,
     /// Make an item a dead letter when it has failed this often.
-    #[arg(long, alias = "max-attempts", value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
-    max_deliveries: u32,
+    #[arg(long, alias = "max-deliveries", value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+    max_attempts: u32,
     /// The delay after an item's first failure. It doubles with each further one, up to 10 minutes.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_time)]
     backoff: Duration,
     /// How long an item stays with a worker that has died. A live worker renews the lease.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_lease)]
     lease: Duration,
-    /// Exit when the group has no unacknowledged item.
+    /// Exit when the group has no unacknowledged item that is due.
     #[arg(long)]
     until_empty: bool,
     /// The command and its arguments, after `--`.
@@ -70,11 +73,12 @@ pub(super) async fn run(args: &WorkArgs) -> Result<(), Failure> {
 }
 
 async fn work(topic: &Topic, args: &WorkArgs) -> Result<(), Failure> {
-    let worker = topic
-        .worker(&args.group)
+    let worker = args
+        .filter
+        .worker(topic.worker(&args.group))
         .start(args.from)
         .with_lease(args.lease)
-        .with_max_attempts(args.max_deliveries)
+        .with_max_attempts(args.max_attempts)
         .backoff(args.backoff, MAX_BACKOFF);
     let mut worker = if args.until_empty {
         worker.until_empty()
@@ -131,7 +135,7 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
     }
     let offset = item.offset();
     let number = item.attempt();
-    let max = args.max_deliveries;
+    let max = args.max_attempts;
     let input = plain(item.value()) + "\n";
     let mut command = job::command(&args.command);
     job::detach(&mut command);
@@ -147,6 +151,7 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
             "MOSAIK_JOB_KEY_HEX",
             super::binary_key(item.key()).unwrap_or_default(),
         )
+        .env("MOSAIK_JOB_HEADERS", super::headers(&item).to_string())
         .env("MOSAIK_JOB_ATTEMPT", number.to_string());
     let mut process = match job::Job::start_leased(&mut command, args.lease, None) {
         Ok(process) => process,
@@ -160,7 +165,7 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
         status = process.feed(input.as_bytes()) => status?,
         () = renew(&item, args.lease) => {
             process.stop(job::grace(args.lease)).await;
-            complain(format_args!("stopped item {offset}, because its lease could not be renewed"));
+            complain(format_args!("stopped item {offset}, because it was skipped or its lease could not be renewed"));
             return Ok(());
         }
     };
@@ -170,13 +175,12 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
         complain(format_args!(
             "item {offset} failed ({status}) in delivery {number} of {max}, and will be retried"
         ));
-        item.retry().await
+        item.with_error(job::failure(status)).retry().await
     } else {
         complain(format_args!(
             "item {offset} failed ({status}) in its last delivery, and is now a dead letter"
         ));
-        item.reject(format_args!("the command failed ({status})"))
-            .await
+        item.reject(job::failure(status)).await
     };
     if let Err(why) = settled {
         complain(format_args!("item {offset} may run again: {why}"));

@@ -109,6 +109,7 @@ pub(crate) fn overview(count: usize) -> Overview {
         }],
         groups: vec![Group {
             access: String::new(),
+            pending: std::collections::BTreeMap::new(),
             name: "prices".into(),
             id: "ab".repeat(32),
             network: "plant".into(),

@@ -10,11 +10,15 @@ use {
         io::units,
     },
     core::time::Duration,
-    mosaik::inspect::{ConsumerGroupReport, QueueReport, TopicReport},
+    mosaik::{
+        inspect::{ConsumerGroupReport, QueueReport, TopicReport},
+        topics::{JobState, Progress},
+    },
     ratatui::{
         style::{Style, Stylize},
         text::Span,
     },
+    std::time::SystemTime,
 };
 
 /// Stands for a value that is not known.
@@ -83,6 +87,7 @@ impl Section {
                 Some((
                     [network(overview, &it.network), &it.access],
                     it.topic.as_ref()?,
+                    Some(it),
                 ))
             })),
         }
@@ -228,6 +233,7 @@ fn groups(overview: &Overview) -> Table {
                 .map_or_else(String::new, |it| units::count(it.held))
         })
         .detail("FULL ID", |g| &g.id)
+        .detail("SEE", |g| g.pending.get("").map_or("", String::as_str))
         .build()
 }
 
@@ -237,24 +243,35 @@ fn of_queue(group: &Group, cell: impl Fn(&QueueReport) -> Span<'static>) -> Span
 }
 
 /// Returns a row for each consumer group, and for each topic without one.
-/// Each topic comes with its network's name and who may use it, if those are known.
-pub(crate) fn topics<'a>(topics: impl Iterator<Item = ([&'a str; 2], &'a TopicReport)>) -> Table {
-    let rows = topics.flat_map(|(network, topic)| {
+/// Each topic comes with its network's name and who may use it, and with its row of the overview, if those are known.
+pub(crate) fn topics<'a>(
+    topics: impl Iterator<Item = ([&'a str; 2], &'a TopicReport, Option<&'a Group>)>,
+) -> Table {
+    let rows = topics.flat_map(|([network, access], topic, row)| {
         let groups = topic
             .groups
             .iter()
             .map(Some)
             .chain(topic.groups.is_empty().then_some(None));
-        groups.map(move |group| (network, topic, group))
+        groups.map(move |group| {
+            let command = row
+                .zip(group)
+                .and_then(|(row, it)| row.pending.get(&it.name));
+            (
+                [network, access, command.map_or("", String::as_str)],
+                topic,
+                group,
+            )
+        })
     });
     let of_group = |cell: fn(&ConsumerGroupReport) -> Span<'static>| {
         move |(_, _, group): (_, _, Option<_>)| group.map(cell).unwrap_or_default()
     };
-    Builder::new(rows, |([network, _], t, g)| {
+    Builder::new(rows, |([network, ..], t, g)| {
         format!("{network}\n{}\n{:?}", t.name, g.map(|it| &it.name))
     })
     .text("TOPIC", |(_, t, _)| &t.name)
-    .text("NETWORK", |([network, _], ..)| network)
+    .text("NETWORK", |([network, ..], ..)| network)
     .text("STATE", |(_, t, _)| match t.blocked_by {
         Some(_) => "full".red(),
         None if t.bytes > 0 && !t.incomplete.is_empty() => "incomplete".yellow(),
@@ -286,8 +303,68 @@ pub(crate) fn topics<'a>(topics: impl Iterator<Item = ([&'a str; 2], &'a TopicRe
         |(_, t, _)| if t.requires_tickets { "required" } else { "" },
     )
     .detail("TYPE", |(_, t, _)| &t.item_type)
-    .detail("ACCESS", |([_, access], ..)| access)
+    .detail("ACCESS", |([_, access, _], ..)| access)
+    .detail("DELAYED", |(_, t, _)| unless_zero(t.delayed))
+    .detail("FAILING", of_group(|g| unless_zero(g.failing).into()))
+    .detail(
+        "FILTER",
+        of_group(|g| if g.has_filter { "by key" } else { "" }.into()),
+    )
+    .detail("SEE", |([.., command], ..)| command)
     .build()
+}
+
+/// Returns an empty cell for 0, so that the column is omitted unless it has something to show.
+fn unless_zero(count: u64) -> String {
+    if count == 0 {
+        String::new()
+    } else {
+        units::count(count)
+    }
+}
+
+pub(crate) const fn job_state(state: JobState) -> &'static str {
+    match state {
+        JobState::Ready => "ready",
+        JobState::Blocked => "blocked",
+        JobState::Claimed => "running",
+        JobState::Delayed => "delayed",
+        JobState::Dead => "dead",
+        _ => "other",
+    }
+}
+
+/// Returns a row for each unfinished item or job. An item comes with its consumer group and offset.
+pub(crate) fn pending<'a>(
+    rows: impl Iterator<Item = (Option<&'a (String, u64)>, &'a str, &'a Progress)>,
+    now: SystemTime,
+) -> Table {
+    let mut rows = rows.peekable();
+    let has_groups = rows.peek().is_some_and(|it| it.0.is_some());
+    let mut table = Builder::new(rows, |_| String::new());
+    if has_groups {
+        table = table
+            .text("GROUP", |(place, ..)| place.map_or("", |it| &it.0))
+            .number("OFFSET", |(place, ..)| {
+                place.map(|it| it.1.to_string()).unwrap_or_default()
+            });
+    }
+    table
+        .text("KEY", |(_, key, _)| key)
+        .text("STATE", |(.., it)| job_state(it.state))
+        .number("ATTEMPTS", |(.., it)| it.attempts.to_string())
+        .text("WORKER", |(.., it)| {
+            it.worker.as_deref().unwrap_or_default()
+        })
+        .text("NEXT TRY", |(.., it)| {
+            let left = it
+                .next_try
+                .map(|at| at.duration_since(now).unwrap_or_default());
+            left.map(|left| format!("in {}", units::span(left)))
+                .unwrap_or_default()
+        })
+        .prose("ERROR", |(.., it)| it.error.as_deref().unwrap_or_default())
+        .build()
 }
 
 pub(crate) fn members(groups: &[Group]) -> Table {

@@ -16,7 +16,7 @@ const ANY: &str = "read write work manage";
 const WRITE: &str = "write manage";
 
 /// Each command with its arguments, in which `@` is the service's name, and the services that may run it.
-const ROWS: [(&str, &str, &str); 36] = [
+const ROWS: [(&str, &str, &str); 44] = [
     ("map get", "@/m a", READ),
     ("map ls", "@/m", READ),
     ("map watch", "@/m", READ),
@@ -29,6 +29,9 @@ const ROWS: [(&str, &str, &str); 36] = [
     ("queue ls", "@/q", ANY),
     ("queue stats", "@/q", ANY),
     ("queue dead", "@/q", ANY),
+    ("queue pending", "@/q", ANY),
+    ("queue discard", "@/q-delayed dead", WRITE),
+    ("queue cancel", "@/q-delayed later", WRITE),
     ("queue retry", "@/q --all-dead", WRITE),
     ("queue rm", "@/q dead", WRITE),
     ("queue push", "@/q job", WRITE),
@@ -44,6 +47,11 @@ const ROWS: [(&str, &str, &str); 36] = [
         "@/t --group @ --until-empty -- true",
         "work manage",
     ),
+    ("topic pending", "@/t --group @", "read work manage"),
+    ("topic cancel", "@/t later", WRITE),
+    ("topic skip", "@/t --group h 0", "manage"),
+    ("topic retry", "@/t --group h --all", "manage"),
+    ("topic discard", "@/t --group h --all", "manage"),
     ("topic configure", "@/t --max-age 1d", "manage"),
     ("topic reset", "@/t --group g --to first", "manage"),
     ("topic accept-loss", "@/t --yes", "manage"),
@@ -155,8 +163,17 @@ fn run_rows(shell: &Shell, service: &str, is_released: bool) -> Vec<String> {
         !["map", "queue", "lock", "topic"]
             .iter()
             .any(|it| command.starts_with(it))
-            || command.ends_with("migrate")
-            || command.ends_with("loss")
+            || [
+                "migrate",
+                "loss",
+                "pending",
+                "discard",
+                "cancel",
+                "skip",
+                "topic retry",
+            ]
+            .iter()
+            .any(|it| command.ends_with(it))
     };
     let mut wrong = Vec::new();
     for (command, arguments, rights) in ROWS
@@ -205,6 +222,12 @@ fn run_table(shell: &Shell, is_released: bool) {
             "queue push % @/q --key dead job",
             "queue work % @/q --until-empty --max-attempts 1 -- false",
             "queue push % @/q one two",
+            "topic pub % @/t --id-field . --after 1h later",
+            "topic reset % @/t --group h --to first",
+            "topic reset % @/t --group @ --to first",
+            "queue push % @/q-delayed --key dead job",
+            "queue work % @/q-delayed --until-empty --max-attempts 1 -- false",
+            "queue push % @/q-delayed --key later --after 1h job",
         ] {
             shell
                 .start(&line.replace('%', ADMIN).replace('@', service))

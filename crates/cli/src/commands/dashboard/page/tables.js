@@ -81,6 +81,17 @@ function small(text) {
   return h("small", {}, text);
 }
 
+/**
+ * Shows the command that lists unfinished work with its errors, which reports leave out.
+ *
+ * @param {Pick<Group, "pending">} row
+ * @param {string} name
+ */
+function lead({ pending }, name) {
+  const command = Object.entries(pending).find(([key]) => key === name)?.[1];
+  return command ? h("small", {}, h("code", {}, command)) : null;
+}
+
 /** @param {View} view */
 function streams(view) {
   return table(view, {
@@ -176,12 +187,14 @@ function topics(view) {
     nodes: (row) => row.members.map(({ node }) => node),
     columns: [
       ["Topic", (row) => subject(view, row, row.topic.item_type)],
-      ["Consumer group", ({ group }) => group?.name ?? NONE],
+      ["Consumer group", (row) => (row.group ? [row.group.name, lead(row, row.group.name)] : NONE)],
       ["Items", ({ topic }) => count(topic.next - topic.first), "number"],
       ["Size", ({ topic }) => scaled(topic.bytes, "B"), "number"],
       ["Limit", ({ topic }) => scaled(topic.max_bytes, "B"), "number"],
+      ["Delayed", ({ topic }) => count(topic.delayed), "number"],
       ["Lag", ({ group }) => count(group?.lag ?? null), "number"],
       ["Leased", ({ group }) => count(group?.leased ?? null), "number"],
+      ["Failing", ({ group }) => count(group?.failing ?? null), "number"],
       ["Dead letters", ({ group }) => count(group?.dead_letters ?? null), "number"],
       ["Missed", ({ group }) => count(group?.missed ?? null), "number"],
     ],
@@ -196,7 +209,7 @@ function queues(view) {
     key: (queue) => `${queue.network} ${queue.id}`,
     nodes: (queue) => queue.members.map(({ node }) => node),
     columns: [
-      ["Queue", (queue) => subject(view, queue)],
+      ["Queue", (queue) => [...subject(view, queue), lead(queue, "")]],
       ["Depth", (queue) => count(queue.depth), "number"],
       ["Claimed", (queue) => count(queue.claimed), "number"],
       ["Oldest job", (queue) => duration(queue.oldest_ms), "number"],

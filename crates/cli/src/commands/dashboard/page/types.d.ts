@@ -102,6 +102,8 @@ export interface Group {
   locks: { held: number; holders: string[] } | null;
   topic: Topic | null;
   access: string;
+  /** The command that lists unfinished work, by consumer group. A queue's has an empty name. */
+  pending: Record<string, string>;
 }
 
 /** The fields of `TopicReport` that the page shows. */
@@ -111,7 +113,17 @@ export interface Topic {
   next: number;
   bytes: number;
   max_bytes: number;
-  groups: { name: string; lag: number; leased: number; dead_letters: number; missed: number }[];
+  delayed: number;
+  groups: ConsumerGroup[];
+}
+
+export interface ConsumerGroup {
+  name: string;
+  lag: number;
+  leased: number;
+  failing: number;
+  dead_letters: number;
+  missed: number;
 }
 
 export interface Member {
