@@ -18,6 +18,11 @@ shutil.copytree(
     Path(__file__).with_name("mosaik_net"), package, ignore=shutil.ignore_patterns("*.so")
 )
 (package / "_native.abi3.so").symlink_to(module)
+# pytest finds the fixtures through the entry point that a wheel declares.
+metadata = package.with_name("mosaik_net-0.dist-info")
+metadata.mkdir(exist_ok=True)
+(metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: mosaik-net\nVersion: 0\n")
+(metadata / "entry_points.txt").write_text("[pytest11]\nmosaik = mosaik_net._pytest_plugin\n")
 for program in programs:
     (scripts / program.name).unlink(missing_ok=True)
     (scripts / program.name).symlink_to(program)

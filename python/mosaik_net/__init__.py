@@ -7,14 +7,15 @@ from . import _native, blocking
 from ._aio._calls import Caller, Handler
 from ._aio._jobs import Job
 from ._aio._locks import Guard, Lock, Locks
-from ._aio._maps import Map, Watch
+from ._aio._maps import Map, Transaction, Watch
 from ._aio._network import Network
 from ._aio._queues import Queue, QueueJob, QueueWorker
 from ._aio._streams import Consumer, Producer
-from ._aio._topics import Reader, Topic, TopicJob, TopicWorker
+from ._aio._topics import Batch, Reader, Topic, TopicJob, TopicWorker
 from ._errors import (
     ApplicationError,
     ClosedError,
+    ConflictError,
     EndOfStream,
     Error,
     ForkedError,
@@ -53,16 +54,18 @@ from ._hints import (
     u128,
 )
 from ._predecessor import Predecessor
-from ._results import Changes, DeadLetter, Item, Token
+from ._results import Changes, DeadLetter, Item, Pending, PendingItem, Token
 from ._shapes import shape
 from ._tickets import Jwt, issue_ticket
 
 __all__ = [
     "ApplicationError",
+    "Batch",
     "ByteVec",
     "Caller",
     "Changes",
     "ClosedError",
+    "ConflictError",
     "Consumer",
     "DeadLetter",
     "EndOfStream",
@@ -86,6 +89,8 @@ __all__ = [
     "Network",
     "NotAllowedError",
     "NotFoundError",
+    "Pending",
+    "PendingItem",
     "Predecessor",
     "Producer",
     "Queue",
@@ -98,6 +103,7 @@ __all__ = [
     "Topic",
     "TopicJob",
     "TopicWorker",
+    "Transaction",
     "UnavailableError",
     "UndeliveredError",
     "UnknownOutcomeError",

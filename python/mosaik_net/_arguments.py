@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterable
+from datetime import datetime
 from typing import Any, TypeAlias, TypeVar
 
 from ._errors import InvalidValueError
@@ -35,6 +36,13 @@ def not_empty(**settings: str | bytes | None) -> None:
     for name, value in settings.items():
         if isinstance(value, str | bytes) and not value:
             raise InvalidValueError(f"{name} is empty; pass None if there is none")
+
+
+def timestamp(at: datetime | None) -> float | None:
+    """Refuses a time without a zone, which would differ from one machine to the next."""
+    if at is not None and not (isinstance(at, datetime) and at.utcoffset() is not None):
+        raise InvalidValueError(f"`at` must be a datetime with a time zone, not {at!r}")
+    return None if at is None else at.timestamp()
 
 
 def terms(

@@ -34,6 +34,13 @@ class InvalidValueError(Error, ValueError):
     """The field at fault, such as `items[2].price`."""
 
 
+class ConflictError(Error):
+    """A topic does not end where a batch expects."""
+
+    next: int
+    """The offset that the topic's next item will get."""
+
+
 class UnreadableError(Error):
     """One received value cannot be converted to this program's type."""
 

@@ -1,8 +1,9 @@
 """The plain objects that handles return."""
 
-from dataclasses import dataclass
-from datetime import datetime
-from typing import Generic
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from typing import Generic, Literal
 
 from . import _native
 from ._hints import K, T
@@ -27,6 +28,34 @@ class Item(Generic[T]):
     time: datetime
     key: bytes
     dead_letter: DeadLetter | None
+    due: datetime | None = field(default=None, repr=False)
+    """When consumer groups get a delayed item. Readers get it at once."""
+    headers: Mapping[str, str] = field(default_factory=dict, hash=False, repr=False)
+
+
+@dataclass(frozen=True)
+class Pending(Generic[K]):
+    """An unfinished job of a queue, or item of a consumer group."""
+
+    key: K
+    state: Literal["ready", "blocked", "running", "delayed", "dead"]
+    attempts: int
+    worker: str | None
+    """The name and short id of the node that has the job, or had it last."""
+    error: str | None
+    """Why the latest failed attempt has failed."""
+    next_try: datetime | None
+
+
+@dataclass(frozen=True)
+class PendingItem(Pending[bytes]):
+    """An unfinished item of a consumer group."""
+
+    offset: int
+
+
+def utc(seconds: float | None) -> datetime | None:
+    return None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
 
 
 @dataclass(frozen=True)

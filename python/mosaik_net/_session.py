@@ -42,6 +42,18 @@ class Session:
     def stop_handlers(self) -> list["_native.Operation[None]"]:
         return [handler.stop(_DRAIN_TIMEOUT) for handler in list(self.handlers)]
 
+    def close(self) -> None:
+        """Closes the node without an event loop."""
+        try:
+            for stopped in self.stop_handlers():
+                # A coroutine's loop may have ended already.
+                with contextlib.suppress(_errors.TimeoutError):
+                    stopped.wait(_DRAIN_TIMEOUT)
+        finally:
+            self.node.close()
+        self.node.closed().wait()
+        running.discard(self)
+
 
 running: set[Session] = set()
 _process: int | None = None

@@ -25,11 +25,23 @@ ROWS: dict[str, tuple[str, Callable[[Any], object]]] = {
     "Map.update": (WRITE, lambda it: it.update("a", lambda _: 7)),
     "Map.add": (WRITE, lambda it: it.add("a")),
     "Map.remove": (WRITE, lambda it: it.remove("a")),
+    "Map.transaction": (WRITE, lambda it: it.transaction().insert("a", 1).commit()),
+    "Map.clear": (WRITE, lambda it: it.clear()),
+    "Queue.get": (f"{READ} work", lambda it: it.get("a")),
+    "Queue.pending": (f"{READ} work", lambda it: list(it.pending())),
     "Queue.size": (f"{READ} work", lambda it: it.size()),
     "Queue.worker": (WORK, lambda it: it.worker().recv(TIMEOUT).done()),
     "Queue.push": (WRITE, lambda it: it.push(1)),
     "Queue.remove": (WRITE, lambda it: it.remove("a")),
     "Queue.requeue": (WRITE, lambda it: it.requeue("a")),
+    "Queue.push_many": (WRITE, lambda it: it.push_many([1])),
+    "Queue.retry": (WRITE, lambda it: it.retry("a")),
+    "Queue.skip": (WRITE, lambda it: it.skip("a")),
+    "Queue.discard": (WRITE, lambda it: it.discard("a")),
+    "Queue.cancel": (WRITE, lambda it: it.cancel("a")),
+    "Queue.retry_dead_letters": (WRITE, lambda it: it.retry_dead_letters()),
+    "Queue.discard_dead_letters": (WRITE, lambda it: it.discard_dead_letters()),
+    "Queue.clear": (WRITE, lambda it: it.clear()),
     "Lock.acquire": (WRITE, lambda it: it.acquire(TIMEOUT).release()),
     "Lock.try_acquire": (WRITE, lambda it: it.try_acquire().release()),
     "Topic.status": (f"{READ} work", lambda it: it.status()),
@@ -38,9 +50,19 @@ ROWS: dict[str, tuple[str, Callable[[Any], object]]] = {
     "Topic.publish": (WRITE, lambda it: it.publish(1)),
     "Topic.publish_many": (WRITE, lambda it: it.publish_many([1])),
     "Topic.dead_letters": (WRITE, lambda it: it.dead_letters().publish(1)),
+    "Topic.batch": (WRITE, lambda it: it.batch().publish(1).commit()),
+    "Topic.cancel": (WRITE, lambda it: it.cancel("a")),
+    "Topic.pending": ("read work manage", lambda it: list(it.pending("work"))),
     "Topic.reset_group": ("manage", lambda it: it.reset_group("g", "first")),
+    "Topic.retry": ("manage", lambda it: it.retry("g", 0)),
+    "Topic.skip": ("manage", lambda it: it.skip("g", 0)),
+    "Topic.discard": ("manage", lambda it: it.discard("g", 0)),
+    "Topic.retry_dead_letters": ("manage", lambda it: it.retry_dead_letters("g")),
+    "Topic.discard_dead_letters": ("manage", lambda it: it.discard_dead_letters("g")),
+    "Topic.configure": ("manage", lambda it: it.configure(max_age=60)),
     "Topic.delete_group": ("manage", lambda it: it.delete_group("g")),
     "Topic.accept_loss": ("manage", lambda it: it.accept_loss()),
+    "Topic.delete": ("manage", lambda it: it.delete()),
     "Network.drop": ("manage", lambda it: it[0].drop(it[1], kind="queue")),
 }
 
@@ -75,9 +97,13 @@ def test_every_operation_takes_its_right(world: World) -> None:
             world.tool(f"grant {{n}} --credentials admin {service} --{service} {service}").finish()
         for row in ("Map.insert", "Queue.push", "Topic.publish"):
             ROWS[row][1](handle(admin, row.split(".")[0], service))
+        admin.topic(service, int).reset_group("work", "first")
         node = world.node(credentials=issue(world, f"service {service}"))
         for row, (rights, run) in ROWS.items():
             print(service, row)
+            if row.startswith("Queue.") and row.endswith("_dead_letters"):
+                admin.queue(service, int).push(1)
+                admin.queue(service, int).worker().recv(TIMEOUT).reject("no")
             refused = pytest.raises(mosaik.NotAllowedError, match=f"`mosaik grant {service} --")
             with nullcontext() if service in rights else refused:
                 run(handle(node, row.split(".")[0], service))

@@ -49,6 +49,18 @@ def test_the_example_mixes_both_languages(world: World) -> None:
     assert model.finish() == ["declined a payment with risk 0.99", "revenue: 3250 cents"]
 
 
+def test_a_trace_leads_from_the_publisher_to_the_worker(world: World) -> None:
+    checkout, billing = world.start(sys.executable, str(ROOT / "examples/traceparent.py")).finish()
+    assert billing == checkout.replace("checkout", "billing")
+    assert int(billing.split()[-1], 16) != 0
+
+
+def test_the_page_on_testing_works(world: World) -> None:
+    code = [text for language, text in blocks("docs/testing.md") if language == "python"]
+    Path("test_page.py").write_text("\n".join(code), "utf-8")
+    assert "1 passed" in world.start(sys.executable, "-m", "pytest", "test_page.py").finish()[-1]
+
+
 def test_the_tool_keeps_its_exit_codes_and_signals(world: World) -> None:
     assert mosaik.__version__ in world.tool("--version").finish()[0]
     world.tool("no-such-command").finish(2)

@@ -13,6 +13,7 @@ pub(crate) type Result<T> = core::result::Result<T, Failure>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Closed,
+    Conflict,
     Forked,
     Full,
     Gap,
@@ -40,6 +41,7 @@ pub(crate) struct Failure {
     /// Whether the operation has taken effect, or `None` if that is unknown.
     has_run: Option<bool>,
     missed: Option<u64>,
+    next: Option<u64>,
     pub(crate) path: String,
 }
 
@@ -51,6 +53,7 @@ impl Kind {
             message: message.to_string(),
             has_run: Some(false),
             missed: None,
+            next: None,
             path: String::new(),
         }
     }
@@ -108,6 +111,9 @@ impl Failure {
         if let Some(missed) = self.missed {
             error.setattr("missed", missed)?;
         }
+        if let Some(next) = self.next {
+            error.setattr("next", next)?;
+        }
         Ok(PyErr::from_value(error))
     }
 }
@@ -158,10 +164,22 @@ impl From<topics::Error> for Failure {
             E::Unknown(_) => return Self::unknown(error),
             E::Closed => return Self::closed("network").having_run(None),
             E::Gap { missed, .. } => return Kind::Gap.of(&error).missing(*missed),
+            E::Conflict { next, .. } => {
+                return Self {
+                    next: Some(*next),
+                    ..Kind::Conflict.of(&error)
+                };
+            }
             E::Unavailable(_) => Kind::Unavailable,
             E::NotFound | E::NoGroup(_) => Kind::NotFound,
             E::NotAllowed(_) => Kind::NotAllowed,
-            E::Invalid(_) | E::TooLarge { .. } | E::Ahead { .. } => Kind::InvalidValue,
+            E::Invalid(_)
+            | E::TooLarge { .. }
+            | E::Ahead { .. }
+            | E::HeadersTooLarge { .. }
+            | E::BatchTooLarge
+            | E::DelayTooLong
+            | E::OtherFilter(_) => Kind::InvalidValue,
             E::Full { .. } | E::DiskFull(_) | E::Overloaded => Kind::Full,
             E::WrongType(_) => Kind::WrongType,
             E::Unreadable { .. } => Kind::Unreadable,

@@ -36,7 +36,8 @@ impl Token {
 pub(crate) enum Verdict {
     Done,
     Release,
-    Retry(Option<Duration>),
+    /// With a delay in place of the backoff, and an error.
+    Retry(Option<Duration>, Option<String>),
     Reject(String),
 }
 
@@ -105,7 +106,7 @@ impl Job {
                     .or_else(|unheard| unheard)
             } else {
                 let verdict = shared.lock().fallback.clone();
-                if matches!(verdict, Verdict::Retry(_)) {
+                if matches!(verdict, Verdict::Retry(..)) {
                     tracing::warn!(
                         "a job was dropped unfinished, which counts as a failure; \
                          use `with job:` or call `done()`"
@@ -146,7 +147,7 @@ impl Job {
     /// Notes that the program has the job. Until then, dropping it costs no attempt.
     fn begin(&self) -> Result<()> {
         let _runtime = runtime::enter()?;
-        self.state.lock().fallback = Verdict::Retry(None);
+        self.state.lock().fallback = Verdict::Retry(None, None);
         Ok(())
     }
 
@@ -166,8 +167,8 @@ impl Job {
         self.settle(Verdict::Release)
     }
 
-    fn retry(&self, delay: Option<Seconds>) -> Result<Operation> {
-        self.settle(Verdict::Retry(delay.map(|it| it.0)))
+    fn retry(&self, delay: Option<Seconds>, error: Option<String>) -> Result<Operation> {
+        self.settle(Verdict::Retry(delay.map(|it| it.0), error))
     }
 
     fn reject(&self, reason: String) -> Result<Operation> {

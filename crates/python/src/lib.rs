@@ -22,8 +22,10 @@ mod operation;
 mod runtime;
 mod settings;
 mod streams;
+mod testing;
 mod tickets;
 mod topics;
+mod work;
 
 use {
     pyo3::prelude::*,
@@ -45,7 +47,7 @@ mod _native {
     use super::{
         cluster::Cluster,
         codec::{Codec, Data},
-        collections::{Claims, Entries, Guard, Lock, Map, Migration, OldEntry, Queue},
+        collections::{Claims, Entries, Guard, Lock, Map, Migration, OldEntry, PendingJobs, Queue},
         functions::{Caller, Handler, Request, Responses},
         job::{Job, Token},
         logging::{logged, set_log_level, take_logs},
@@ -54,8 +56,9 @@ mod _native {
         run_tool,
         runtime::{begin_exit, note_fork},
         streams::{Consumer, Producer},
+        testing::TestServer,
         tickets::{Validator, issue_ticket},
-        topics::{Reader, Topic, Worker},
+        topics::{PendingItems, Reader, Topic, Worker, list_topics},
     };
 
     #[pymodule_export]

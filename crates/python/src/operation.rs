@@ -50,6 +50,13 @@ pub(crate) fn should_yield() -> bool {
 #[derive(Clone, Copy)]
 pub(crate) struct Seconds(pub(crate) Duration);
 
+impl Seconds {
+    /// Returns whether the program has given infinity, or nearly so.
+    pub(crate) fn is_endless(&self) -> bool {
+        self.0.as_secs_f64() >= MAX_SECONDS
+    }
+}
+
 impl FromPyObject<'_, '_> for Seconds {
     type Error = PyErr;
 

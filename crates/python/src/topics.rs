@@ -11,16 +11,17 @@ use {
         runtime::{Owned, in_background},
         settings::settings,
         tickets::{Validator, require},
+        work::{self, Delay, unix_time},
     },
     core::time::Duration,
-    futures::{FutureExt, TryFutureExt},
+    futures::{FutureExt, TryFutureExt, TryStreamExt, stream::BoxStream},
     mosaik::{
         Criteria,
         dynamic::Value,
-        topics::{self, Config, Publisher, Start, WhenFull},
+        topics::{self, Config, Pending, Publish, Publisher, Start, WhenFull},
     },
     pyo3::prelude::*,
-    std::{sync::OnceLock, time::SystemTime},
+    std::sync::OnceLock,
 };
 
 settings! {
@@ -91,14 +92,53 @@ impl FromPyObject<'_, '_> for Position {
     }
 }
 
-/// An item's value, offset, Unix time and key, and the origin of a dead letter.
-type Item = (Data, u64, f64, Vec<u8>, Option<(String, u64, u32, String)>);
+/// An item's value, offset, Unix time and key, the origin of a dead letter, and its due time and headers.
+type Item = (
+    Data,
+    u64,
+    f64,
+    Vec<u8>,
+    Option<Origin>,
+    Option<f64>,
+    Vec<(String, String)>,
+);
+type Origin = (String, u64, u32, String);
+
+settings! {
+    /// What an item has besides its value.
+    struct Options {
+        id: Option<Vec<u8>>,
+        key: Vec<u8>,
+        headers: Vec<(String, String)>,
+        after: Option<Seconds>,
+        at: Option<f64>,
+    }
+}
+
+impl Options {
+    fn apply(self, publish: Publish) -> Result<Publish> {
+        let publish = self.id.iter().fold(publish.key(&self.key), Publish::id);
+        let headers = self.headers.iter();
+        let publish = headers.fold(publish, |it, (name, value)| it.header(name, value));
+        let publish = match Delay::of(self.after, self.at)? {
+            Some(Delay::After(delay)) => publish.after(delay),
+            Some(Delay::At(time)) => publish.at(time),
+            None => publish,
+        };
+        Ok(publish.checked()?)
+    }
+}
+
+/// A key, and a key prefix.
+type Filter = (Option<Vec<u8>>, Option<Vec<u8>>);
+
+#[pyfunction]
+pub(crate) fn list_topics(node: &Node) -> Result<Operation> {
+    let any = node.with(|network| Ok(topics::Topic::<Value>::new(network, "")))?;
+    Ok(node.read("a server", async move { json(&any.list_all().await?) }))
+}
 
 fn item(item: &topics::Item<Value>) -> Item {
-    let time = item
-        .time()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
     let origin = item.dead_letter().map(|it| {
         (
             it.group.clone(),
@@ -110,9 +150,13 @@ fn item(item: &topics::Item<Value>) -> Item {
     (
         Data(item.value().clone()),
         item.offset(),
-        time.as_secs_f64(),
+        unix_time(item.time()),
         item.key().to_vec(),
         origin,
+        topics::Item::due(item).map(unix_time),
+        topics::Item::headers(item)
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
     )
 }
 
@@ -130,6 +174,10 @@ impl Topic {
             handle: Owned::new(topic),
             publisher: Owned::new(OnceLock::new()),
         }
+    }
+
+    fn publisher(&self) -> &Publisher<Value> {
+        self.publisher.get_or_init(|| self.handle.publisher())
     }
 
     fn topic(&self) -> Result<topics::Topic<Value>> {
@@ -154,6 +202,11 @@ impl Topic {
         })
     }
 
+    /// Returns a handle without a publisher. A publisher creates its topic only once.
+    fn reopened(&self) -> Result<Self> {
+        Ok(Self::of(&self.node, self.topic()?))
+    }
+
     fn dead_letters(&self) -> Result<Self> {
         Ok(Self::of(&self.node, self.topic()?.dead_letters()))
     }
@@ -164,10 +217,7 @@ impl Topic {
             self.node.enter()?,
             codec.shape().is_none() && !items.is_empty(),
         );
-        let publisher = self
-            .publisher
-            .get_or_init(|| self.handle.publisher())
-            .clone();
+        let publisher = self.publisher().clone();
         Ok(self.node.read("a server", async move {
             if needs_types {
                 publisher.online().await?;
@@ -180,20 +230,41 @@ impl Topic {
     }
 
     /// Submits an item at once, so that items keep the order of the calls.
-    fn publish(&self, data: &Data, id: Option<&[u8]>, key: &[u8]) -> Result<Operation> {
+    fn publish(&self, data: &Data, options: Option<Options>) -> Result<Operation> {
         let _runtime = self.node.enter()?;
-        let publish = self
-            .publisher
-            .get_or_init(|| self.handle.publisher())
-            .publish(&data.0)
-            .key(key);
-        Ok(self.node.write(
-            id.into_iter()
-                .fold(publish, topics::Publish::id)
-                .checked()?
-                .send()
-                .err_into(),
-        ))
+        let publish = self.publisher().publish(&data.0);
+        let publish = match options {
+            Some(options) => options.apply(publish)?,
+            None => publish.checked()?,
+        };
+        Ok(self.node.write(publish.send().err_into()))
+    }
+
+    fn batch(
+        &self,
+        items: Vec<(Py<Data>, Options)>,
+        expected_end: Option<u64>,
+    ) -> Result<Operation> {
+        let (_runtime, publisher) = (self.node.enter()?, self.publisher());
+        // The batch stops taking items at its limit, which must not be mistaken for an overloaded publisher.
+        let mut failure = None;
+        let items = items
+            .into_iter()
+            .zip(0..)
+            .map_while(|((data, options), at)| {
+                let item = options.apply(publisher.publish(&data.get().0));
+                item.map_err(|why| failure = Some(why.within(format_args!("[{at}]"))))
+                    .ok()
+            });
+        let batch = expected_end
+            .into_iter()
+            .fold(publisher.batch(items), topics::Batch::expect_end);
+        failure.map_or_else(|| Ok(self.node.write(batch.send().err_into())), Err)
+    }
+
+    fn cancel(&self, id: &[u8]) -> Result<Operation> {
+        let _runtime = self.node.enter()?;
+        Ok(self.node.write(self.publisher().cancel(id).err_into()))
     }
 
     fn reader(
@@ -202,8 +273,14 @@ impl Topic {
         start: Position,
         r#where: Option<&str>,
         until_end: bool,
+        filter: Filter,
     ) -> Result<Reader> {
         let (_runtime, mut reader) = (self.node.enter()?, self.handle.reader(start.0));
+        reader = filter.0.iter().fold(reader, topics::Reader::with_key);
+        reader = filter
+            .1
+            .iter()
+            .fold(reader, topics::Reader::with_key_prefix);
         if let Some(text) = r#where {
             let criteria: Criteria = parse("criteria", text)?;
             if let Some(field) = codec.shape().and_then(|it| criteria.unknown_field(&it)) {
@@ -231,6 +308,7 @@ impl Topic {
         terms: Terms,
         prefetch: u32,
         until_empty: bool,
+        filter: Filter,
     ) -> Result<Worker> {
         let _runtime = self.node.enter()?;
         let (first, longest) = terms.backoff;
@@ -242,6 +320,11 @@ impl Topic {
             .backoff(first.0, longest.0)
             .with_max_attempts(terms.max_attempts.unwrap_or(u32::MAX))
             .with_prefetch(prefetch);
+        let worker = filter.0.iter().fold(worker, topics::Worker::with_key);
+        let worker = filter
+            .1
+            .iter()
+            .fold(worker, topics::Worker::with_key_prefix);
         let worker = if until_empty {
             worker.until_empty()
         } else {
@@ -263,6 +346,76 @@ impl Topic {
         Ok(self
             .node
             .read("a server", async move { json(&topic.status().await?) }))
+    }
+
+    /// Returns how many items the limits remove, or `None` if the servers are too old to tell.
+    fn configure(
+        &self,
+        settings: Settings,
+        without_tickets: bool,
+        dry_run: bool,
+    ) -> Result<Operation> {
+        let (topic, mut config) = (self.topic()?, settings.config());
+        if settings.max_age.is_some_and(|it| it.is_endless()) {
+            config = config.with_max_age(None);
+        }
+        if without_tickets {
+            config = config.without_tickets();
+        }
+        Ok(self.node.write(async move {
+            let removed = match topic.would_remove(&config).await {
+                // If the settings are at fault, `configure` says so too.
+                Err(topics::Error::Invalid(_)) if !dry_run => None,
+                removed => Some(removed?),
+            };
+            if !dry_run {
+                topic.configure(config).await?;
+            }
+            Ok(removed)
+        }))
+    }
+
+    fn delete(&self) -> Result<Operation> {
+        let topic = self.topic()?;
+        Ok(self.node.write(async move { Ok(topic.delete().await?) }))
+    }
+
+    fn pending(&self, group: &str) -> Result<PendingItems> {
+        let _runtime = self.node.enter()?;
+        Ok(PendingItems(Exclusive::new(
+            &self.node,
+            "listing",
+            self.handle.pending(group),
+        )?))
+    }
+
+    /// Without an offset, retries all dead letters. The result is the number of items.
+    fn retry(&self, group: String, offset: Option<u64>) -> Result<Operation> {
+        let topic = self.topic()?;
+        Ok(self.node.write(async move {
+            Ok(match offset {
+                Some(offset) => topic.retry(&group, offset).await?.into(),
+                None => topic.retry_dead_letters(&group).await?,
+            })
+        }))
+    }
+
+    /// Without an offset, discards all dead letters. The result is the number of items.
+    fn discard(&self, group: String, offset: Option<u64>) -> Result<Operation> {
+        let topic = self.topic()?;
+        Ok(self.node.write(async move {
+            Ok(match offset {
+                Some(offset) => topic.discard(&group, offset).await?.into(),
+                None => topic.discard_dead_letters(&group).await?,
+            })
+        }))
+    }
+
+    fn skip(&self, group: String, offset: u64) -> Result<Operation> {
+        let topic = self.topic()?;
+        Ok(self
+            .node
+            .write(async move { Ok(topic.skip(&group, offset).await?) }))
     }
 
     fn reset_group(&self, group: String, to: Position) -> Result<Operation> {
@@ -289,6 +442,24 @@ impl Topic {
         Ok(self
             .node
             .write(async move { Ok(topic.delete_group(&group).await?) }))
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct PendingItems(
+    Exclusive<BoxStream<'static, core::result::Result<Pending, topics::Error>>>,
+);
+
+#[pymethods]
+impl PendingItems {
+    fn next(&self) -> Operation {
+        let next = self.0.turn(|items| {
+            Box::pin(async {
+                let item = items.try_next().await?;
+                Ok(item.map(|it| (it.offset, it.key, work::fields(it.progress))))
+            })
+        });
+        self.0.node.read("a server", next)
     }
 }
 
@@ -330,8 +501,13 @@ impl Claim for topics::Job<Value> {
         Ok(match verdict {
             Verdict::Done => self.done().await,
             Verdict::Release => self.release().await,
-            Verdict::Retry(None) => self.retry().await,
-            Verdict::Retry(Some(delay)) => self.retry_after(delay).await,
+            Verdict::Retry(delay, error) => {
+                let job = error.into_iter().fold(self, Self::with_error);
+                match delay {
+                    Some(delay) => job.retry_after(delay).await,
+                    None => job.retry().await,
+                }
+            }
             Verdict::Reject(why) => self.reject(why).await,
         }?)
     }

@@ -91,6 +91,14 @@ class Map(Generic[K, T]):
         """Removes an entry, and returns whether it existed."""
         return await run(self._handle.remove(self._keys.encode(key)))
 
+    async def clear(self) -> None:
+        """Removes all entries."""
+        await run(self._handle.clear())
+
+    def transaction(self) -> "Transaction[K, T]":
+        """Starts changes to several entries that are made together, if its conditions hold."""
+        return Transaction(self._handle, self._keys, self._values)
+
     async def items(self, prefix: str = "") -> AsyncIterator[tuple[K, T]]:
         """Yields the entries of one snapshot whose keys begin with `prefix`, in any order."""
         async for page in Watch[K, T](self._handle.entries(prefix), self._keys, self._values):
@@ -104,6 +112,41 @@ class Map(Generic[K, T]):
     def fenced(self, token: Token) -> "Map[K, T]":
         """Returns a handle whose writes raise `LeaseLostError` once a later holder has written."""
         return Map(self._handle.fenced(token._token), self._keys, self._values)
+
+
+class Transaction(Generic[K, T]):
+    """Changes, and conditions on the map before them. Nothing happens until `commit`."""
+
+    def __init__(self, handle: _native.Map, keys: _native.Codec, values: _native.Codec) -> None:
+        self._handle, self._keys, self._values = handle, keys, values
+        self._expected: list[tuple[_native.Data, _native.Data | None]] = []
+        self._changes: list[tuple[_native.Data, _native.Data | None, float | None]] = []
+
+    def expect(self, key: K, value: T | None) -> "Transaction[K, T]":
+        """Requires that `get(key)` returns `value`, which is `None` for an absent key."""
+        expected = None if value is None else self._values.encode(value)
+        self._expected.append((self._keys.encode(key), expected))
+        return self
+
+    def insert(self, key: K, value: T, *, ttl: float | None = None) -> "Transaction[K, T]":
+        """Adds an entry, or replaces its whole value."""
+        self._changes.append((self._keys.encode(key), self._values.encode(value), ttl))
+        return self
+
+    def remove(self, key: K) -> "Transaction[K, T]":
+        """Removes an entry if it exists."""
+        self._changes.append((self._keys.encode(key), None, None))
+        return self
+
+    async def commit(self) -> bool:
+        """Makes all changes and returns `True`, or none if a condition does not hold."""
+        expected = []
+        for key, value in self._expected:
+            # `get` also returns `None` for an entry that has that value.
+            stored = await run(self._handle.get(key)) if value is None else None
+            is_none = stored is not None and self._values.decode(stored) is None
+            expected.append((key, stored if is_none else value))
+        return await run(self._handle.transact(expected, self._changes))
 
 
 class Watch(Source[Changes[K, T]]):

@@ -3,13 +3,14 @@
 from ._calls import Caller, Handler
 from ._jobs import Job
 from ._locks import Guard, Lock, Locks
-from ._maps import Map, Watch
+from ._maps import Map, Transaction, Watch
 from ._network import Network
 from ._queues import Queue, QueueJob, QueueWorker
 from ._streams import Consumer, Producer
-from ._topics import Reader, Topic, TopicJob, TopicWorker
+from ._topics import Batch, Reader, Topic, TopicJob, TopicWorker
 
 __all__ = [
+    "Batch",
     "Caller",
     "Consumer",
     "Guard",
@@ -27,5 +28,6 @@ __all__ = [
     "Topic",
     "TopicJob",
     "TopicWorker",
+    "Transaction",
     "Watch",
 ]

@@ -15,11 +15,17 @@ from ._waiting import run
 _J = TypeVar("_J")
 
 
+def _text(error: object) -> str:
+    """Replaces the lone surrogates that names of files can have."""
+    return str(error).encode(errors="backslashreplace").decode()
+
+
 class Job(Generic[T]):
     """Work that is leased to this process, which renews the lease until the job ends.
 
-    Leaving its `with` block calls `done`. An exception calls `retry` instead, and a cancellation
-    or Ctrl-C calls `release`. Each ending raises `LeaseLostError` if it comes too late.
+    Leaving its `with` block calls `done`. An exception calls `retry` instead, with its type as
+    the error, and a cancellation or Ctrl-C calls `release`. Each ending raises `LeaseLostError` if
+    it comes too late.
     """
 
     def __init__(self, handle: _native.Job, value: T, attempt: int) -> None:
@@ -38,16 +44,19 @@ class Job(Generic[T]):
         """Completes the job."""
         run(self._handle.done())
 
-    def retry(self, after: float | None = None) -> None:
-        """Fails this attempt. The job returns after this many seconds, or the worker's backoff."""
-        run(self._handle.retry(after))
+    def retry(self, after: float | None = None, *, error: object = None) -> None:
+        """Fails this attempt. The job returns after this many seconds, or the worker's backoff.
+
+        `pending` shows the first 512 bytes of `error` as text.
+        """
+        run(self._handle.retry(after, None if error is None else _text(error)))
 
     def release(self) -> None:
         """Hands the job back at once, without counting this attempt."""
         run(self._handle.release())
 
     def reject(self, reason: str = "rejected by a worker") -> None:
-        """Makes the job a dead letter. Only a topic keeps the reason."""
+        """Makes the job a dead letter. `pending` shows the first 512 bytes of the reason."""
         run(self._handle.reject(reason))
 
     def __enter__(self: _J) -> _J:
@@ -61,7 +70,8 @@ class Job(Generic[T]):
         # The verdict goes out in the background, so that no other error can hide this one.
         with contextlib.suppress(ClosedError):
             if isinstance(error, Exception | SystemExit):
-                self._handle.retry(None)
+                # The message may have the job's data, or a secret.
+                self._handle.retry(None, _text(type(error).__qualname__))
             else:
                 self._handle.release()
 

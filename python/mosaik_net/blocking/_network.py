@@ -19,7 +19,7 @@ from ._maps import Map
 from ._opening import collection, opened
 from ._queues import Queue
 from ._streams import Consumer, Producer
-from ._topics import Topic
+from ._topics import Topic, topic_settings
 from ._waiting import IS_ASYNC, handler_loop, run
 
 
@@ -236,19 +236,23 @@ class Network:
         The first program that states a limit sets it. With `drop_oldest`, the limits also remove
         items that a consumer group has not finished.
         """
-        at_least(0, max_bytes=max_bytes, max_age=max_age, timeout=timeout)
-        items, both = codec(item), validators(require_ticket)
-        settings: dict[str, object] = {
-            "name": named(name),
-            "max_bytes": max_bytes,
-            "max_age": max_age,
-            "drop_oldest": drop_oldest,
-            "timeout": timeout,
-            "publisher_tickets": both + validators(require_publisher_ticket),
-            "reader_tickets": both + validators(require_reader_ticket),
-            "worker_tickets": validators(require_worker_ticket),
-        }
+        settings = topic_settings(
+            named(name),
+            (max_bytes, max_age, drop_oldest),
+            timeout,
+            (
+                require_ticket,
+                require_publisher_ticket,
+                require_reader_ticket,
+                require_worker_ticket,
+            ),
+        )
+        items = codec(item)
         return Topic(_native.Topic(self._node, items, settings), items)
+
+    def topics(self) -> list[dict[str, Any]]:
+        """Returns the `status` of each topic that this node may use."""
+        return list(json.loads(run(_native.list_topics(self._node))))
 
     def map(
         self,

@@ -3,14 +3,16 @@
 """Job queues."""
 
 import secrets
+from collections.abc import Iterator, Iterable
+from datetime import datetime
 from typing import Generic
 
 from .. import _native
-from .._arguments import terms
+from .._arguments import terms, timestamp
 from .._errors import InvalidValueError, UnreadableError
 from .._hints import K, T
 from .._logs import log
-from .._results import Token
+from .._results import Pending, Token, utc
 from ._jobs import Job
 from ._source import Source, take
 from ._waiting import run
@@ -22,13 +24,28 @@ class Queue(Generic[T, K]):
     def __init__(self, handle: _native.Queue, keys: _native.Codec, values: _native.Codec) -> None:
         self._handle, self._keys, self._values = handle, keys, values
 
-    def push(self, value: T, *, key: K | None = None, priority: int = 0) -> bool:
+    def push(
+        self,
+        value: T,
+        *,
+        key: K | None = None,
+        priority: int = 0,
+        after: float | None = None,
+        at: datetime | None = None,
+    ) -> bool:
         """Adds a job, or returns `False` if its key is in the queue. The lowest priority is first.
 
         With a key, a push can be repeated after `UnknownOutcomeError`. The default is a random one.
+        A job that is due `after` some seconds, or `at` a time, can be cancelled until then.
         """
         place = self._keys.encode(self._random_key() if key is None else key)
-        return run(self._handle.push(priority, place, self._values.encode(value)))
+        job = self._values.encode(value)
+        return run(self._handle.push(priority, place, job, after, timestamp(at)))
+
+    def push_many(self, values: Iterable[T], *, priority: int = 0) -> None:
+        """Adds all of these jobs or none, with random keys."""
+        jobs = [(self._keys.encode(self._random_key()), self._values.encode(it)) for it in values]
+        run(self._handle.extend(priority, jobs))
 
     def _random_key(self) -> str | int:
         outline = self._handle.key_outline
@@ -65,6 +82,47 @@ class Queue(Generic[T, K]):
         """Removes a job, and returns whether it existed."""
         return run(self._handle.remove(self._keys.encode(key)))
 
+    def clear(self) -> None:
+        """Removes all jobs."""
+        run(self._handle.clear())
+
+    def get(self, key: K) -> T | None:
+        """Returns the value of a job, or `None` if there is no such job."""
+        found = run(self._handle.get(self._keys.encode(key)))
+        value: T | None = None if found is None else self._values.decode(found)
+        return value
+
+    def pending(self) -> Iterator[Pending[K]]:
+        """Yields all jobs with their workers and errors. Those that have been tried come first."""
+        jobs = self._handle.pending()
+        while job := run(jobs.next()):
+            key, (state, attempts, worker, error, next_try) = job
+            yield Pending(self._keys.decode(key), state, attempts, worker, error, utc(next_try))
+
+    def retry(self, key: K) -> bool:
+        """Starts a dead letter afresh, or a failing job now. Returns whether it was either."""
+        return run(self._handle.retry(self._keys.encode(key)))
+
+    def skip(self, key: K) -> bool:
+        """Removes a job in any state, as `remove` does."""
+        return self.remove(key)
+
+    def discard(self, key: K) -> bool:
+        """Removes a job only if it is a dead letter, and returns whether it was."""
+        return run(self._handle.discard(self._keys.encode(key)))
+
+    def cancel(self, key: K) -> bool:
+        """Removes a job only if it is not due yet, and returns whether it did."""
+        return run(self._handle.cancel(self._keys.encode(key)))
+
+    def retry_dead_letters(self) -> int:
+        """Starts all dead letters afresh, and returns their number."""
+        return run(self._handle.retry_dead_letters())
+
+    def discard_dead_letters(self) -> int:
+        """Removes all dead letters, and returns their number."""
+        return run(self._handle.discard_dead_letters())
+
     def requeue(self, key: K) -> bool:
         """Starts a dead letter afresh, and returns whether it was one."""
         return run(self._handle.requeue(self._keys.encode(key)))
@@ -94,4 +152,4 @@ class QueueWorker(Source[QueueJob[T, K]]):
                 )
             except UnreadableError as error:
                 log.warning("a job cannot be decoded, which counts as a failure: %s", error)
-                job.retry(None)
+                job.retry(None, "the job cannot be decoded")

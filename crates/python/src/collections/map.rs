@@ -16,7 +16,7 @@ use {
         Network,
         collections::{
             Change, CollectionConfig, Update,
-            dynamic::{CollectionType, DynamicMap, DynamicMapClient},
+            dynamic::{CollectionType, DynamicMap, DynamicMapClient, MapChange},
         },
         dynamic::Value,
     },
@@ -174,6 +174,31 @@ impl Map {
                 .await?;
             Ok((outcome.is_ok(), outcome.err().flatten().map(Data)))
         })
+    }
+
+    /// A change without a value is a removal.
+    fn transact(
+        &self,
+        expected: Vec<Entry>,
+        changes: Vec<(Data, Option<Data>, Option<Seconds>)>,
+    ) -> Operation {
+        let map = Arc::clone(&self.client);
+        let expected = expected
+            .into_iter()
+            .map(|(key, value)| (key.0, value.map(|it| it.0)));
+        let changes = changes.into_iter().map(|(key, value, ttl)| match value {
+            Some(value) => MapChange::Insert(key.0, value.0, ttl.map(|it| it.0)),
+            None => MapChange::Remove(key.0),
+        });
+        let (expected, changes): (Vec<_>, Vec<_>) = (expected.collect(), changes.collect());
+        self.node
+            .write(async move { Ok(in_any_form(|| map.transact(&expected, &changes)).await?) })
+    }
+
+    fn clear(&self) -> Operation {
+        let map = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(in_any_form(|| map.clear()).await.map(drop)?) })
     }
 
     fn entries(&self, prefix: &str) -> Result<Entries> {

@@ -12,5 +12,5 @@ pub(crate) use {
     finding::migration::{Migration, OldEntry},
     lock::{Guard, Lock},
     map::{Entries, Map},
-    queue::{Claims, Queue},
+    queue::{Claims, PendingJobs, Queue},
 };

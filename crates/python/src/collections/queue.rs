@@ -10,16 +10,20 @@ use {
         failure::{Failure, Kind, Result},
         job::{Claim, Job, RETRY_DELAY, Terms, Token, Verdict},
         node::Node,
-        operation::Operation,
+        operation::{Operation, Seconds},
         runtime::{Owned, in_background, started},
+        work::{self, Delay},
     },
     core::time::Duration,
+    futures::TryStreamExt,
     mosaik::{
         Network,
         collections::{
-            CollectionConfig, Error, RetryPolicy,
+            CollectionConfig, Error, Progress, RetryPolicy,
+            client::Listing,
             dynamic::{CollectionType, DynamicClaim, DynamicQueue, DynamicQueueClient},
         },
+        dynamic::Value,
     },
     pyo3::prelude::*,
     std::sync::Arc,
@@ -88,13 +92,16 @@ impl Claim for Claimed {
     /// Repeats the verdict after a server has failed, because a claim ends only once.
     async fn settle(self, verdict: Verdict) -> Result<()> {
         let key = self.claim.key().clone();
-        let mut claim = self.claim;
+        let mut claim = match &verdict {
+            Verdict::Retry(_, Some(error)) | Verdict::Reject(error) => self.claim.with_error(error),
+            _ => self.claim,
+        };
         for attempt in 0..VERDICT_ATTEMPTS {
             let outcome = match verdict {
                 Verdict::Done => claim.done().await,
                 Verdict::Release => claim.release().await,
-                Verdict::Retry(None) => claim.retry().await,
-                Verdict::Retry(Some(delay)) => claim.retry_after(delay).await,
+                Verdict::Retry(None, _) => claim.retry().await,
+                Verdict::Retry(Some(delay), _) => claim.retry_after(delay).await,
                 Verdict::Reject(_) => claim.reject().await,
             };
             claim = match (outcome, &verdict) {
@@ -104,7 +111,7 @@ impl Claim for Claimed {
                     return Err(outcome.map_or_else(Failure::from, |_| lost()));
                 }
                 // Either the earlier attempt or the end of the lease has ended the claim.
-                (Ok(_), Verdict::Release | Verdict::Retry(_)) => return Ok(()),
+                (Ok(_), Verdict::Release | Verdict::Retry(..)) => return Ok(()),
                 (Ok(_), Verdict::Done) => match self.queue.contains_key(&key).await {
                     Ok(false) => return Ok(()),
                     Ok(true) => return Err(lost().having_run(None)),
@@ -161,17 +168,102 @@ impl Queue {
     }
 
     /// The result is `false` if the queue has the key.
-    fn push(&self, priority: i128, key: Data, value: Data) -> Operation {
+    fn push(
+        &self,
+        priority: i128,
+        key: Data,
+        value: Data,
+        after: Option<Seconds>,
+        at: Option<f64>,
+    ) -> Result<Operation> {
         let (queue, is_bounded) = (Arc::clone(&self.client), self.is_bounded);
-        self.node.write(async move {
-            let is_added = in_any_form(|| queue.insert_if_absent(priority, &key.0, &value.0))
-                .await?
-                .applied();
+        let delay = Delay::of(after, at)?;
+        Ok(self.node.write(async move {
+            let insert = || async {
+                let (key, value) = (&key.0, &value.0);
+                match delay {
+                    Some(Delay::After(delay)) => {
+                        queue.insert_after(delay, priority, key, value).await
+                    }
+                    Some(Delay::At(time)) => queue.insert_at(time, priority, key, value).await,
+                    None => queue.insert_if_absent(priority, key, value).await,
+                }
+            };
+            let is_added = in_any_form(insert).await?.applied();
             if !is_added && is_bounded && !queue.contains_key(&key.0).await? {
                 return Err(Kind::Full.of("the queue is full"));
             }
             Ok(is_added)
+        }))
+    }
+
+    fn extend(&self, priority: i128, jobs: Vec<(Data, Data)>) -> Operation {
+        let queue = Arc::clone(&self.client);
+        let jobs: Vec<_> = jobs
+            .into_iter()
+            .map(|(key, value)| (key.0, value.0))
+            .collect();
+        self.node.write(async move {
+            let fits = jobs.is_empty()
+                || in_any_form(|| queue.extend(priority, &jobs))
+                    .await?
+                    .applied();
+            fits.then_some(())
+                .ok_or_else(|| Kind::Full.of("the queue is full"))
         })
+    }
+
+    fn get(&self, key: Data) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node.read(
+            "a server",
+            async move { Ok(queue.get(&key.0).await?.map(Data)) },
+        )
+    }
+
+    fn pending(&self) -> Result<PendingJobs> {
+        let _runtime = self.node.enter()?;
+        Ok(PendingJobs(Exclusive::new(
+            &self.node,
+            "listing",
+            self.client.pending(),
+        )?))
+    }
+
+    fn retry(&self, key: Data) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(in_any_form(|| queue.retry(&key.0)).await?.applied()) })
+    }
+
+    fn discard(&self, key: Data) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(in_any_form(|| queue.discard(&key.0)).await?.applied()) })
+    }
+
+    fn cancel(&self, key: Data) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(in_any_form(|| queue.cancel(&key.0)).await?.applied()) })
+    }
+
+    fn retry_dead_letters(&self) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(queue.retry_dead_letters().await?) })
+    }
+
+    fn discard_dead_letters(&self) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(queue.discard_dead_letters().await?) })
+    }
+
+    fn clear(&self) -> Operation {
+        let queue = Arc::clone(&self.client);
+        self.node
+            .write(async move { Ok(in_any_form(|| queue.clear()).await.map(drop)?) })
     }
 
     fn size(&self) -> Operation {
@@ -198,6 +290,22 @@ impl Queue {
             terms,
             until_idle,
         })
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct PendingJobs(Exclusive<Listing<(Value, Progress)>>);
+
+#[pymethods]
+impl PendingJobs {
+    fn next(&self) -> Operation {
+        let next = self.0.turn(|jobs| {
+            Box::pin(async {
+                let job = jobs.try_next().await?;
+                Ok(job.map(|(key, progress)| (Data(key), work::fields(progress))))
+            })
+        });
+        self.0.node.read("a server", next)
     }
 }
 
