@@ -61,7 +61,7 @@ async fn cycle(network: &Network, cluster: &Cluster, number: usize) -> Result<()
     Ok(())
 }
 
-fn resident_bytes(server: &Process) -> Result<u64> {
+pub(super) fn resident_bytes(server: &Process) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{}/status", server.id()))?;
     let kibibytes = status
         .lines()

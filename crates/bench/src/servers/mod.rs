@@ -1,8 +1,9 @@
-//! `mosaik-bench servers`: what dropped objects and greedy clients cost servers, which are processes of their own.
+//! `mosaik-bench servers`: what dropped objects, greedy clients and delayed items cost servers, which are processes of their own.
 
 mod cycles;
 mod grants;
 mod shares;
+mod work;
 
 use {
     crate::{end::job::Result, nodes},
@@ -31,11 +32,15 @@ const USAGE: &str = "\
 mosaik-bench servers cycles [--servers N] [--cycles N] [--at-once N] [--every N]
 mosaik-bench servers shares [--servers N] [--seconds N]
 mosaik-bench servers grants [--servers N] [--seconds N]
+mosaik-bench servers delays [--servers N] [--seconds N] [--items N]
+mosaik-bench servers filters [--servers N] [--items N]
+mosaik-bench servers fixture
 
   --servers N   servers, with their data in TMPDIR (1)
   --cycles N    how often a map and a topic are created, written and dropped (20000)
   --at-once N   concurrent cycles (32)
   --every N     cycles for each line of the report (1000)
+  --items N     delayed items, or items from which a reader selects (1000000)
   --seconds N   how long each state is measured (10)";
 
 struct Options {
@@ -43,6 +48,7 @@ struct Options {
     cycles: usize,
     at_once: usize,
     every: usize,
+    items: usize,
     seconds: usize,
 }
 
@@ -53,6 +59,7 @@ impl Options {
             cycles: 20_000,
             at_once: 32,
             every: 1_000,
+            items: 1_000_000,
             seconds: 10,
         };
         for pair in words.chunks(2) {
@@ -61,6 +68,7 @@ impl Options {
                 "--cycles" => (&mut options.cycles, 100_000_000),
                 "--at-once" => (&mut options.at_once, 256),
                 "--every" => (&mut options.every, 100_000_000),
+                "--items" => (&mut options.items, 2_000_000),
                 "--seconds" => (&mut options.seconds, 600),
                 other => return Err(format!("unknown argument {other}").into()),
             };
@@ -84,12 +92,16 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
     let outcome = match words[..] {
         [SERVER, count, directory, seed] => runtime.block_on(serve(count, directory, seed)),
         [GREEDY, seed] => runtime.block_on(shares::take_all(seed)),
-        [name @ ("cycles" | "shares" | "grants"), ..] => match Options::parse(&words[1..]) {
+        ["fixture"] => runtime.block_on(work::fixture()),
+        [
+            name @ ("cycles" | "shares" | "grants" | "delays" | "filters"),
+            ..,
+        ] => match Options::parse(&words[1..]) {
             Ok(options) if name == "grants" => runtime.block_on(grants::run(&options)),
             Ok(options) => runtime.block_on(measure(name, &options)),
             Err(error) => return refuse(&error.to_string()),
         },
-        _ => return refuse("expected cycles, shares or grants"),
+        _ => return refuse("expected cycles, shares, grants, delays, filters or fixture"),
     };
     let outcome = outcome.inspect_err(|error| eprintln!("{error}"));
     outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
@@ -99,10 +111,11 @@ async fn measure(name: &str, options: &Options) -> Result<()> {
     let network = client().build().await?;
     let directory = tempfile::tempdir()?;
     let servers = start_servers(&network, options, directory.path())?;
-    let outcome = if name == "cycles" {
-        Box::pin(cycles::run(&network, options, &servers, directory.path())).await
-    } else {
-        Box::pin(shares::run(&network, options)).await
+    let outcome = match name {
+        "cycles" => Box::pin(cycles::run(&network, options, &servers, directory.path())).await,
+        "delays" => Box::pin(work::delays(&network, options, &servers)).await,
+        "filters" => Box::pin(work::filters(&network, options)).await,
+        _ => Box::pin(shares::run(&network, options)).await,
     };
     for line in servers.iter().flat_map(Process::said) {
         eprintln!("server: {line}");

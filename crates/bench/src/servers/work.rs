@@ -1,0 +1,178 @@
+//! What delayed items cost a server and other work, what a filter saves, and how soon a test's network is ready.
+
+use {
+    super::{Options, cycles::resident_bytes},
+    crate::end::job::Result,
+    futures::{StreamExt, TryStreamExt, stream},
+    mosaik::{
+        Bytes, Network,
+        testing::TestNetwork,
+        topics::{Item, Publish, Publisher, Reader, Start, Topic},
+    },
+    std::{
+        fs,
+        time::{Duration, Instant, SystemTime},
+    },
+    testkit::Process,
+    tokio::time::sleep,
+};
+
+const VALUE: Bytes = Bytes::from_static(&[7; 256]);
+const IN_FLIGHT: usize = 1_024;
+const ROUNDS: usize = 7;
+const ROUND_ITEMS: usize = 100_000;
+const DUE_PER_SECOND: u32 = 1_000;
+const SETTLE: Duration = Duration::from_secs(5);
+
+async fn publish(
+    publisher: &Publisher<Bytes>,
+    count: usize,
+    options: impl Fn(Publish, usize) -> Publish,
+) -> Result<()> {
+    let sent = stream::iter(0..count).map(|nth| options(publisher.publish(VALUE), nth).send());
+    Ok(sent
+        .buffered(IN_FLIGHT)
+        .try_for_each(async |_| Ok(()))
+        .await?)
+}
+
+/// Acknowledges `count` jobs, and returns how late each delayed one was.
+async fn work(topic: &Topic<Bytes>, count: usize) -> Result<Vec<Duration>> {
+    let mut worker = topic.worker("work").with_prefetch(256);
+    let (mut late, mut acks) = (Vec::new(), tokio::task::JoinSet::new());
+    for _ in 0..count {
+        let job = worker.next().await?.ok_or("no job")?;
+        late.extend(Item::due(&job).map(|due| due.elapsed()).transpose()?);
+        acks.spawn(job.done());
+        while let Some(ack) = acks.try_join_next() {
+            ack??;
+        }
+    }
+    while let Some(ack) = acks.join_next().await {
+        ack??;
+    }
+    worker.close().await?;
+    Ok(late)
+}
+
+/// Returns how many items a second are published and worked off.
+async fn rate(topic: &Topic<Bytes>) -> Result<f64> {
+    let (publisher, started) = (topic.publisher(), Instant::now());
+    tokio::try_join!(
+        publish(&publisher, ROUND_ITEMS, |it, _| it),
+        work(topic, ROUND_ITEMS)
+    )?;
+    Ok(ROUND_ITEMS as f64 / started.elapsed().as_secs_f64())
+}
+
+fn percentile<T: Copy + PartialOrd>(values: &mut [T], percent: usize) -> T {
+    values.sort_by(|a, b| a.partial_cmp(b).expect("no value is NaN"));
+    values[(values.len() - 1) * percent / 100]
+}
+
+pub(super) async fn delays(
+    network: &Network,
+    options: &Options,
+    servers: &[Process],
+) -> Result<()> {
+    let [plain, delayed] = ["plain", "delayed"].map(|name| Topic::<Bytes>::new(network, name));
+    let memory = async || -> Result<f64> {
+        sleep(SETTLE).await;
+        let bytes = servers.iter().map(resident_bytes).sum::<Result<u64>>()?;
+        Ok(bytes as f64 / f64::from(1_u32 << 20) / servers.len() as f64)
+    };
+    let with_id = |item: Publish, nth: usize| item.id(nth.to_le_bytes());
+    publish(&plain.publisher(), options.items, with_id).await?;
+    plain.reset_group("work", Start::Now).await?;
+    delayed.worker("work").online().await?;
+    let (before, publisher) = (memory().await?, delayed.publisher());
+    let tomorrow = |item, nth| with_id(item, nth).after(Duration::from_hours(24));
+    publish(&publisher, options.items, tomorrow).await?;
+    let after = memory().await?;
+    println!(
+        "{} delayed items with ids: {:.0} MiB more than the {before:.0} after as many plain ones (goal: 100 for a million)",
+        options.items,
+        after - before
+    );
+
+    let mut ratios = Vec::new();
+    for _ in 0..ROUNDS {
+        let (without, with) = (rate(&plain).await?, rate(&delayed).await?);
+        println!("  items a second: {without:.0} in another topic, {with:.0} in theirs");
+        ratios.push(with / without);
+    }
+    println!(
+        "other work keeps {:.2} of its rate (goal: 0.9)",
+        percentile(&mut ratios, 50)
+    );
+    println!("after that work: {:.0} MiB more", memory().await? - before);
+
+    let (first, count) = (
+        SystemTime::now() + SETTLE,
+        options.seconds * DUE_PER_SECOND as usize,
+    );
+    let due =
+        |item: Publish, nth| item.at(first + Duration::from_secs(nth as u64) / DUE_PER_SECOND);
+    let ((), mut late) = tokio::try_join!(publish(&publisher, count, due), work(&delayed, count))?;
+    let [median, p99] = [50, 99].map(|percent| percentile(&mut late, percent));
+    println!(
+        "{DUE_PER_SECOND} due items a second start after {median:.1?}, p99 {p99:.1?} (goal: 100 ms)"
+    );
+    Ok(())
+}
+
+fn loopback_bytes() -> Result<u64> {
+    Ok(fs::read_to_string("/sys/class/net/lo/statistics/rx_bytes")?
+        .trim()
+        .parse()?)
+}
+
+/// Returns the number of items, and the bytes that loopback has carried meanwhile in both directions.
+async fn read(mut reader: Reader<Bytes>) -> Result<(u64, u64)> {
+    let (before, mut count) = (loopback_bytes()?, 0);
+    while reader.next().await?.is_some() {
+        count += 1;
+    }
+    Ok((count, loopback_bytes()? - before))
+}
+
+pub(super) async fn filters(network: &Network, options: &Options) -> Result<()> {
+    let topic = Topic::<Bytes>::new(network, "tenants");
+    publish(&topic.publisher(), options.items, |it, nth| {
+        it.key(format!("{:03}", nth % 1_000))
+    })
+    .await?;
+    sleep(SETTLE).await;
+    let reader = || topic.reader(Start::First).until_end();
+    let (all, few) = (read(reader()).await?, read(reader().with_key("007")).await?);
+    println!(
+        "a reader of {} of {} items receives {:.2} % of the bytes (goal: at most 2)",
+        few.0,
+        all.0,
+        100.0 * few.1 as f64 / all.1 as f64
+    );
+    Ok(())
+}
+
+pub(super) async fn fixture() -> Result<()> {
+    let mut times = Vec::new();
+    for _ in 0..21 {
+        let started = Instant::now();
+        let network = TestNetwork::start().await?;
+        let ready = started.elapsed();
+        Topic::<Bytes>::new(&network, "first")
+            .publisher()
+            .publish(VALUE)
+            .await?;
+        times.push((ready, started.elapsed()));
+        network.close().await?;
+    }
+    let (mut ready, mut stored): (Vec<_>, Vec<_>) = times.into_iter().unzip();
+    println!(
+        "a test's network is ready after {:.0?}, at most {:.0?} (goal: 300 ms), and has stored an item after {:.0?}",
+        percentile(&mut ready, 50),
+        percentile(&mut ready, 100),
+        percentile(&mut stored, 50),
+    );
+    Ok(())
+}
