@@ -3,14 +3,14 @@
 use {
     crate::support::{
         named_consumer, named_producer, network_id, node, node_knowing, reading_little, succeeds,
-        two_nodes, within,
+        two_nodes, until, within,
     },
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Criteria,
         streams::{
             Producer,
-            consumer::{ConsumerEvent, Events},
+            consumer::{ConsumerEvent, Events, SourceState},
             status::ChannelInfo,
         },
     },
@@ -98,6 +98,38 @@ async fn ending_early_delivers_sent_items_and_marks_the_stream_incomplete() {
             panic!("one producer")
         };
         assert_eq!((source.is_whole(), source.missed), (is_whole, 0));
+    }
+}
+
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_has_ended_stays_whole_unless_a_new_producer_objects_to_the_consumer() {
+    let (a, b) = two_nodes().await;
+    for (refusal, state) in [
+        ("NoCapacity", SourceState::Ended),
+        ("NotAllowed", SourceState::Refused),
+    ] {
+        let mut producer = named_producer::<u64>(&a, refusal);
+        let mut consumer = named_consumer::<u64>(&b, refusal);
+        let mut events = consumer.events();
+        succeeds("send", producer.send(7)).await;
+        succeeds("finish", producer.finish()).await;
+        let next = a.streams().producer::<u64>().with_stream_id(refusal);
+        let next = next.require(move |_| refusal != "NotAllowed");
+        let _next = next.with_max_consumers(0).build().unwrap();
+        within("a refusal", async {
+            while !matches!(
+                events.next().await,
+                Some(ConsumerEvent::Refused { reason, .. }) if reason.reason == refusal
+            ) {}
+        })
+        .await;
+        let states = || consumer.sources().into_iter().map(|it| it.state);
+        until("the state is current", || states().eq([state])).await;
+        assert_eq!(within("an item", consumer.recv_until_end()).await, Some(7));
+        if state == SourceState::Ended {
+            assert_eq!(within("the end", consumer.recv_until_end()).await, None);
+        }
     }
 }
 

@@ -52,6 +52,12 @@ const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more s
      node (Limits::substreams_per_peer)";
 const CANNOT_SHARE: &str = "ProtocolViolation: the producer's version of mosaik cannot share a stream, or \
                             the criteria exceed its limits";
+/// The refusals with which a producer objects to this consumer in particular.
+const OBJECTIONS: [Reason; 3] = [
+    NotAllowed::REASON,
+    DifferentType::REASON,
+    ProtocolViolation::REASON,
+];
 /// A subscription that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// How long to keep trying to reconnect after a connection breaks, even if discovery no
@@ -306,6 +312,13 @@ impl<'s> Attempt<'s> {
     /// Records how the attempt ended. If the worker should keep reconnecting, returns the time from
     /// which `RECONNECT_WINDOW` is measured.
     fn record(&self, ended: Ended, reconnecting_since: Option<Instant>) -> Option<Instant> {
+        // This worker asks again after the end of a stream, in case the node has a new producer. A node
+        // that is shutting down may give any answer or none, which does not change what has arrived.
+        if matches!(ended, Ended::Refused(why) if why.is_none_or(|it| !OBJECTIONS.contains(&it)))
+            && self.shared.sources.state(&self.producer) == Some(SourceState::Ended)
+        {
+            return None;
+        }
         let (state, torn, reconnecting_since) = match ended {
             Ended::Connected(reason) if reason == Success::REASON => {
                 (SourceState::Ended, false, None)

@@ -118,27 +118,34 @@ mod tests {
             Digest,
             streams::{
                 Criteria, frame,
-                greeting::Subscribed,
+                greeting::{Since, Subscribed},
                 producer::{
                     ProducerConfig,
                     fanout::FrameSource,
-                    shared::{Meter, Shared, Subscription},
+                    shared::{Meter, Next, Shared, Subscription},
+                    writer::Ended,
                 },
                 status::ChannelsSender,
             },
             tickets::Policy,
+            transport::close::StreamNotFound,
         },
         bytes::BytesMut,
+        core::task::{Context, Poll, Waker},
         std::sync::Arc,
     };
 
     const SESSION: u64 = 7;
 
     fn producer() -> Arc<Shared> {
+        producer_with(true)
+    }
+
+    fn producer_with(disconnect_lagging: bool) -> Arc<Shared> {
         let config = ProducerConfig {
             stream_id: Digest::from_u8(1),
             buffer_size: 1024,
-            disconnect_lagging: true,
+            disconnect_lagging,
             require: Box::new(|_| true),
             online_when: Box::new(|conditions| conditions),
             network_id: Digest::from_u8(2),
@@ -254,6 +261,60 @@ mod tests {
             Missed::Uncounted,
             "the subscription is another peer's"
         );
+    }
+
+    /// Sends and confirms all items of a closed producer, and returns their number.
+    fn drain(subscription: &Subscription) -> u64 {
+        let (Subscription { shared, id, .. }, mut items) = (subscription, 0);
+        let cx = Context::from_waker(Waker::noop());
+        while let Poll::Ready(Next::Batch(batch)) =
+            shared.poll_next(*id, 1, usize::MAX, &mut Vec::new(), &cx)
+        {
+            items += batch.items();
+            shared.taken(*id, &batch);
+            shared.confirm(*id, items);
+        }
+        items
+    }
+
+    // Guarantees: S1
+    #[test]
+    fn a_consumer_whose_subscription_ends_while_it_asks_again_has_missed_nothing() {
+        for case in 0..16 {
+            let [is_lossless, is_filtered, is_worker, holds_first] =
+                [1, 2, 4, 8].map(|bit| case & bit != 0);
+            let (producer, peer) = (producer_with(!is_lossless), peer());
+            let criteria = if is_filtered {
+                even()
+            } else {
+                Criteria::default()
+            };
+            let subscribe = |resume| {
+                if is_worker {
+                    producer.add_worker(peer, Digest::from_u8(3), &criteria, resume)
+                } else {
+                    producer.subscribe(peer, &criteria, resume)
+                }
+            };
+            let mut first = subscribe(None).unwrap();
+            if is_worker {
+                producer.start_worker(&mut first, Since::Now);
+            }
+            push(&producer, 0..10);
+            producer.close();
+            if !holds_first {
+                producer.release_first();
+            }
+            let resume = Some(left(&first, drain(&first)));
+            assert!(producer.serves(resume.as_ref()), "case {case}");
+            first.ended = Ended::Drained;
+            drop(first);
+
+            let refusal = subscribe(resume).err();
+            assert_eq!(refusal, Some(StreamNotFound::REASON), "case {case}");
+            let delivered = producer.outcome().map(|it| (it.consumers, it.left));
+            assert_eq!(delivered, Ok((1, 0)), "case {case}");
+        }
     }
 
     #[test]

@@ -213,13 +213,18 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
         Some(name) => shared.add_worker(incoming.peer, name, &admitted.criteria, resume),
         None => shared.subscribe(incoming.peer, &admitted.criteria, resume),
     };
-    let Some(mut subscription) = subscription else {
-        drop(served);
-        shared.meter.rejected.increment(1);
-        shared.arrivals.add(incoming.peer);
-        let why = "the producer accepts no more consumers";
-        streams.refused(&shared.subject, &incoming.peer, Cause::Other, why);
-        return incoming.refuse(NoCapacity).await;
+    let mut subscription = match subscription {
+        Ok(subscription) => subscription,
+        Err(reason) => {
+            drop(served);
+            if reason == NoCapacity::REASON {
+                shared.meter.rejected.increment(1);
+                shared.arrivals.add(incoming.peer);
+                let why = "the producer accepts no more consumers";
+                streams.refused(&shared.subject, &incoming.peer, Cause::Other, why);
+            }
+            return incoming.refuse(reason).await;
+        }
     };
     // Default to `Lost` in case shutdown cancels this task.
     subscription.ended = Ended::Lost;

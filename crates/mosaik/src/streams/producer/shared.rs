@@ -23,6 +23,7 @@ use {
             types::Offered,
         },
         tickets::Policy,
+        transport::close::{Reason, StreamNotFound},
         util::{
             PeerId,
             inspection::{Lasting, report::Subject},
@@ -377,11 +378,7 @@ impl Shared {
         }
         match resume.filter(|resume| resume.subscribed.session == self.session) {
             // A closed producer lets a consumer resume only a subscription that it still holds.
-            Some(resume) => {
-                let name = resume.subscribed.subscription;
-                let mut infos = state.infos.iter();
-                infos.any(|(id, info)| *id == name || info.continues == Some(name))
-            }
+            Some(resume) => state.holds(resume),
             None => state.fanout.holds_first() && state.fanout.head() > 0,
         }
     }
@@ -422,6 +419,25 @@ impl State {
     /// Returns whether the queue holds items for consumers that have yet to subscribe.
     fn awaits_consumers(&self) -> bool {
         self.fanout.awaits_first() && self.fanout.head() > 0
+    }
+
+    /// Returns whether the subscription that a consumer wants to resume still exists.
+    fn holds(&self, resume: &Resume) -> bool {
+        let name = resume.subscribed.subscription;
+        let mut infos = self.infos.iter();
+        infos.any(|(id, info)| *id == name || info.continues == Some(name))
+    }
+
+    /// Checks that a subscription can begin, where `resume` is of this producer's session.
+    ///
+    /// [`Shared::serves`] is asked before admission, and the resumed subscription may have ended since.
+    /// Another one would count its consumer twice, and as having missed items.
+    fn check_open(&self, resume: Option<&Resume>) -> Result<(), Reason> {
+        let is_late = !self.fanout.holds_first() || resume.is_some_and(|it| !self.holds(it));
+        if self.fanout.is_closed() && is_late {
+            return Err(StreamNotFound::REASON);
+        }
+        Ok(())
     }
 
     fn is_over(&self) -> bool {

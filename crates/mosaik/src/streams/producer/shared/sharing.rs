@@ -15,6 +15,7 @@ use {
                 writer::Ended,
             },
         },
+        transport::close::{NoCapacity, Reason},
         util::PeerId,
     },
     bytes::Bytes,
@@ -252,23 +253,27 @@ impl Shared {
         name: Digest,
         criteria: &Criteria,
         resume: Option<Resume>,
-    ) -> Option<Subscription> {
+    ) -> Result<Subscription, Reason> {
+        let resume = resume.filter(|it| it.subscribed.session == self.session);
+        let mut state = self.state.lock();
+        let known = state
+            .pools
+            .named(name)
+            .find(|at| state.pools.0[*at].selector.criteria() == criteria);
+        if known.is_none() {
+            state.check_open(resume.as_ref())?;
+        }
         let State {
             fanout,
             pools,
             history,
             infos,
             ..
-        } = &mut *self.state.lock();
-        let known = pools
-            .named(name)
-            .find(|at| pools.0[*at].selector.criteria() == criteria);
-        if known.is_none() && fanout.is_closed() && !fanout.holds_first()
-            || fanout.served() >= self.config.max_consumers
-        {
-            return None;
+        } = &mut *state;
+        if fanout.served() >= self.config.max_consumers {
+            return Err(NoCapacity::REASON);
         }
-        let returns = resume.is_some_and(|it| it.subscribed.session == self.session);
+        let returns = resume.is_some();
         let missed = if returns && known.is_none() {
             Missed::Uncounted
         } else {
@@ -311,7 +316,7 @@ impl Shared {
             .as_ref()
             .map(|(len, _)| *len)
             .filter(|len| *len > 0);
-        Some(Subscription {
+        Ok(Subscription {
             shared: Arc::clone(self),
             id,
             peer,

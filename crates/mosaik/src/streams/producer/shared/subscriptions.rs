@@ -12,7 +12,7 @@ use {
                 writer::Ended,
             },
         },
-        transport::close::Reason,
+        transport::close::{NoCapacity, Reason},
         util::PeerId,
     },
     bytes::Bytes,
@@ -57,24 +57,24 @@ pub(in crate::streams::producer) enum Next {
 }
 
 impl Shared {
-    /// Adds a subscription. Returns `None` if the producer is at capacity, or is closed and has no
-    /// items for this consumer.
+    /// Adds a subscription. Fails if the producer is at capacity, or is closed and has no items for
+    /// this consumer.
     pub(in crate::streams::producer) fn subscribe(
         self: &Arc<Self>,
         peer: PeerId,
         criteria: &Criteria,
         resume: Option<Resume>,
-    ) -> Option<Subscription> {
+    ) -> Result<Subscription, Reason> {
         let resume = resume.filter(|resume| resume.subscribed.session == self.session);
         if let Some(resume) = resume
             && let Some(continued) = self.resume(peer, resume)
         {
-            return Some(continued);
+            return Ok(continued);
         }
         let mut state = self.state.lock();
-        let is_over = state.fanout.is_closed() && !state.fanout.holds_first();
-        if is_over || state.fanout.served() >= self.config.max_consumers {
-            return None;
+        state.check_open(resume.as_ref())?;
+        if state.fanout.served() >= self.config.max_consumers {
+            return Err(NoCapacity::REASON);
         }
         let is_filtered = !criteria.wants_everything();
         let missed = match resume {
@@ -112,7 +112,7 @@ impl Shared {
             });
         }
         let shared = Arc::clone(self);
-        Some(Subscription {
+        Ok(Subscription {
             shared,
             id,
             peer,
