@@ -88,6 +88,8 @@ async def test_python_manages_what_the_tool_manages(world: World) -> None:
     topic, queue = net.topic("t", int), await net.queue("q", int)
     await topic.publish_many(range(100))
     assert await topic.configure(max_bytes=1024, dry_run=True) == 100
+    with pytest.raises(mosaik.NotFoundError):
+        await net.topic("mistyped", int).configure(max_bytes=1024, dry_run=True)
     assert [(it["name"], it["first"]) for it in await net.topics()] == [("t", 0)]
     assert await topic.configure(max_bytes=1024) == 100
     await topic.delete()

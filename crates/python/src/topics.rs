@@ -363,6 +363,10 @@ impl Topic {
             config = config.without_tickets();
         }
         Ok(self.node.write(async move {
+            if dry_run {
+                // A mistyped name must not look like a topic that would lose nothing.
+                topic.status().await?;
+            }
             let removed = match topic.would_remove(&config).await {
                 // If the settings are at fault, `configure` says so too.
                 Err(topics::Error::Invalid(_)) if !dry_run => None,

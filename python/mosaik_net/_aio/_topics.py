@@ -237,7 +237,7 @@ class Topic(Generic[T]):
         """Changes the given settings, and returns how many items the limits remove.
 
         A `max_age` of `math.inf` is no limit. Rules replace all earlier ones. With `dry_run`,
-        nothing changes. The result is `None` only from servers of 0.6.0.
+        nothing changes, and the topic must exist. The result is `None` only from servers of 0.6.0.
         """
         settings = topic_settings(
             "",
