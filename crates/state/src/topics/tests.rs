@@ -294,3 +294,35 @@ fn ids_survive_snapshots_and_the_files_have_a_pinned_format() {
         "8ced1b37693f1098"
     );
 }
+
+#[test]
+fn retrying_letters_stops_at_a_full_group_and_leaves_the_others_open() {
+    let most = consumers::MAX_WINDOW as u64;
+    let mut topic = Topic::new(Settings::default());
+    let Operation::Publish(draft) = publish(None, b"") else {
+        unreachable!()
+    };
+    for count in [most / 2, most / 2, 1] {
+        topic.run(Operation::Publish(draft.repeat(count as usize).into()));
+    }
+    topic.run(Operation::Join(GROUP.into(), most + 1));
+    let letter = |offset| Letter { time: 1, offset };
+    let all = Operation::Resolve(Resolution {
+        group: GROUP.into(),
+        letters: (0..=most).map(letter).collect(),
+        records: Some(topic.log.clone().into()),
+        before: letter(most + 1),
+    });
+    assert_eq!(topic.run(all.clone()), Outcome::Count(most as u32));
+    let refused = topic.run(all.clone());
+    assert!(matches!(refused, Outcome::Refused(Refusal::Invalid(_))));
+    let closed = topic.state.closed_letters(GROUP);
+    assert!(closed.contains(&letter(most - 1)) && !closed.contains(&letter(most)));
+
+    assert_eq!(
+        topic.run(Operation::Skip(GROUP.into(), 0)),
+        Outcome::Count(1)
+    );
+    assert_eq!(topic.run(all), Outcome::Count(1));
+    assert!(topic.state.closed_letters(GROUP).contains(&letter(most)));
+}
