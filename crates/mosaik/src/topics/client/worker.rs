@@ -107,7 +107,8 @@ impl<T: Datum> Worker<T> {
         self
     }
 
-    /// Makes a new group select only the items with this key. Other items cost it nothing, and it holds none of them back.
+    /// Makes a new group select only the items with this key. It passes other items without a commit for each,
+    /// and keeps them from retention only while it has an earlier unfinished item.
     ///
     /// A group keeps its filter. A worker without one gets its group's, and a worker with another gets [`Error::OtherFilter`].
     pub fn with_key(mut self, key: impl AsRef<[u8]>) -> Self {
