@@ -119,61 +119,41 @@ async fn each(
         .await
 }
 
-async fn all(
-    target: &Target,
-    verb: &str,
-    change: impl AsyncFn(&Topic) -> Result<u64, Error>,
-) -> Result<(), Failure> {
-    target
-        .run(async |topic| {
-            let count = change(&topic).await? as usize;
-            say!("{verb} {}", units::counted(count, "dead letter"));
-            Ok(())
-        })
-        .await
+impl LettersArgs {
+    /// Changes the items at the given offsets, or all dead letters.
+    async fn change(
+        &self,
+        words @ [verb, _]: [&str; 2],
+        one: impl AsyncFn(&Topic, &str, u64) -> Result<bool, Error>,
+        all: impl AsyncFn(&Topic, &str) -> Result<u64, Error>,
+    ) -> Result<(), Failure> {
+        if !self.all {
+            let one = async |topic: &Topic, at| one(topic, &self.group, at).await;
+            return each(&self.target, &self.offsets, words, one).await;
+        }
+        self.target
+            .run(async |topic| {
+                let count = all(&topic, &self.group).await? as usize;
+                say!("{verb} {}", units::counted(count, "dead letter"));
+                Ok(())
+            })
+            .await
+    }
 }
 
 pub(super) async fn retry(args: &LettersArgs) -> Result<(), Failure> {
-    let LettersArgs {
-        target,
-        group,
-        offsets,
-        ..
-    } = args;
-    if args.all {
-        return all(target, "retried", async |it| {
-            it.retry_dead_letters(group).await
-        })
-        .await;
-    }
     let words = [
         "retried",
         "dead letter, and no item that waits after a failure,",
     ];
-    each(target, offsets, words, async |it, at| {
-        it.retry(group, at).await
-    })
-    .await
+    args.change(words, Topic::retry, Topic::retry_dead_letters)
+        .await
 }
 
 pub(super) async fn discard(args: &LettersArgs) -> Result<(), Failure> {
-    let LettersArgs {
-        target,
-        group,
-        offsets,
-        ..
-    } = args;
-    if args.all {
-        return all(target, "discarded", async |it| {
-            it.discard_dead_letters(group).await
-        })
-        .await;
-    }
     let words = ["discarded", "dead letter"];
-    each(target, offsets, words, async |it, at| {
-        it.discard(group, at).await
-    })
-    .await
+    args.change(words, Topic::discard, Topic::discard_dead_letters)
+        .await
 }
 
 pub(super) async fn skip(args: &SkipArgs) -> Result<(), Failure> {
