@@ -204,3 +204,23 @@ fn a_server_that_may_lag_warns_and_three_restored_ones_become_ready() {
         assert!(client(&shell, command).concat().ends_with(end), "{command}");
     }
 }
+
+#[test]
+fn after_a_restore_a_worker_and_a_lock_say_why_they_wait() {
+    let shell = Shell(Place::new());
+    let running = server(&shell, "a", 1);
+    shell.output("queue push -n shop --role client jobs mail");
+    shell.output("lock -n shop --role client door -- true");
+    stop(running);
+    shell.output("group backup a backup");
+    sh(&shell, "rm -r a");
+    shell.output("group restore backup a");
+    let _running = server(&shell, "a", 1);
+    for command in ["queue work jobs", "lock door"] {
+        let waiting = shell.start(&format!(
+            "{command} -n shop --role client --lease 10m -- echo ran"
+        ));
+        says(&waiting, "withheld for up to one lease (600s)");
+        assert!(waiting.lines().is_empty(), "{command}");
+    }
+}

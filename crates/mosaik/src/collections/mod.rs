@@ -108,6 +108,7 @@ pub(crate) mod machine;
 mod metrics;
 mod migration;
 mod reading;
+mod recovery_notice;
 mod replacing;
 pub(crate) mod replicated;
 pub(crate) mod service;

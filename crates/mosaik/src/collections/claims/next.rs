@@ -139,8 +139,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         }
         // Submitting a claim that cannot succeed would wake all idle workers. After a recovery it
         // is needed, because only commands advance the wait for lost claims.
-        if !self.has_candidate(lease) && !self.is_waiting_out(lease) {
-            return Ok(None);
+        if !self.has_candidate(lease) {
+            let is_waiting_out = self.is_waiting_out(lease);
+            let notice = &self.shared.reader.recovery;
+            notice.note(is_waiting_out, self.shared.id(), lease);
+            if !is_waiting_out {
+                return Ok(None);
+            }
         }
         let upgraded = self.shared.check_upgrade().await;
         has_submitted.store(true, Ordering::Relaxed);

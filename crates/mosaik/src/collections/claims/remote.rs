@@ -64,6 +64,8 @@ impl Remote {
             let asked = Instant::now();
             let answer = self.call(Request::Take(take)).await?;
             let Some((item, token)) = answer.item()?.zip(answer.token) else {
+                let notice = &self.reader.recovery;
+                notice.note(answer.is_waiting_out, self.id(), terms.lease);
                 if let Some(idle) = idle.filter(|_| !answer.is_waiting_out) {
                     // The call may have been cancelled.
                     let _ = idle.send(answer.version);

@@ -9,6 +9,7 @@ use {
         Key, Mismatch, Token, Unreadable, Value,
         claims::Cancelled,
         machine::Store,
+        recovery_notice::RecoveryNotice,
         state::{Fingerprint, Item, Schema, State, Tabled},
         types::queue::Skipped,
         value::Encoded,
@@ -39,6 +40,7 @@ pub(super) struct Reader {
     pub(super) skipped: Skipped,
     /// Kept here because the jobs were chosen and decoded for this handle's types.
     pub(super) cancelled: Cancelled,
+    pub(super) recovery: RecoveryNotice,
 }
 
 impl Reader {
@@ -52,6 +54,7 @@ impl Reader {
             order: IndexCache::default(),
             skipped: Skipped::default(),
             cancelled: Cancelled::default(),
+            recovery: RecoveryNotice::default(),
         }
     }
 }

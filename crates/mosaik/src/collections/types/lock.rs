@@ -11,6 +11,7 @@ use {
                 target::{Sight, Target},
                 turns::{Step, Waiter},
             },
+            recovery_notice::RecoveryNotice,
             replicated::{
                 Blueprint, Opening, Replicated, Role, Typed,
                 release::{release_in_background, release_with_retry},
@@ -191,6 +192,7 @@ pub(in crate::collections) struct Attempt {
     lease: Duration,
     /// Whether this attempt may hold the lock or a place among its waiters, now or later.
     is_pending: bool,
+    recovery: RecoveryNotice,
 }
 
 type Released = Pending<Result<Version, Error<()>>>;
@@ -206,6 +208,7 @@ impl Attempt {
             holder,
             lease,
             is_pending: false,
+            recovery: RecoveryNotice::default(),
         }
     }
 
@@ -235,6 +238,8 @@ impl Attempt {
                     return Ok(Some(held));
                 }
                 waiter.note_lost();
+                self.recovery
+                    .note(sight.is_waiting_out, self.target.id(), self.lease);
                 // The lock looks free, so retry until a forgotten holder's lease must have expired.
                 if sight.is_waiting_out {
                     tokio::time::sleep(RETRY_DELAY).await;
