@@ -237,7 +237,9 @@ fn execute(command: &mut Command, timeout: Duration) -> Result<Outcome> {
     command
         .stdin(Stdio::null())
         .stdout(file.try_clone()?)
-        .stderr(file);
+        .stderr(file)
+        // Parallel runs of pytest would share one root, and race to delete its old directories.
+        .env("PYTEST_DEBUG_TEMPROOT", directory.path());
     let mut child = ChildGuard::spawn(command);
     // Polling a long test as often as a quick one would take CPU time from the others.
     let status = child.wait_timeout(QUICK_TEST.min(timeout)).or_else(|| {
@@ -268,6 +270,19 @@ mod tests {
     fn interleaving_spreads_each_run_and_keeps_every_item() {
         let mixed = interleave(&[10, 11, 12, 13, 20, 30, 31], |a, b| a / 10 == b / 10);
         assert_eq!(mixed, [10, 20, 30, 11, 12, 31, 13]);
+    }
+
+    #[test]
+    fn each_test_has_its_own_root_for_pytest_which_is_removed() {
+        let roots = [(); 2].map(|()| {
+            let script = r#"cd "$PYTEST_DEBUG_TEMPROOT" && printf %s "$PWD""#;
+            let mut shell = Command::new("sh");
+            let outcome = execute(shell.args(["-c", script]), testkit::seconds(30)).unwrap();
+            assert_eq!(outcome.failure, None);
+            outcome.output
+        });
+        assert_ne!(roots[0], roots[1]);
+        assert!(!roots.iter().any(|root| Path::new(root).exists()));
     }
 
     #[test]
