@@ -44,12 +44,24 @@ pub(crate) fn run(root: &Path) -> Result<()> {
                 "--locked",
                 "--test=kill",
             ])
-            .args(["--bin=mosaik", "--bin=zipnet", "--bin=near-intents"]),
+            .args([
+                "--bin=mosaik",
+                "--bin=zipnet",
+                "--bin=near-intents",
+                "--bin=mosaik-bft",
+            ])
+            .arg("--features=near-intents/byzantine"),
     )?;
     call(
         test::cargo_test(root)
             .env("MOSAIK_RELEASED", source.join("target/debug"))
-            .args(["--test=tool", "--test=service", "--test=processes", "--"])
+            .args([
+                "--test=tool",
+                "--test=service",
+                "--test=processes",
+                "--test=groups",
+                "--",
+            ])
             .args(TESTS),
     )
 }

@@ -22,7 +22,7 @@ use {
         ed25519,
     },
     mosaik::{Digest, PeerId},
-    rand_chacha::rand_core::Rng as _,
+    rand_chacha::rand_core::{Rng as _, SeedableRng},
 };
 
 const VERSION: u8 = 1;
@@ -116,16 +116,32 @@ impl Head {
         Some(parts.concat().into())
     }
 
-    /// Returns `body` as the envelope carries it.
-    pub(crate) fn seal(&self, body: Bytes, group: &ReceiptKey, rng: &mut Rng) -> Bytes {
-        let Some(label) = self.label() else {
-            return body;
-        };
-        let mut key = [0; 32];
+    /// Draws a key for the body, and encrypts that key to the label.
+    fn capsule(&self, group: &ReceiptKey, rng: &mut Rng) -> Option<([u8; 32], Bytes)> {
+        let (label, mut key) = (self.label()?, [0; 32]);
         rng.fill_bytes(&mut key);
         let target = (Purpose::Label.namespace(), &*label);
         let capsule = tle::encrypt::<_, MinSig>(rng, group.0, target, &key.into());
-        let capsule = capsule.expect("a parsed key is not the identity").encode();
+        let capsule = capsule.expect("a parsed key is not the identity");
+        Some((key, capsule.encode()))
+    }
+
+    /// Decrypts a body with the seed from which its sender drew the nonce and the capsule.
+    ///
+    /// The body's key alone would prove nothing, because a sender can make a ciphertext that
+    /// decrypts under two keys. An equal capsule shows that the group has used this key.
+    pub(crate) fn reopen(&self, body: &[u8], group: &ReceiptKey, seed: [u8; 32]) -> Option<Bytes> {
+        let mut rng = Rng::from_seed(seed);
+        rng.fill_bytes(&mut self.nonce.clone());
+        let (key, capsule) = self.capsule(group, &mut rng)?;
+        decrypt(&key, body.strip_prefix(&*capsule)?, &self.encode())
+    }
+
+    /// Returns `body` as the envelope carries it.
+    pub(crate) fn seal(&self, body: Bytes, group: &ReceiptKey, rng: &mut Rng) -> Bytes {
+        let Some((key, capsule)) = self.capsule(group, rng) else {
+            return body;
+        };
         let msg = &*body;
         let aad = &*self.encode();
         let cipher = ChaCha20Poly1305::new(&key.into());
@@ -207,11 +223,19 @@ impl Envelope {
         let mut body = Fields(self.body());
         let capsule = tle::Ciphertext::<MinSig>::decode(body.take(CAPSULE_BYTES)?).ok()?;
         let key = tle::decrypt(&G1::decode(label_key.clone()).ok()?, &capsule)?;
-        let cipher = ChaCha20Poly1305::new_from_slice(&key).ok()?;
-        let (msg, aad) = (&*body.0, &self.bytes[..HEAD_BYTES]);
-        let opened = cipher.decrypt(&CIPHER_NONCE.into(), Payload { msg, aad });
-        opened.ok().map(Bytes::from)
+        decrypt(&key, &body.0, &self.bytes[..HEAD_BYTES])
     }
+
+    /// Returns whether the bytes of an envelope name this sender. Parsing them takes far longer.
+    pub(crate) fn is_from(bytes: &[u8], sender: &PeerId) -> bool {
+        (bytes.get(1 + 32..)).is_some_and(|rest| rest.starts_with(sender.as_bytes()))
+    }
+}
+
+fn decrypt(key: &[u8], msg: &[u8], aad: &[u8]) -> Option<Bytes> {
+    let cipher = ChaCha20Poly1305::new_from_slice(key).ok()?;
+    let opened = cipher.decrypt(&CIPHER_NONCE.into(), Payload { msg, aad });
+    opened.ok().map(Bytes::from)
 }
 
 impl Body {

@@ -152,7 +152,7 @@ async fn start<M: Machine>(
         mail,
         status: publish.clone(),
         seat: None,
-        skew: 0,
+        skew: Arc::default(),
     };
     let ((opened, open), (ended, end)) = (oneshot::channel(), oneshot::channel());
     let (stop, closed) = (CancellationToken::new(), network.closed());
@@ -326,6 +326,12 @@ impl<M: Machine> Group<M> {
             Some(problem) => Err(problem),
             None => Ok(read(&self.live.read())),
         }
+    }
+
+    /// Like [`Group::read`], even if the replica lags or has halted. This is for saving the state of
+    /// a group that cannot go on, so that a new group can start with it.
+    pub fn read_stale<R>(&self, read: impl FnOnce(&M) -> R) -> R {
+        read(&self.live.read())
     }
 
     /// Waits until the replica has stopped, and returns why.

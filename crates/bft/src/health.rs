@@ -21,11 +21,14 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Adds the staleness to the replica's last status, so that it shows if the replica's thread hangs.
 pub(crate) fn current(status: &watch::Receiver<Status>) -> Status {
     let mut status = status.borrow().clone();
-    let gap = millis(SystemTime::now()).abs_diff(millis(status.time));
-    if status.height > 0 && gap > MAX_STALENESS {
-        status
-            .problems
-            .push(Problem::Stale(Duration::from_millis(gap)));
+    let (now, time) = (millis(SystemTime::now()), millis(status.time));
+    if status.height > 0 && now.abs_diff(time) > MAX_STALENESS {
+        let gap = Duration::from_millis(now.abs_diff(time));
+        status.problems.push(if time > now {
+            Problem::ClockAhead(gap)
+        } else {
+            Problem::Stale(gap)
+        });
     }
     status
 }
@@ -34,7 +37,12 @@ pub(crate) fn current(status: &watch::Receiver<Status>) -> Status {
 const fn is_error(problem: &Problem) -> bool {
     !matches!(
         problem,
-        Problem::Unreachable(..) | Problem::Misbehaved(_) | Problem::Changing(_)
+        Problem::Unreachable(..)
+            | Problem::Misbehaved(_)
+            | Problem::Changing(_)
+            | Problem::FastClock(..)
+            | Problem::QueryDiverged(_)
+            | Problem::Upgrading(_)
     )
 }
 
@@ -56,6 +64,7 @@ pub(crate) fn add_to_reports(
                 Some(other) => {
                     other.detail = format!("{}; {}", other.detail, problem.detail);
                     other.peers.extend(problem.peers);
+                    other.is_error |= problem.is_error;
                 }
                 None => merged.push(problem),
             }
@@ -100,7 +109,11 @@ fn summarize(status: &Status, charter: &Charter, is_durable: bool) -> inspect::G
 pub(crate) const fn is_lag(problem: &Problem) -> bool {
     matches!(
         problem,
-        Problem::Halted(_) | Problem::Stale(_) | Problem::Starting { .. }
+        Problem::Halted(_)
+            | Problem::Stale(_)
+            | Problem::ClockAhead(_)
+            | Problem::Diverged(..)
+            | Problem::Starting { .. }
     )
 }
 
@@ -116,6 +129,27 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
             problem_kind::STALE_REPLICA,
             None,
             "Start any missing validators, and check this machine's clock.",
+        ),
+        Problem::ClockAhead(_) => (
+            problem_kind::STALE_REPLICA,
+            None,
+            "Check this machine's clock. If that is right, correct the validators' clocks, and wait \
+             or move the state to a new group, as the manual says under \"Byzantine groups\".",
+        ),
+        Problem::FastClock(peer, _) => (
+            problem_kind::FAST_CLOCK,
+            Some(peer),
+            "Correct that validator's clock, or this machine's.",
+        ),
+        Problem::Diverged(..) | Problem::QueryDiverged(_) => (
+            problem_kind::DIFFERING_RESULTS,
+            None,
+            "Fix the state machine, for example by replacing `HashMap` with `BTreeMap`, and restart the validators.",
+        ),
+        Problem::Upgrading(_) => (
+            problem_kind::PENDING_UPGRADE,
+            None,
+            "Run the same program on all validators, or vote the others out.",
         ),
         Problem::NoQuorum { .. } => (problem_kind::LOST_QUORUM, None, start_others),
         Problem::Unreachable(peer, _) => {
@@ -145,6 +179,11 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
             problem_kind::HALTED_GROUP,
             None,
             "Fix the state machine, and restart the node.",
+        ),
+        Problem::Halted(Halt::Outdated(_)) => (
+            problem_kind::HALTED_GROUP,
+            None,
+            "Restart the node with the validators' program.",
         ),
         Problem::Halted(Halt::KeyChanged) => (
             problem_kind::HALTED_GROUP,

@@ -47,13 +47,15 @@ pub(crate) fn participants(validators: &Validators) -> Set<ed25519::PublicKey> {
 pub(crate) enum Purpose {
     Label,
     Header,
+    /// A header that leaves out the answers to queries.
+    Fallback,
 }
 
 impl Purpose {
     pub(crate) const fn namespace(self) -> &'static [u8] {
         match self {
             Self::Label => b"mosaik-bft/label",
-            Self::Header => b"mosaik-bft/header",
+            Self::Header | Self::Fallback => b"mosaik-bft/header",
         }
     }
 }

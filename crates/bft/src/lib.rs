@@ -23,6 +23,9 @@ mod corrupt;
 mod directory;
 mod envelope;
 mod fields;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzzing;
 mod group;
 mod guide;
 mod health;
@@ -57,7 +60,7 @@ pub use {
     group::{Group, JoinError, join},
     keys::{MalformedKey, ReceiptKey},
     machine::Machine,
-    receipt::{InvalidReceipt, Outcome, Receipt},
+    receipt::{CommandsError, InvalidReceipt, Outcome, Receipt},
     reports::Reports,
     roster::InvalidValidators,
     status::{Halt, Problem, Status},

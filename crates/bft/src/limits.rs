@@ -46,12 +46,15 @@ pub(crate) const MAX_UNCERTIFIED: u64 = 64;
 /// A validator holds no block that is further ahead of its last final one.
 pub(crate) const MAX_AHEAD: u64 = 1_024;
 
+/// How long a block has to reach a quorum.
+pub(crate) const VIEW: Millis = 1_000;
 pub(crate) const TICK: Millis = 25;
 /// How long a leader waits for an envelope before it proposes an empty block.
 pub(crate) const IDLE: Millis = 100;
 /// A node that has made no progress for this long repeats its requests and shares.
 pub(crate) const RETRY: Millis = 300;
-/// A replica whose clock is further behind this machine's does not count as current.
+/// A replica whose clock is further off this machine's does not count as current, and a block whose
+/// stamp is further ahead gets no vote.
 pub(crate) const MAX_STALENESS: Millis = 10_000;
 
 /// Returns whether `timeout` has passed. If the system's clock was set back, the timeout has

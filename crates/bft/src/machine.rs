@@ -28,7 +28,8 @@ use {
 ///
 /// [`save`](StateMachine::save) and [`restore`](StateMachine::restore) are required. The saved
 /// state and all results must encode to the same bytes on every node, so use `BTreeMap` instead of
-/// `HashMap`. A node that computes other bytes halts with [`Halt::Diverged`].
+/// `HashMap`. A node that computes other bytes halts with [`Halt::Diverged`]. Only the answers to
+/// queries may differ without that; the client then gets [`Outcome::ResultDropped`].
 ///
 /// The group does not use `state_sync`, `start_over`, `digest`, `freeze` or `leadership_preference`.
 pub trait Machine: StateMachine {
@@ -43,6 +44,13 @@ pub trait Machine: StateMachine {
     fn tick(&mut self, ctx: &dyn ApplyContext) {
         let _ = ctx;
     }
+
+    /// Says whether the group has left the rules of 0.6.0. Called when that happens, and after every
+    /// `restore`, so that a released machine can change its own rules at the same block.
+    #[doc(hidden)]
+    fn set_upgraded(&mut self, is_upgraded: bool) {
+        let _ = is_upgraded;
+    }
 }
 
 /// What an envelope asks of the machine.
@@ -53,12 +61,11 @@ pub(crate) enum Work<M: Machine> {
 
 impl<M: Machine> Work<M> {
     /// Returns `None` unless every item decodes and passes the machine's check.
-    pub(crate) fn decode(body: &Bytes) -> Option<Self> {
-        let Body { is_query, items } = Body::decode(body)?;
+    pub(crate) fn decode(Body { is_query, items }: &Body) -> Option<Self> {
         let command = |item: &Bytes| decode_whole(item).filter(M::check);
         let items = items.iter();
         let decoded = contained(|| {
-            if is_query {
+            if *is_query {
                 items
                     .map(decode_whole)
                     .collect::<Option<_>>()
@@ -108,7 +115,7 @@ impl<M: Machine> Work<M> {
 
 /// Decoding ignores trailing bytes, so the start of another type could pass for a value. Only the
 /// lengths are compared, because a hash map encodes in any order.
-fn decode_whole<T: Datum>(item: &Bytes) -> Option<T> {
+pub(crate) fn decode_whole<T: Datum>(item: &Bytes) -> Option<T> {
     let value = T::decode(item).ok()?;
     (value.encode().ok()?.len() == item.len()).then_some(value)
 }
@@ -124,14 +131,36 @@ pub(crate) fn contained<T>(run: impl FnOnce() -> T) -> Result<T, String> {
 
 /// Appends the machine's state to `state`.
 pub(crate) fn save(machine: &impl Machine, state: &mut Vec<u8>) -> Result<(), Halt> {
-    supported("save", || machine.save(state))?;
-    if state.len() > STATE_BYTES {
+    let len = state.len();
+    let mut out = Bounded { state, len };
+    supported("save", || machine.save(&mut out))?;
+    if out.len > STATE_BYTES {
         return Err(Halt::Machine(format!(
             "its state has {} bytes, and the limit is {STATE_BYTES}",
-            state.len()
+            out.len
         )));
     }
     Ok(())
+}
+
+/// Only counts the bytes of a state that is too large.
+struct Bounded<'s> {
+    state: &'s mut Vec<u8>,
+    len: usize,
+}
+
+impl io::Write for Bounded<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.len = self.len.saturating_add(bytes.len());
+        if self.len <= STATE_BYTES {
+            self.state.extend_from_slice(bytes);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 pub(crate) fn restore(machine: &mut impl Machine, mut state: &[u8]) -> Result<(), Halt> {

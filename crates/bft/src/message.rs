@@ -38,12 +38,18 @@ pub(crate) enum Message {
     /// A round's number, a dealer's commitment and the recipient's secret part.
     Dealing(u64, Bytes, Bytes),
     Acknowledgement(u64, Bytes),
+
+    /// Validators of 0.6.0 do not answer this.
+    WantNextEpoch,
+    /// The epoch of the elected validators, or else the current one.
+    NextEpoch(u64),
 }
 
 /// A certified block, with everything that it takes to apply it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) block: Bytes,
+    /// After the keys comes the root of the block's fallback, if it has one.
     pub(crate) label_keys: Vec<Bytes>,
     pub(crate) certificate: Certificate,
 }
@@ -57,7 +63,8 @@ pub(crate) enum Refusal {
     Expired,
     /// The envelope may have been executed, too long ago for a receipt.
     Forgotten,
-    /// The expiry is too far ahead of the group's clock as this validator knows it.
+    /// The expiry is too far ahead of the group's clock as this validator knows it, or the group
+    /// has yet to agree on a command's variant.
     Early,
     /// The pool, or the sender's part of it, is full.
     Busy,

@@ -20,7 +20,13 @@ use {
         },
     },
     commonware_cryptography::ed25519::PrivateKey,
-    core::{convert::Infallible, future::pending, pin::pin, time::Duration},
+    core::{
+        convert::Infallible,
+        future::pending,
+        pin::pin,
+        sync::atomic::{AtomicI64, Ordering::Relaxed},
+        time::Duration,
+    },
     mosaik::{NetworkId, PeerId},
     parking_lot::RwLock,
     rand_chacha::rand_core::{Rng as _, SeedableRng},
@@ -31,6 +37,8 @@ use {
 /// How many waiting messages of each queue are taken between two turns of voting, and for how long.
 const BATCH: usize = 256;
 const BATCH_TIME: Millis = 5;
+/// How long differing answers to a query are reported.
+const QUERY_WARNING: Millis = 60_000;
 
 /// What a node is made of.
 pub(crate) struct Parts<M> {
@@ -45,7 +53,7 @@ pub(crate) struct Parts<M> {
     /// `None` without a data directory.
     pub(crate) seat: Option<Seat>,
     /// Added to the runtime's clock. Only the simulation has wrong clocks.
-    pub(crate) skew: i64,
+    pub(crate) skew: Arc<AtomicI64>,
 }
 
 /// What a node needs to be a validator.
@@ -114,7 +122,7 @@ pub(crate) async fn run<M: Machine>(
     if let Some(previous) = node.replica.serving.roster.epoch.checked_sub(1) {
         node.remove_journal(&context, previous).await?;
     }
-    let clock = || millis(context.current()).saturating_add_signed(parts.skew);
+    let clock = || millis(context.current()).saturating_add_signed(parts.skew.load(Relaxed));
     parts.status.send_replace(node.status());
     on_open();
 
@@ -252,7 +260,7 @@ impl<M: Machine> Node<M> {
             (_, Input::Ballot(ballot), None) => ballot.end(Err(VoteError::NotValidator)),
             (_, _, None) | (Peer::Guest(_), Input::Block(_), _) => {}
             (_, Input::Message(message), Some(validator)) => {
-                validator.handle(from, message, replica)?;
+                validator.handle(from, message, replica, now)?;
             }
             (_, Input::Envelope(envelope, class), Some(validator)) => {
                 validator.submit((from, class), envelope, replica, now);
@@ -299,6 +307,14 @@ impl<M: Machine> Node<M> {
             _ => {}
         }
         problems.extend(elected.map(|it| Problem::Changing(it.to_vec())));
+        problems.extend(self.validator.iter().flat_map(Validator::problems));
+        let differed = self.replica.queries_differed;
+        let recent = differed.filter(|(_, at)| !has_passed(QUERY_WARNING, *at, time));
+        problems.extend(recent.map(|(height, _)| Problem::QueryDiverged(height)));
+        let awaited = self.replica.rules.awaited(self.replica.validators());
+        if is_validator && height > 0 && !awaited.is_empty() {
+            problems.push(Problem::Upgrading(awaited));
+        }
         let mut absent = 0;
         for peer in self.out.others(validators.iter()) {
             if let Some(absence) = self.out.wire.absence(&peer) {

@@ -14,6 +14,15 @@ pub(crate) enum Plant {
     TrustsOneVote,
     TrustsRosters,
     KeepsOldShares,
+    FillsBlocks,
+    VotesForAnyTime,
+    DecodesByBuild,
+    TrustsOneOffer,
+    SignsNoFallback,
+    HaltsOnQueries,
+    LetsOneSenderWait,
+    ReleasesSharesEarly,
+    KeepsSlotOrder,
 }
 
 #[cfg(test)]

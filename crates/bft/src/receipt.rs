@@ -3,10 +3,11 @@
 use {
     crate::{
         certificate::{self, Certificate, Tree},
-        envelope::Head,
+        envelope::{Body, Head, Sealing},
         fields::{Fields, put_sized},
         keys::ReceiptKey,
         limits::system_time,
+        machine::decode_whole,
     },
     bytes::{BufMut, Bytes, BytesMut},
     mosaik::{Datum, Digest, GroupId, PeerId},
@@ -24,7 +25,8 @@ pub enum Outcome<R> {
     /// The machine panicked, and the group went on with the next command.
     Panicked,
     /// The machine applied the command, but the result could not be encoded, or the envelope's
-    /// results exceeded 64 KiB.
+    /// results exceeded 64 KiB. A query also ends so if the validators' answers to any query of
+    /// its block differ.
     ResultDropped,
 }
 
@@ -32,12 +34,34 @@ pub enum Outcome<R> {
 ///
 /// Every value of this type has been verified. Pass [`Receipt::to_bytes`] to anybody who has the
 /// [`ReceiptKey`]: they need no connection to the group to [verify](Receipt::verify) it.
+///
+/// Anybody can get a receipt for a query, whose result has the same type as a command's. So check
+/// [`Receipt::commands`] before you take a result as proof that its sender has done something.
 #[derive(Clone, Debug)]
 pub struct Receipt<R> {
     bytes: Bytes,
     head: Head,
     certificate: Certificate,
     outcomes: Vec<Outcome<R>>,
+    key: ReceiptKey,
+    /// The envelope's body, which is encrypted while the receipt is sealed.
+    body: Bytes,
+    opening_key: Option<[u8; 32]>,
+}
+
+/// Why a [`Receipt`] shows no commands.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CommandsError {
+    /// The envelope is sealed, and may hold commands or queries. See [`Receipt::open`].
+    #[error("the envelope is sealed, and its opening key was not given")]
+    Sealed,
+    /// The envelope holds queries, so its sender has changed nothing.
+    #[error("the receipt is for a query, not for a command")]
+    Query,
+    /// The envelope is malformed, or its commands are not of the expected type.
+    #[error("the receipt's commands are malformed, or have another type")]
+    OtherType,
 }
 
 /// Why bytes are not a valid [`Receipt`].
@@ -53,6 +77,9 @@ pub enum InvalidReceipt {
     /// The receipt is genuine, but its results are not of the expected type.
     #[error("the receipt's results have another type: {0}")]
     ResultType(String),
+    /// The receipt is genuine, but this is not its opening key.
+    #[error("the opening key does not belong to this receipt")]
+    OpeningKey,
 }
 
 /// Encodes an envelope's outcomes. An envelope that was invalid has none.
@@ -117,29 +144,31 @@ impl<R: Datum> Receipt<R> {
     /// Parses a receipt, and checks that the group with this key signed it.
     pub fn verify(bytes: &[u8], key: &ReceiptKey) -> Result<Self, InvalidReceipt> {
         let bytes = Bytes::copy_from_slice(bytes);
-        Self::verify_with(bytes, |certificate| certificate.is_signed_by(key))
+        Self::verify_with(bytes, key, |certificate| certificate.is_signed_by(key))
     }
 
     pub(crate) fn verify_with(
         bytes: Bytes,
+        key: &ReceiptKey,
         is_signed: impl FnOnce(&Certificate) -> bool,
     ) -> Result<Self, InvalidReceipt> {
         let mut fields = Fields(bytes.clone());
         let mut parse = || {
             fields.u8().filter(|version| *version == VERSION)?;
             let signed = fields.sized()?;
-            let head = Head::decode(&mut Fields(signed.clone()))?;
+            let mut body = Fields(signed.clone());
+            let head = Head::decode(&mut body)?;
             let certificate = Certificate::read(&mut fields)?;
             let (index, depth) = (fields.u32()?, fields.u8()?);
             let path: Option<Vec<_>> = (0..depth).map(|_| fields.digest()).collect();
             let leaf = certificate::leaf(&Digest::hash(&signed), &fields.0);
             Some((
-                head,
+                (head, body.0),
                 certificate,
                 certificate::root_of(leaf, index, &path?)?,
             ))
         };
-        let (head, certificate, root) = parse().ok_or(InvalidReceipt::Malformed)?;
+        let ((head, body), certificate, root) = parse().ok_or(InvalidReceipt::Malformed)?;
         if root != certificate.header.results || !is_signed(&certificate) {
             return Err(InvalidReceipt::Forged);
         }
@@ -148,14 +177,60 @@ impl<R: Datum> Receipt<R> {
             bytes,
             head,
             certificate,
+            key: *key,
+            body,
+            opening_key: None,
         })
     }
 }
 
 impl<R> Receipt<R> {
-    /// Returns the receipt's bytes, which include the envelope.
+    /// Returns the receipt's bytes, which include the envelope but not its
+    /// [opening key](Receipt::opening_key).
     pub fn to_bytes(&self) -> Bytes {
         self.bytes.clone()
+    }
+
+    /// Returns the key with which others can [open](Receipt::open) the receipt of a sealed
+    /// envelope. Only the sender's own receipt has it, or one that was opened. It opens no other.
+    pub const fn opening_key(&self) -> Option<[u8; 32]> {
+        self.opening_key
+    }
+
+    /// Decrypts a sealed envelope, and checks that the group has read the same content.
+    pub fn open(self, opening_key: [u8; 32]) -> Result<Self, InvalidReceipt> {
+        if self.opening_key == Some(opening_key) {
+            return Ok(self);
+        }
+        let body = self.head.reopen(&self.body, &self.key, opening_key);
+        Ok(self.with_body(body.ok_or(InvalidReceipt::OpeningKey)?, opening_key))
+    }
+
+    /// Gives the receipt of a sealed envelope its plain body.
+    pub(crate) fn with_body(mut self, body: Bytes, opening_key: [u8; 32]) -> Self {
+        (self.body, self.opening_key) = (body, Some(opening_key));
+        self
+    }
+
+    const fn is_sealed(&self) -> bool {
+        !matches!(self.head.sealing, Sealing::Plain) && self.opening_key.is_none()
+    }
+
+    /// Returns whether the receipt is for a query, or `None` while its envelope is sealed.
+    pub fn is_query(&self) -> Option<bool> {
+        let is_query = || Body::decode(&self.body).is_some_and(|body| body.is_query);
+        (!self.is_sealed()).then(is_query)
+    }
+
+    /// Returns the commands that the receipt covers, in the order of their
+    /// [outcomes](Receipt::outcomes). `C` is the machine's `Command`.
+    pub fn commands<C: Datum>(&self) -> Result<Vec<C>, CommandsError> {
+        if self.is_query().ok_or(CommandsError::Sealed)? {
+            return Err(CommandsError::Query);
+        }
+        let body = Body::decode(&self.body);
+        let commands = body.and_then(|body| body.items.iter().map(decode_whole).collect());
+        commands.ok_or(CommandsError::OtherType)
     }
 
     /// Returns the id of the group.

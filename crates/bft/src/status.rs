@@ -66,8 +66,8 @@ pub enum Problem {
         /// How many validators must run.
         quorum: usize,
     },
-    /// The group's clock, as this replica knows it, differs from this machine's by this much. The
-    /// group has stalled, the replica is catching up, or a clock is wrong.
+    /// The group's clock, as this replica knows it, is this far behind this machine's. The group
+    /// has stalled, the replica is catching up, or a clock is wrong.
     #[error("the replica's clock is {} s off; the group has stalled, this node is still catching up, or its clock is wrong", .0.as_secs())]
     Stale(Duration),
     /// The group has other validators than this replica's state says, and the replica is catching up.
@@ -98,11 +98,36 @@ pub enum Problem {
     NoDataDir,
     /// A quorum has voted for these validators, and they have not taken over yet. That needs
     /// n − f of them to run, each with a data directory.
-    #[error("the group waits to hand over to the validators {}", .0.iter().map(|it| it.fmt_short().to_string()).collect::<Vec<_>>().join(", "))]
+    #[error("the group waits to hand over to the validators {}", listed(.0))]
     Changing(Vec<PeerId>),
     /// The replica has stopped.
     #[error(transparent)]
     Halted(Halt),
+    /// The group's clock is this far ahead of this machine's. That clock never goes back, so if it
+    /// is the wrong one, the group refuses commands for this long.
+    #[error("the group's clock is {} s ahead of this machine's; unless this machine's is wrong, the group refuses commands for that long", .0.as_secs())]
+    ClockAhead(Duration),
+    /// This validator's clock is this far ahead of this machine's, so its blocks get no vote here.
+    #[error("the clock of validator {} is {} s ahead of this machine's, so its blocks get no vote here", .0.fmt_short(), .1.as_secs())]
+    FastClock(PeerId, Duration),
+    /// The group cannot certify this block, for which these validators have computed other results
+    /// or another state than this one.
+    #[error("the validators have diverged: block {} gave another result here than on {}, so the state machine is not deterministic, or differs between nodes", .0, listed(.1))]
+    Diverged(u64, Vec<PeerId>),
+    /// The validators' answers to a query in this block have differed, within the last minute.
+    #[error(
+        "the answers to a query in block {0} have diverged: the state machine's `query` is not deterministic"
+    )]
+    QueryDiverged(u64),
+    /// This validator's program has other variants or newer rules than the group, which adopts them
+    /// once these validators run that program too.
+    #[error("the group adopts this program's variants and rules once these validators run it too: {}", listed(.0))]
+    Upgrading(Vec<PeerId>),
+}
+
+fn listed(ids: &[PeerId]) -> String {
+    let ids: Vec<_> = ids.iter().map(|it| it.fmt_short().to_string()).collect();
+    ids.join(", ")
 }
 
 /// Why a replica has stopped for good. The process and its other groups go on.
@@ -134,6 +159,9 @@ pub enum Halt {
     /// The consensus engine stopped, usually because it could not write its journal.
     #[error("the consensus engine stopped: {0}")]
     Engine(String),
+    /// The block at this height has a variant that the validators have added, and this program lacks.
+    #[error("block {0} has a variant that this program lacks; upgrade the program")]
+    Outdated(u64),
 }
 
 macro_rules! reasons {
@@ -165,9 +193,11 @@ reasons! {
     Busy = "busy",
     AnonymousBusy = "anonymous_busy",
     InvalidBlock = "invalid_block",
+    EarlyBlock = "early_block",
     InvalidVote = "invalid_vote",
     InvalidDealing = "invalid_dealing",
     WrongShare = "wrong_share",
+    DifferingAnswers = "differing_answers",
     ForgedRecord = "forged_record",
     ForgedCheckpoint = "forged_checkpoint",
     ForgedRoster = "forged_roster",

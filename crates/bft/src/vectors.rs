@@ -3,11 +3,15 @@
 
 use {
     crate::{
-        Charter, InvalidReceipt, Outcome, Receipt, ReceiptKey,
+        Charter, CommandsError, InvalidReceipt, Outcome, Receipt, ReceiptKey,
+        block::Draft,
         certificate::{self, Certificate, Header, Tree},
         client::session::Author,
         envelope::{Body, Envelope, Sealing},
+        fuzzing,
+        guide::Introduction,
         keys::{Purpose, Rng},
+        message::{self, Message, Record},
         receipt,
         verified::Verified,
     },
@@ -98,6 +102,12 @@ impl Sample {
             key,
             entries: entries.collect(),
         }
+    }
+
+    fn certificate(&self) -> Certificate {
+        let mut fields = crate::fields::Fields(self.entries[0].3.slice(1..));
+        fields.sized().unwrap();
+        Certificate::read(&mut fields).unwrap()
     }
 
     fn label_key(&self, envelope: &Envelope) -> Option<Bytes> {
@@ -209,6 +219,102 @@ fn a_changed_envelope_is_not_authentic_and_does_not_open() {
             assert!(!verified.is_authentic(&changed));
             assert!(changed.id == envelope.id || changed.open(&key).is_none());
         }
+    }
+}
+
+#[test]
+fn a_receipt_shows_its_commands_and_a_sealed_one_only_with_its_opening_key() {
+    let sample = Sample::new();
+    let author = Author::new(&SecretKey::from_bytes(&[9; 32]));
+    let receipt = |envelope: &Envelope| {
+        let mut certificate = sample.certificate();
+        let tree = Tree::new(vec![certificate::leaf(&envelope.id, &[0])]);
+        certificate.header.results = tree.root();
+        let bytes = receipt::assemble(
+            &envelope.signed(),
+            &receipt::proof(&certificate, &tree, 0, &[0]),
+        );
+        Receipt::<u64>::verify_with(bytes, &sample.key, |_| true).unwrap()
+    };
+    for sealing in [Sealing::Plain, Sealing::UntilOrdered, Sealing::UntilExpiry] {
+        for is_query in [false, true] {
+            let items = vec![Datum::encode(&"text".to_owned()).unwrap()];
+            let (body, rng) = (Body { is_query, items }, &mut Rng::from_seed([1; 32]));
+            let envelope = author
+                .envelope(&body, (sealing, TIME), &sample.key, rng)
+                .unwrap();
+            let mut shown = receipt(&envelope);
+            assert_eq!(
+                shown.clone().open([2; 32]).unwrap_err(),
+                InvalidReceipt::OpeningKey
+            );
+            if sealing != Sealing::Plain {
+                assert_eq!((shown.is_query(), shown.opening_key()), (None, None));
+                assert_eq!(shown.commands::<String>(), Err(CommandsError::Sealed));
+                shown = shown.open([1; 32]).unwrap();
+                // The sender can encrypt anything under its own key, and have the group read another.
+                let mut other_capsule = envelope.body().to_vec();
+                other_capsule[159] ^= 1;
+                let signer = crate::keys::signer(&SecretKey::from_bytes(&[9; 32]));
+                let twisted = envelope.head.sign(&other_capsule, &signer).unwrap();
+                assert_eq!(
+                    receipt(&twisted).open([1; 32]).unwrap_err(),
+                    InvalidReceipt::OpeningKey
+                );
+            }
+            assert_eq!(shown.is_query(), Some(is_query));
+            if is_query {
+                assert_eq!(shown.commands::<String>(), Err(CommandsError::Query));
+            } else {
+                assert_eq!(shown.commands(), Ok(vec!["text".to_owned()]));
+                assert_eq!(shown.commands::<u64>(), Err(CommandsError::OtherType));
+            }
+        }
+    }
+}
+
+/// A short run of the fuzz target that works on stable Rust.
+#[test]
+fn changed_bytes_never_panic_a_decoder() {
+    let sample = Sample::new();
+    let ((envelope, body, _, receipt), certificate) = (&sample.entries[3], sample.certificate());
+    let block = message::encode(&Draft {
+        view: 1,
+        height: 1,
+        parent: sample.charter.id(),
+        proposer: envelope.head.sender,
+        stamp: TIME,
+        dealer_log: Some((0, body.clone())),
+        vote: None,
+        envelopes: vec![sample.entries[0].0.bytes.clone()],
+    });
+    let records = vec![Record {
+        block: body.clone(),
+        label_keys: Vec::new(),
+        certificate: certificate.clone(),
+    }];
+    let messages = [
+        Message::Records {
+            records,
+            has_more: false,
+        },
+        Message::Shares(1, Purpose::Label, vec![certificate.signature.clone()]),
+        Message::Dealing(0, certificate.signature.clone(), body.clone()),
+        Message::Introduction(Box::new(Introduction {
+            key: sample.key.to_bytes(),
+            roster: Some((sample.charter.roster().clone(), certificate)),
+        })),
+    ];
+    let others = [
+        envelope.bytes.clone(),
+        body.clone(),
+        receipt.clone(),
+        block,
+        sample.charter.to_string().into(),
+    ];
+    for valid in messages.iter().map(message::encode).chain(others) {
+        assert!(fuzzing::decode(&valid), "{valid:?}");
+        mutations(&valid).for_each(|changed| _ = fuzzing::decode(&changed));
     }
 }
 

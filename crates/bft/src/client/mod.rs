@@ -134,6 +134,13 @@ impl<M: Machine> Client<M> {
         (self.charter).updated(&self.key, &self.session.lock().guide.roster)
     }
 
+    /// Asks whether elected validators have yet to take over, and returns what the earlier answers
+    /// said. For `mosaik-bft update`.
+    #[doc(hidden)]
+    pub fn poll_change(&self) -> bool {
+        self.session.lock().inquire_change()
+    }
+
     /// Returns the key that verifies the group's receipts.
     pub const fn group_key(&self) -> &ReceiptKey {
         &self.key
@@ -181,7 +188,8 @@ impl<M: Machine> Client<M> {
                 (Sealing::UntilExpiry, rounded_up.next_multiple_of(SLOT))
             }
         };
-        let mut rng = Rng::from_seed(*Digest::random().as_bytes());
+        let opening_key = *Digest::random().as_bytes();
+        let mut rng = Rng::from_seed(opening_key);
         let envelope = self
             .author
             .envelope(body, (sealing, expiry), &self.key, &mut rng)?;
@@ -191,7 +199,8 @@ impl<M: Machine> Client<M> {
         self.session.lock().submit(envelope, reply);
         loop {
             match timeout(RESEND_INTERVAL, &mut replied).await {
-                Ok(Ok(result)) => return result,
+                Ok(Ok(result)) if sealing == Sealing::Plain => return result,
+                Ok(Ok(result)) => return Ok(result?.with_body(body.encode(), opening_key)),
                 Err(_) if Instant::now() < deadline => self.session.lock().resend(&submitted.1),
                 _ => {
                     return Err(ExecuteError::Unknown(

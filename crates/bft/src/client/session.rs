@@ -37,6 +37,9 @@ pub(crate) struct Session<T> {
     pub(crate) guide: Guide,
     verified: VecDeque<Certificate>,
     pending: BTreeMap<Digest, Pending<T>>,
+    next_epochs: Tally<u64>,
+    /// The highest epoch that f + 1 validators have said is under way.
+    awaited_epoch: u64,
 }
 
 struct Pending<T> {
@@ -99,6 +102,8 @@ impl<T> Session<T> {
             guide: Guide::new(charter),
             verified: VecDeque::new(),
             pending: BTreeMap::new(),
+            next_epochs: Tally::new(),
+            awaited_epoch: 0,
         }
     }
 
@@ -106,6 +111,13 @@ impl<T> Session<T> {
     pub(crate) fn inquire(&self) {
         let validators = self.guide.roster.validators.iter();
         self.out.broadcast(validators, &Message::WantIntroduction);
+    }
+
+    /// Asks whether other validators have been elected, and returns whether earlier answers said so.
+    pub(crate) fn inquire_change(&self) -> bool {
+        let validators = self.guide.roster.validators.iter();
+        self.out.broadcast(validators, &Message::WantNextEpoch);
+        self.awaited_epoch > self.guide.roster.epoch
     }
 
     /// Returns the group's key, once f + 1 validators have named one.
@@ -156,6 +168,12 @@ impl<T> Session<T> {
                 }
                 return None;
             }
+            Message::NextEpoch(epoch) => {
+                let validators = &self.guide.roster.validators;
+                self.next_epochs.report(from, epoch, validators)?;
+                self.awaited_epoch = self.awaited_epoch.max(epoch);
+                return None;
+            }
             Message::Receipt(id, proof) => (id, self.verify(from, &id, &proof)?),
             Message::Refused(id, refusal) => {
                 let refusals = &mut self.pending.get_mut(&id)?.refusals;
@@ -195,6 +213,7 @@ impl<T> Session<T> {
         };
         match Receipt::verify_with(
             receipt::assemble(&pending.envelope.signed(), proof),
+            key,
             is_signed,
         ) {
             Ok(receipt) if receipt.outcomes().is_empty() => Some(Err(ExecuteError::Invalid)),
@@ -223,10 +242,10 @@ impl<T> Session<T> {
                 Some(Some(Refusal::Invalid)) => "it finds the envelope invalid",
                 Some(Some(Refusal::Expired)) => "the envelope has expired",
                 Some(Some(Refusal::Forgotten)) => {
-                    "it has no receipt any more, or this machine's clock is behind"
+                    "it has no receipt any more, or the group's clock is ahead of this machine's"
                 }
                 Some(Some(Refusal::Early)) => {
-                    "its clock is far behind: the group has stalled, or this machine's clock is ahead"
+                    "the group has stalled, this machine's clock is ahead, or not all validators know the command's variant yet"
                 }
                 Some(Some(Refusal::OtherKey)) => "its group has another key",
                 Some(Some(Refusal::Busy)) => "its pool is full",

@@ -5,7 +5,11 @@
 //! different times, so the receiver decides whether a replica is a validator or a guest.
 
 use {
-    super::{Absence, Inbox, Lane, Peer, Wire, queue::Queue, reserve::Reserve},
+    super::{
+        Absence, Inbox, Lane, Peer, Wire,
+        queue::{self, Queue},
+        reserve::Reserve,
+    },
     crate::{
         charter::Charter,
         limits::{MESSAGE_BYTES, SMALL_MESSAGE_BYTES},
@@ -32,6 +36,8 @@ const LANES: [Lane; 4] = [Lane::Votes, Lane::Certificates, Lane::Resolver, Lane:
 const MAX_GUESTS: usize = 1_024;
 /// The clients and observers of one node.
 const MAX_GUESTS_PER_NODE: usize = 16;
+/// The guests' queues are added up whenever this much more has been put in them.
+const RECOUNT_BYTES: usize = 4 << 20;
 /// The dial goes on after this, but the next attempt can also use a link that the peer has opened
 /// meanwhile, for example from a new address.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -70,6 +76,8 @@ struct State {
     accepted: BTreeMap<(PeerId, Lane), Link>,
     guests: BTreeMap<u64, Guest>,
     last_guest: u64,
+    /// What was sent to guests since their queues were last added up.
+    uncounted_bytes: usize,
 }
 
 /// Dropping this ends the channel's task.
@@ -223,6 +231,19 @@ impl Links {
         Some(task)
     }
 
+    /// Keeps the guests' queues within their common limit.
+    fn count_for_guests(&self, bytes: usize) {
+        let mut state = self.state.lock();
+        state.uncounted_bytes += queue::ENTRY_BYTES + bytes;
+        if state.uncounted_bytes >= RECOUNT_BYTES {
+            state.uncounted_bytes = 0;
+            let guests = state.guests.iter();
+            for number in queue::surplus(guests.map(|(number, it)| (*number, &*it.link.queue))) {
+                state.guests.remove(&number);
+            }
+        }
+    }
+
     fn queue(&self, peer: Peer, lane: Lane) -> Option<Arc<Queue>> {
         let state = self.state.lock();
         let link = match peer {
@@ -245,6 +266,9 @@ impl Links {
 
 impl Wire for Links {
     fn send(&self, to: Peer, lane: Lane, bytes: Bytes) {
+        if matches!(to, Peer::Guest(_)) {
+            self.count_for_guests(bytes.len());
+        }
         if let Some(queue) = self.queue(to, lane) {
             queue.push(bytes);
         }

@@ -9,7 +9,7 @@ pub(crate) mod reserve;
 use {
     crate::{
         block::Block,
-        envelope::{Envelope, Sealing},
+        envelope::{Body, Envelope, Sealing},
         fields::Fields,
         machine::{Machine, Work},
         message::{self, Message, Refusal},
@@ -197,7 +197,7 @@ impl Inbox {
         let inbox = Self {
             audit: audit.clone(),
             verified: Verified::default(),
-            is_valid: |body| Work::<M>::decode(body).is_some(),
+            is_valid: |body| Body::decode(body).is_some_and(|it| Work::<M>::decode(&it).is_some()),
             engine: Route::default(),
             validators: validators.0,
             guests: [preferred.0, anonymous.0],

@@ -7,17 +7,19 @@
 //! An epoch's validators certify its last block, and only then do the next ones take over. The
 //! blocks that the old validators have ordered meanwhile are dropped, without being planned.
 
+pub(crate) mod executed;
 pub(crate) mod follower;
 pub(crate) mod membership;
+pub(crate) mod rules;
 pub(crate) mod sequencer;
 mod types;
 
 use {
     crate::{
         block::Block,
-        certificate::{self, Certificate, Header, Tree},
+        certificate::{self, Certificate, Header},
         charter::Charter,
-        envelope::Envelope,
+        envelope::{Body, Envelope},
         keys::{ReceiptKey, Rng},
         limits::Millis,
         machine::{self, Context, Machine, Work},
@@ -28,12 +30,13 @@ use {
         status::{Audit, Halt, Rejected},
     },
     bytes::Bytes,
+    executed::{Agreement, Executed, Results},
     membership::{Epoch, Membership},
     mosaik::{Digest, NetworkId, PeerId},
     parking_lot::RwLock,
+    rules::Rules,
     sequencer::{Plan, Sequencer},
     std::{collections::VecDeque, sync::Arc},
-    types::Types,
 };
 
 pub(crate) struct Replica<M> {
@@ -42,8 +45,8 @@ pub(crate) struct Replica<M> {
     pub(crate) rng: Rng,
     network: NetworkId,
     live: Arc<RwLock<M>>,
-    /// The founders' types, which are this program's until it has restored a checkpoint.
-    types: Types,
+    /// As of the last executed block.
+    pub(crate) rules: Rules,
     pub(crate) sequencer: Sequencer,
     /// As of the last planned block.
     pub(crate) membership: Membership,
@@ -58,20 +61,10 @@ pub(crate) struct Replica<M> {
     pub(crate) certified: (u64, Millis),
     /// The proposer of that block, unless the replica has only its checkpoint.
     pub(crate) proposer: Option<PeerId>,
+    /// The height and time of the last block whose queries had different answers.
+    pub(crate) queries_differed: Option<(u64, Millis)>,
     /// What has been certified since the owner last looked.
     pub(crate) news: Vec<News>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Executed {
-    pub(crate) block: Arc<Block>,
-    pub(crate) label_keys: Vec<Bytes>,
-    pub(crate) header: Header,
-    /// The key and the encoded outcomes of each executed envelope.
-    pub(crate) results: Vec<(crate::envelope::Key, Bytes)>,
-    pub(crate) tree: Tree,
-    /// The state after the block, if that is a checkpoint.
-    pub(crate) state: Option<Bytes>,
 }
 
 #[derive(Debug)]
@@ -95,7 +88,7 @@ impl<M: Machine> Replica<M> {
             audit,
             network,
             live,
-            types: Types::of::<M>(),
+            rules: Rules::new::<M>(),
             sequencer: Sequencer::new(charter),
             serving: membership.epoch.clone(),
             membership,
@@ -106,6 +99,7 @@ impl<M: Machine> Replica<M> {
             executed: VecDeque::new(),
             certified: (0, 0),
             proposer: None,
+            queries_differed: None,
             news: Vec::new(),
         }
     }
@@ -140,9 +134,9 @@ impl<M: Machine> Replica<M> {
         self.finals.iter()
     }
 
-    /// Returns the headers that wait for the group's signature, oldest first.
-    pub(crate) fn uncertified(&self) -> impl DoubleEndedIterator<Item = &Header> {
-        self.executed.iter().map(|executed| &executed.header)
+    /// Returns the blocks that wait for the group's signature, oldest first.
+    pub(crate) fn uncertified(&self) -> impl Iterator<Item = &Executed> {
+        self.executed.iter()
     }
 
     /// Returns the height of the oldest block that is still to be executed or certified.
@@ -176,11 +170,12 @@ impl<M: Machine> Replica<M> {
     }
 
     /// Executes the block that [`Replica::next`] named, with the group's signatures on its labels.
-    pub(crate) fn execute(&mut self, label_keys: Vec<Bytes>) -> Result<(), Halt> {
+    pub(crate) fn execute(&mut self, mut label_keys: Vec<Bytes>) -> Result<(), Halt> {
         let (block, mut plan) = self.planned.take().expect("a block is planned");
         if self.serving.key.is_none() {
-            return Ok(());
+            return self.count_offer(&block, false);
         }
+        label_keys.truncate(plan.labels.len());
         let key_of = |envelope: &Envelope| {
             let label = envelope.head.label()?;
             label_keys.get(plan.labels.iter().position(|other| *other == label)?)
@@ -188,24 +183,31 @@ impl<M: Machine> Replica<M> {
         // Nobody knew a slot's key while envelopes could enter it, so nobody chose this order.
         plan.due.sort_by_cached_key(|envelope| {
             let draw = key_of(envelope).map(|key| envelope.id.derive(key));
+            let draw = draw.filter(|_| !planted(Plant::KeepsSlotOrder));
             (envelope.head.expiry, draw)
         });
         // Decrypting takes long, and queries need not wait for it.
         let envelopes = plan.ordered.iter().chain(&plan.due);
-        let opened: Vec<_> = envelopes
-            .map(|it| (it, self.open(it, key_of(it))))
-            .collect();
+        let opened = envelopes.map(|it| Ok((it, self.open(it, key_of(it), block.height)?)));
+        let opened: Vec<_> = opened.collect::<Result<_, Halt>>()?;
 
         let mut live = self.live.write();
         let ids = (self.network, self.charter.id());
         let mut ctx = Context::new(ids, self.validators(), plan.old_time, self.commands);
-        let mut results = Vec::new();
+        let (mut results, mut unanswered, mut has_queries) = (Vec::new(), Vec::new(), false);
         for (envelope, work) in opened {
             ctx.sender = Some(envelope.head.sender);
+            let is_query = matches!(work, Some(Work::Queries(_)));
             let outcomes = work.map_or(Vec::new(), |work| work.run(&mut *live, &mut ctx));
             let panics = outcomes.iter().filter(|it| **it == Outcome::Panicked);
             panics.for_each(|_| self.audit.count(Rejected::Panic));
-            results.push((envelope.key(), receipt::encode_outcomes(&outcomes)));
+            let mut encoded = receipt::encode_outcomes(&outcomes);
+            results.push((envelope.key(), encoded.clone()));
+            if is_query {
+                has_queries = true;
+                encoded = receipt::encode_outcomes(&vec![Outcome::ResultDropped; outcomes.len()]);
+            }
+            unanswered.push((envelope.key(), encoded));
         }
         (ctx.sender, ctx.time) = (None, self.sequencer.time);
         if ctx.time > plan.old_time && machine::contained(|| live.tick(&ctx)).is_err() {
@@ -213,6 +215,10 @@ impl<M: Machine> Replica<M> {
         }
         self.commands = ctx.commands;
         drop(live);
+        let results = Results::new(results);
+        let fallback = (has_queries && self.rules.is_upgraded()).then(|| Results::new(unanswered));
+        let root = fallback.as_ref().map(|it| it.tree.root());
+        label_keys.extend(root.map(|it| Bytes::copy_from_slice(it.as_bytes())));
 
         // The first certified block is a checkpoint, so nobody needs the blocks before it.
         let is_first = self.certified.0 == 0 && self.executed.is_empty();
@@ -221,17 +227,14 @@ impl<M: Machine> Replica<M> {
             || block
                 .height
                 .is_multiple_of(self.charter.checkpoint_blocks());
+        self.count_offer(&block, is_checkpoint)?;
         let state = is_checkpoint.then(|| self.save()).transpose()?;
-        let leaves = results
-            .iter()
-            .map(|((_, id), it)| certificate::leaf(id, it));
-        let tree = Tree::new(leaves.collect());
         let header = Header {
             group: self.charter.id(),
             height: block.height,
             time: self.sequencer.time,
             inputs: certificate::inputs(&block.digest, &label_keys),
-            results: tree.root(),
+            results: results.tree.root(),
             state: state.as_deref().map_or(Digest::zero(), Digest::hash),
             state_bytes: state.as_ref().map_or(0, |state| state.len() as u64),
             roster: self.membership.epoch.roster.digest(),
@@ -241,30 +244,56 @@ impl<M: Machine> Replica<M> {
             label_keys,
             header,
             results,
-            tree,
+            fallback,
             state,
         });
         Ok(())
     }
 
-    fn open(&self, envelope: &Envelope, key: Option<&Bytes>) -> Option<Work<M>> {
-        let body = key.map_or_else(|| Some(envelope.body()), |key| envelope.open(key));
-        let work = body.as_ref().and_then(Work::decode);
-        match (&body, &work) {
-            (None, _) => self.audit.count(Rejected::GarbageCiphertext),
-            (_, None) => self.audit.count(Rejected::InvalidCommand),
-            _ => {}
+    fn count_offer(&mut self, block: &Block, is_checkpoint: bool) -> Result<(), Halt> {
+        let (was_upgraded, validators) =
+            (self.rules.is_upgraded(), &self.serving.roster.validators);
+        self.rules.count(block, validators, is_checkpoint)?;
+        if self.rules.is_upgraded() && !was_upgraded {
+            self.live.write().set_upgraded(true);
         }
-        work
+        Ok(())
+    }
+
+    /// Returns `None` if the envelope is invalid.
+    fn open(
+        &self,
+        envelope: &Envelope,
+        key: Option<&Bytes>,
+        height: u64,
+    ) -> Result<Option<Work<M>>, Halt> {
+        let Some(body) = key.map_or_else(|| Some(envelope.body()), |key| envelope.open(key)) else {
+            self.audit.count(Rejected::GarbageCiphertext);
+            return Ok(None);
+        };
+        let body = Body::decode(&body).filter(|it| self.rules.admit(it));
+        if (body.as_ref()).is_some_and(|it| self.rules.lack_variants_of(it)) {
+            return Err(Halt::Outdated(height));
+        }
+        let work = body.as_ref().and_then(Work::decode);
+        if work.is_none() {
+            self.audit.count(Rejected::InvalidCommand);
+        }
+        Ok(work)
     }
 
     /// Takes the genuine certificate of the oldest uncertified block.
     pub(crate) fn certify(&mut self, certificate: Certificate) -> Result<(), Halt> {
         let Header { height, time, .. } = certificate.header;
-        let executed = self.executed.pop_front();
-        let is_same =
-            |it: &Executed| it.header == certificate.header || planted(Plant::IgnoresDivergence);
-        let executed = executed.filter(is_same).ok_or(Halt::Diverged(height))?;
+        let mut executed = self.executed.pop_front().ok_or(Halt::Diverged(height))?;
+        match executed.adopt(&certificate.header) {
+            Agreement::Full => {}
+            Agreement::ExceptQueries => {
+                self.queries_differed = Some((height, time));
+                self.audit.count(Rejected::DifferingAnswers);
+            }
+            Agreement::Diverged => return Err(Halt::Diverged(height)),
+        }
         (self.certified, self.proposer) = ((height, time), Some(executed.block.proposer));
         if self.is_epoch_ending() && executed.block.digest == self.membership.epoch.floor {
             self.serving = self.membership.epoch.clone();
@@ -296,13 +325,8 @@ impl<M: Machine> Replica<M> {
     }
 
     fn save(&self) -> Result<Bytes, Halt> {
-        let ours = message::encode(&(
-            &self.types,
-            &self.sequencer,
-            &self.membership,
-            self.commands,
-        ));
-        let mut state = Vec::from(ours);
+        let ours = message::encode(&(&self.sequencer, &self.membership, self.commands));
+        let mut state = [self.rules.save(), ours].concat();
         machine::save(&*self.live.read(), &mut state)?;
         Ok(state.into())
     }
@@ -310,13 +334,14 @@ impl<M: Machine> Replica<M> {
     /// Replaces the state with that of a later checkpoint, whose certificate and hash are genuine.
     pub(crate) fn restore(&mut self, certificate: Certificate, state: Bytes) -> Result<(), Halt> {
         let Header { height, time, .. } = certificate.header;
-        let ((types, sequencer, membership, commands), rest) = postcard::take_from_bytes(&state)
-            .map_err(|error| {
-                Halt::Storage(format!("checkpoint {height} has another format: {error}"))
-            })?;
-        Types::of::<M>().check(&types)?;
-        machine::restore(&mut *self.live.write(), rest)?;
-        self.types = types;
+        let unreadable = || Halt::Storage(format!("checkpoint {height} has another format"));
+        let rest = self.rules.restore(&state).ok_or_else(unreadable)??;
+        let ((sequencer, membership, commands), rest) =
+            postcard::take_from_bytes(rest).map_err(|_| unreadable())?;
+        let mut live = self.live.write();
+        machine::restore(&mut *live, rest)?;
+        live.set_upgraded(self.rules.is_upgraded());
+        drop(live);
         (self.sequencer, self.membership, self.commands) = (sequencer, membership, commands);
         // Within an epoch, the blocks after the checkpoint stay final, and are executed again.
         let is_same_epoch = !self.is_epoch_ending();

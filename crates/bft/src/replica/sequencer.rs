@@ -4,11 +4,12 @@
 //! anything is executed.
 
 use {
+    super::rules,
     crate::{
         block::Block,
         charter::Charter,
         envelope::{Envelope, Key},
-        limits::{MAX_LIFETIME, MEMORY, Millis, WAITING_WEIGHT},
+        limits::{MAX_LIFETIME, MEMORY, MIN_SEALED_WEIGHT, Millis, WAITING_WEIGHT},
         planted::{Plant, planted},
         roster::Validators,
         status::Rejected,
@@ -89,6 +90,13 @@ impl Sequencer {
         self.waiting_weights.get(proposer).copied().unwrap_or(0)
     }
 
+    /// Returns the weight of a sender's envelopes that wait for their time.
+    pub(crate) fn waiting_weight_from(&self, sender: &PeerId) -> usize {
+        let all = self.waiting.values().map(|(_, bytes)| bytes);
+        let own = all.filter(|bytes| Envelope::is_from(bytes, sender));
+        own.map(|bytes| bytes.len().max(MIN_SEALED_WEIGHT)).sum()
+    }
+
     /// Takes the next block. `group` is the address of the key, once there is one.
     pub(crate) fn order(
         &mut self,
@@ -102,7 +110,7 @@ impl Sequencer {
             old_time: self.time,
             ..Plan::default()
         };
-        for envelope in &block.envelopes {
+        for envelope in (block.envelopes.iter()).filter(|it| !rules::is_offer(&it.head)) {
             if Some(envelope.head.group) != group {
                 plan.skipped.push(Rejected::ForeignEnvelope);
             } else if let Err(reason) = self.accept(envelope, block.proposer, &mut plan) {

@@ -1,11 +1,14 @@
-//! [`Types`]: the types that a group was founded with.
+//! [`Types`]: the types of a program, or those that a group has agreed on.
 //!
 //! Blocks hold commands as bytes, so a program with other types could misread them, and rewrite
 //! the group's history when it restarts. Every checkpoint therefore has the founders' types.
 
 use {
-    crate::{machine::Machine, status::Halt},
-    mosaik::primitives::shape::{Id, Node, Shape},
+    crate::{envelope::Body, machine::Machine, status::Halt},
+    mosaik::{
+        Datum,
+        dynamic::{Id, Node, Shape, Value},
+    },
     serde::{Deserialize, Serialize},
     std::{collections::HashSet, sync::Arc},
 };
@@ -13,7 +16,7 @@ use {
 const NAMES: [&str; 3] = ["Command", "Query", "QueryResult"];
 
 /// The shapes of the types in [`NAMES`]. A type with its own encoding has none.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Types([Option<Shape>; 3]);
 
 impl Types {
@@ -24,6 +27,34 @@ impl Types {
             Shape::of::<M::QueryResult>(),
         ];
         Self(shapes.map(|shape| shape.map(Arc::unwrap_or_clone)))
+    }
+
+    /// Returns whether the items use only variants that these types have.
+    pub(super) fn have_variants_of(&self, body: &Body) -> bool {
+        let has_enum = |shape: &&Shape| shape.nodes().iter().any(|it| matches!(it, Node::Enum(_)));
+        let shape = self.0[usize::from(body.is_query)].as_ref().filter(has_enum);
+        shape
+            .is_none_or(|it| (body.items.iter()).all(|item| Value::decode_as(it, it, item).is_ok()))
+    }
+
+    /// Returns the shapes in which these types differ from `other`.
+    pub(super) fn changes_from(&self, other: &Self) -> Self {
+        Self(core::array::from_fn(|at| {
+            let (new, old) = self.0[at].as_ref().zip(other.0[at].as_ref())?;
+            (!extends(new, old) || !extends(old, new)).then(|| new.clone())
+        }))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.iter().all(Option::is_none)
+    }
+
+    /// Reverses [`Types::changes_from`].
+    pub(super) fn with_changes(mut self, changes: Self) -> Self {
+        for (shape, change) in self.0.iter_mut().zip(changes.0) {
+            *shape = change.or_else(|| shape.take());
+        }
+        self
     }
 
     /// Fails unless these types read every value of the `founded` ones as the founders did.

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        judge::{Command, Kind},
+        judge::{Command, Kind, Kinds},
         network::draw,
     },
     crate::{
@@ -14,7 +14,7 @@ use {
         envelope::{Body, Envelope, Head, Sealing},
         fields::Fields,
         keys::{self, Rng},
-        limits::{BLOCK_WEIGHT, MIN_SEALED_WEIGHT, Millis, SLOT, WAITING_WEIGHT},
+        limits::{BLOCK_WEIGHT, MAX_STALENESS, MIN_SEALED_WEIGHT, Millis, SLOT, WAITING_WEIGHT},
         message::{Message, Refusal},
         net::Peer,
         receipt,
@@ -78,6 +78,16 @@ behaviours! {
     VoteAlone,
     /// The validators are honest. One is down during a change, and is needed after it.
     MissChange,
+    /// The validators are honest, and can send 5 Mbit/s.
+    SlowUplinks,
+    /// The validators are honest, but the clocks of f + 1 are a day ahead for a while.
+    ClockJump,
+    /// The nodes get a program with another variant one by one, while a client already sends it.
+    NewVariant,
+    /// The answer to a query differs between nodes.
+    RandomQueries,
+    /// One client sends more timed envelopes than all validators can hold.
+    HogSeals,
 }
 
 /// What the faulty validators have overheard.
@@ -89,7 +99,7 @@ pub(super) struct Overheard {
     pub(super) canary: Option<Envelope>,
 }
 
-pub(super) fn body(tag: u64, kind: Kind, padding: usize) -> Body {
+pub(super) fn body(tag: u64, kind: impl Kinds, padding: usize) -> Body {
     let padding = vec![0; padding].into();
     let command = Datum::encode(&Command { tag, kind, padding });
     Body {
@@ -127,7 +137,17 @@ fn each(mut change: impl FnMut(Peer, Message) -> Option<Message> + Send + 'stati
 
 impl Behaviour {
     pub(super) fn has_faulty_validators(self) -> bool {
-        !matches!(self, Self::Honest | Self::Flood | Self::MissChange)
+        !matches!(
+            self,
+            Self::Honest
+                | Self::Flood
+                | Self::MissChange
+                | Self::SlowUplinks
+                | Self::ClockJump
+                | Self::NewVariant
+                | Self::RandomQueries
+                | Self::HogSeals
+        )
     }
 
     pub(super) fn tamper(
@@ -146,7 +166,11 @@ impl Behaviour {
             Self::Silent => proposals(own, |_, _| Vec::new()),
             Self::Censor => leader(own, |draft| draft.envelopes.clear()),
             Self::Equivocate => corrupt::equivocate_and_censor(&charter, own),
-            Self::FutureStamps => leader(own, |draft| draft.stamp = Millis::MAX - draft.view % 2),
+            // Only the smaller lie gets votes.
+            Self::FutureStamps => leader(own, |draft| {
+                draft.stamp =
+                    [draft.stamp + MAX_STALENESS / 2, Millis::MAX][draft.height as usize % 3 / 2];
+            }),
             Self::VoteAlone => leader(own, move |draft| {
                 draft.vote = Some((1 + draft.view / 4 % 3, strangers.clone()));
             }),

@@ -13,12 +13,14 @@ use {
             LIFETIME,
             session::{Author, Session},
         },
-        envelope::Sealing,
-        limits::{ENVELOPE_BYTES, MAX_LIFETIME, Millis, SLOT},
+        envelope::{Body, Sealing},
+        keys,
+        limits::{BLOCK_WEIGHT, ENVELOPE_BYTES, MAX_LIFETIME, MIN_SEALED_WEIGHT, Millis, SLOT},
         message::Message,
         net::{Out, Peer},
     },
-    mosaik::{Digest, SecretKey},
+    bytes::Bytes,
+    mosaik::{Datum, Digest, SecretKey},
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},
 };
@@ -26,6 +28,10 @@ use {
 /// Each client's turns. The last one is a burst.
 const COMMANDS: u64 = 6;
 pub(super) const FLOODER: u64 = 300;
+
+pub(super) fn flooder() -> SecretKey {
+    secret_key(0, 300)
+}
 
 pub(super) struct Client {
     author: Author,
@@ -98,29 +104,72 @@ impl World {
             2 | 5 => (2, 0, (Sealing::UntilExpiry, soon)),
             3 => (1, 0, (Sealing::UntilOrdered, lasting)),
             4 => (1, 0, (Sealing::Plain, soon)),
+            _ if self.behaviour == Behaviour::SlowUplinks => {
+                (6, 60 << 10, (Sealing::Plain, lasting))
+            }
             // Several blocks' worth.
             _ => (30, 60 << 10, (Sealing::Plain, lasting)),
         };
         for number in 0..count {
             let tag = (index as u64 * 100 + turn) * 100 + number;
-            let body = body(tag, Kind::Normal, padding);
-            let envelope = client
-                .author
-                .envelope(&body, terms, &key, &mut self.rng)
-                .unwrap();
-            self.judge.lock().issue(tag, &envelope);
-            self.overheard.lock().envelopes.push(envelope.clone());
-            client.unsettled.insert(tag, (envelope.id, now));
-            client.session.submit(envelope, tag);
+            self.issue(index, tag, &body(tag, Kind::Normal, padding), terms, false);
+        }
+        if self.behaviour == Behaviour::RandomQueries {
+            let query = Body {
+                is_query: true,
+                items: vec![Datum::encode(&()).unwrap()],
+            };
+            let sealing = [Sealing::Plain, Sealing::UntilOrdered][turn as usize % 2];
+            self.issue(index, u64::MAX - turn, &query, (sealing, lasting), false);
         }
         if self.behaviour == Behaviour::Flood && turn % 2 == 0 && index == 0 {
             self.flood(&key);
         }
     }
 
+    /// Has a client, which must know the key, submit an envelope.
+    pub(super) fn issue(
+        &mut self,
+        index: usize,
+        tag: u64,
+        body: &Body,
+        terms: (Sealing, Millis),
+        is_premature: bool,
+    ) {
+        let client = &mut self.clients[index];
+        let key = client.session.key().unwrap();
+        let envelope = client.author.envelope(body, terms, &key, &mut self.rng);
+        let envelope = envelope.unwrap();
+        if !body.is_query {
+            self.judge.lock().issue(tag, &envelope, is_premature);
+        }
+        self.overheard.lock().envelopes.push(envelope.clone());
+        client.unsettled.insert(tag, (envelope.id, self.now));
+        client.session.submit(envelope, tag);
+    }
+
+    /// Sends a block's worth of envelopes that wait for a distant time, ten times a second.
+    pub(super) fn hog(&mut self) {
+        let is_due = self.bursts_left > 0 && self.now >= self.burst_at;
+        let Some(key) = self.clients[0].session.key().filter(|_| is_due) else {
+            return;
+        };
+        (self.bursts_left, self.burst_at) = (self.bursts_left - 1, self.now + SLOT);
+        let (author, signer) = (Author::new(&flooder()), keys::signer(&flooder()));
+        let terms = (
+            Sealing::UntilExpiry,
+            (self.now + 50_000).next_multiple_of(SLOT),
+        );
+        let heads = (0..BLOCK_WEIGHT / MIN_SEALED_WEIGHT)
+            .map(|_| author.head(key.address(), terms, &mut self.rng));
+        let envelopes = heads.map(|head| head.sign(&[], &signer).unwrap().bytes);
+        let envelopes = envelopes.collect();
+        self.send_as_flooder(envelopes);
+    }
+
     /// Sends envelopes that are wrong in every way, and more than the pool takes of one sender.
     fn flood(&mut self, key: &ReceiptKey) {
-        let author = Author::new(&secret_key(0, 300));
+        let author = Author::new(&flooder());
         let now = self.now;
         let mut make = |kind, padding, expiry| {
             let envelope = author.envelope(
@@ -141,9 +190,13 @@ impl World {
             make(Kind::FailsCheck, 0, now + LIFETIME),
         ];
         envelopes.extend((0..45).map(|_| make(Kind::Panics, 60 << 10, now + LIFETIME)));
+        self.send_as_flooder(envelopes);
+    }
+
+    fn send_as_flooder(&self, envelopes: Vec<Bytes>) {
         let validators = self.clients[0].session.guide.roster.validators.to_vec();
         let port = Port::new(Peer::Guest(FLOODER), &self.links, &validators);
-        let out = Out::new(port, secret_key(0, 300).public());
+        let out = Out::new(port, flooder().public());
         for it in envelopes {
             out.broadcast(&validators, &Message::Submit(it));
         }

@@ -7,13 +7,18 @@ use {
         limits::{Millis, millis},
     },
     bytes::Bytes,
+    core::{fmt::Debug, marker::PhantomData},
     mosaik::{
         Digest, PeerId, UniqueId,
         groups::{ApplyContext, LogReplaySync, StateMachine},
     },
     parking_lot::Mutex,
-    serde::{Deserialize, Serialize},
-    std::{collections::BTreeMap, io, sync::Arc},
+    serde::{Deserialize, Serialize, de::DeserializeOwned},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        io,
+        sync::Arc,
+    },
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +33,12 @@ pub(super) enum Violation {
     /// The clock passed the time at which all honest validators had a command, without it.
     PassedOver,
     OpenedEarly,
+    /// A validator sent its share of a key before the block was final.
+    SharedEarly,
+    /// Commands that were sealed until one time were not applied in the order that their key decides.
+    ChosenOrder,
+    /// One sender has far more than its share of the timed envelopes.
+    Hogged,
     /// A client believed a receipt or a refusal that was not true.
     FalseAnswer,
     /// A node or a client took others for the validators than a quorum has voted for.
@@ -39,9 +50,9 @@ pub(super) enum Violation {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Command {
+pub(super) struct Command<K> {
     pub(super) tag: u64,
-    pub(super) kind: Kind,
+    pub(super) kind: K,
     pub(super) padding: Bytes,
 }
 
@@ -52,6 +63,33 @@ pub(super) enum Kind {
     FailsCheck,
 }
 
+/// [`Kind`] in the next version of the program.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum LaterKind {
+    Normal,
+    Panics,
+    FailsCheck,
+    Added,
+}
+
+impl From<LaterKind> for Kind {
+    fn from(kind: LaterKind) -> Self {
+        match kind {
+            LaterKind::Normal | LaterKind::Added => Self::Normal,
+            LaterKind::Panics => Self::Panics,
+            LaterKind::FailsCheck => Self::FailsCheck,
+        }
+    }
+}
+
+pub(super) trait Kinds:
+    Copy + Debug + Into<Kind> + Serialize + DeserializeOwned + Send + Sync + 'static
+{
+}
+
+impl Kinds for Kind {}
+impl Kinds for LaterKind {}
+
 /// A command that a client has submitted.
 struct Issued {
     envelope: Envelope,
@@ -59,6 +97,8 @@ struct Issued {
     admitted: BTreeMap<PeerId, Millis>,
     /// Whether a validator refused the envelope, or lost its pool.
     is_excused: bool,
+    /// Whether the group may not know the command's variant yet.
+    is_premature: bool,
     position: Option<u64>,
     is_reported_unapplied: bool,
 }
@@ -80,11 +120,12 @@ impl Judge {
         self.violation.get_or_insert((violation, detail));
     }
 
-    pub(super) fn issue(&mut self, tag: u64, envelope: &Envelope) {
+    pub(super) fn issue(&mut self, tag: u64, envelope: &Envelope, is_premature: bool) {
         let issued = Issued {
             envelope: envelope.clone(),
             admitted: BTreeMap::new(),
-            is_excused: false,
+            is_excused: is_premature,
+            is_premature,
             position: None,
             is_reported_unapplied: false,
         };
@@ -116,17 +157,43 @@ impl Judge {
     }
 
     pub(super) fn answered(&mut self, tag: u64, answer: &Result<Receipt<u64>, ExecuteError>) {
-        let issued = self.issued.get_mut(&tag).expect("a client's command");
+        let Some(issued) = self.issued.get_mut(&tag) else {
+            if !answer.as_ref().is_ok_and(|it| it.is_query() == Some(true)) {
+                self.fail(
+                    Violation::FalseAnswer,
+                    format!("{answer:?} for query {tag}"),
+                );
+            }
+            return;
+        };
         issued.is_reported_unapplied = answer.is_err();
         let is_true = match answer {
             Ok(receipt) => {
                 issued.position.is_some() && receipt.result() == issued.position.as_ref()
             }
+            Err(ExecuteError::Invalid) => issued.is_premature && issued.position.is_none(),
             Err(error) => *error == ExecuteError::Expired && issued.position.is_none(),
         };
         if !is_true {
             let detail = format!("{answer:?} for {tag} at {:?}", issued.position);
             self.fail(Violation::FalseAnswer, detail);
+        }
+    }
+
+    /// Checks the order within each slot whose key is among these.
+    pub(super) fn check_slots(&mut self, label_keys: &BTreeSet<Bytes>) {
+        let timed = self.issued.values().filter(|it| it.envelope.is_timed());
+        let draw = |it: &Issued| {
+            let key = label_keys
+                .iter()
+                .find(|key| it.envelope.open(key).is_some())?;
+            Some((it.envelope.head.expiry, it.envelope.id.derive(key)))
+        };
+        let by_draw: BTreeMap<_, _> = timed
+            .filter_map(|it| it.position.and_then(|at| Some((draw(it)?, at))))
+            .collect();
+        if !by_draw.values().is_sorted() {
+            self.fail(Violation::ChosenOrder, format!("{by_draw:?}"));
         }
     }
 
@@ -176,16 +243,19 @@ impl Judge {
 }
 
 /// Hashes all commands, and returns the position of each.
-pub(super) struct Probe {
-    pub(super) state: (u64, Digest),
+pub(super) struct Probe<K> {
+    pub(super) state: Arc<Mutex<(u64, Digest)>>,
     /// `None` on a faulty validator.
     pub(super) judge: Option<Arc<Mutex<Judge>>>,
     /// Goes into the hash. A replica with another salt is not deterministic.
     pub(super) salt: u64,
+    /// Decides the last bit of an answer, so that any part of the nodes may agree on it.
+    pub(super) noise: Option<usize>,
+    pub(super) kinds: PhantomData<K>,
 }
 
-impl StateMachine for Probe {
-    type Command = Command;
+impl<K: Kinds> StateMachine for Probe<K> {
+    type Command = Command<K>;
     type Query = ();
     type QueryResult = u64;
     type StateSync = LogReplaySync<Self>;
@@ -194,12 +264,12 @@ impl StateMachine for Probe {
         UniqueId::from("probe")
     }
 
-    fn apply(&mut self, command: Command, ctx: &dyn ApplyContext) {
+    fn apply(&mut self, command: Command<K>, ctx: &dyn ApplyContext) {
         self.apply_with_result(command, ctx);
     }
 
-    fn apply_with_result(&mut self, command: Command, ctx: &dyn ApplyContext) -> Option<u64> {
-        if command.kind == Kind::Panics {
+    fn apply_with_result(&mut self, command: Command<K>, ctx: &dyn ApplyContext) -> Option<u64> {
+        if command.kind.into() == Kind::Panics {
             // Unlike `panic!`, this prints nothing.
             std::panic::resume_unwind(Box::new("a command that panics"));
         }
@@ -208,29 +278,32 @@ impl StateMachine for Probe {
             millis(ctx.committed_time()),
         );
         let facts = [command.tag, index, time, self.salt].map(u64::to_be_bytes);
-        self.state = (self.state.0 + 1, self.state.1.derive(facts.concat()));
+        let mut state = self.state.lock();
+        *state = (state.0 + 1, state.1.derive(facts.concat()));
         if let Some(judge) = &self.judge {
-            judge
-                .lock()
-                .applied(command.tag, ctx.sender(), self.state.0);
-            judge.lock().compare(self.state);
+            judge.lock().applied(command.tag, ctx.sender(), state.0);
+            judge.lock().compare(*state);
         }
-        Some(self.state.0)
+        Some(state.0)
     }
 
     fn query(&self, (): ()) -> u64 {
-        self.state.0
+        let (count, hash) = *self.state.lock();
+        count
+            ^ self
+                .noise
+                .map_or(0, |at| u64::from(hash.as_bytes()[at % 32] & 1))
     }
 
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
-        out.write_all(&crate::message::encode(&self.state))?;
+        out.write_all(&crate::message::encode(&*self.state.lock()))?;
         Ok(true)
     }
 
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
-        self.state = crate::message::decode(&bytes).ok_or(io::ErrorKind::InvalidData)?;
+        *self.state.lock() = crate::message::decode(&bytes).ok_or(io::ErrorKind::InvalidData)?;
         Ok(true)
     }
 
@@ -239,9 +312,9 @@ impl StateMachine for Probe {
     }
 }
 
-impl Machine for Probe {
-    fn check(command: &Command) -> bool {
-        command.kind != Kind::FailsCheck
+impl<K: Kinds> Machine for Probe<K> {
+    fn check(command: &Command<K>) -> bool {
+        command.kind.into() != Kind::FailsCheck
     }
 
     fn tick(&mut self, ctx: &dyn ApplyContext) {

@@ -6,9 +6,13 @@
 mod behaviours;
 mod change;
 mod clients;
+mod deploy;
 mod judge;
 mod network;
+mod secrecy;
 mod world;
+
+pub(crate) use network::Memory;
 
 use {
     crate::planted::{PLANTED, Plant},
@@ -64,7 +68,7 @@ behaviours! {
     the_slowest_leader_stops_nothing: Slowest, 3, [];
     a_censoring_leader_delays_no_command_past_the_clock: Censor, 4, [];
     an_equivocating_leader_is_caught: Equivocate, 5, ["invalid_vote"];
-    future_stamps_do_not_move_the_clock: FutureStamps, 6, [];
+    future_stamps_do_not_move_the_clock: FutureStamps, 6, ["early_block"];
     frozen_stamps_do_not_stop_the_clock: FrozenStamps, 7, [];
     withheld_blocks_are_fetched_from_others: WithholdBlocks, 8, [];
     a_block_with_a_forged_envelope_gets_no_vote: ForgeEnvelopes, 9, ["forged_envelope"];
@@ -83,6 +87,11 @@ behaviours! {
     a_lone_vote_changes_nothing: VoteAlone, 23, [];
     a_validator_that_missed_a_change_gets_its_share: MissChange, 24, [];
     a_validator_that_knows_none_of_the_running_ones_is_told_of_them: MissChange, 74, [];
+    a_burst_passes_slow_uplinks: SlowUplinks, 25, [];
+    clocks_that_jump_a_day_ahead_do_not_move_the_groups: ClockJump, 26, ["early_block"];
+    a_new_variant_means_the_same_to_every_build: NewVariant, 27, ["invalid_command"];
+    differing_answers_to_queries_stop_nothing: RandomQueries, 28, ["differing_answers"];
+    one_sender_gets_only_its_share_of_the_timed_envelopes: HogSeals, 29, ["anonymous_busy"];
     a_flood_of_bad_envelopes_stops_nothing: Flood, 22, [
         "forged_envelope", "expired_envelope", "early_envelope", "oversized_envelope",
         "malformed_envelope", "invalid_command", "panic", "anonymous_busy",
@@ -116,5 +125,14 @@ plants! {
     the_judge_notices_a_lone_vote_that_counts: TrustsOneVote, VoteAlone, 23, Usurped;
     the_judge_notices_a_forged_list_of_validators: TrustsRosters, LieToClients, 17, Usurped;
     the_judge_notices_a_share_that_was_kept: KeepsOldShares, MissChange, 24, KeptShare;
+    the_judge_notices_blocks_that_never_shrink: FillsBlocks, SlowUplinks, 25, Stalled;
+    the_judge_notices_votes_for_any_time: VotesForAnyTime, ClockJump, 26, ClockAhead;
+    the_judge_notices_a_variant_that_only_some_builds_apply: DecodesByBuild, NewVariant, 27, Disagreement;
+    the_judge_notices_a_lone_offer_that_counts: TrustsOneOffer, NewVariant, 27, Halted;
+    the_judge_notices_a_query_that_stalls: SignsNoFallback, RandomQueries, 28, Stalled;
+    the_judge_notices_a_query_that_halts_a_replica: HaltsOnQueries, RandomQueries, 28, Halted;
+    the_judge_notices_a_sender_without_a_share: LetsOneSenderWait, HogSeals, 29, Hogged;
+    the_judge_notices_a_share_before_finality: ReleasesSharesEarly, Honest, 0, SharedEarly;
+    the_judge_notices_a_slot_whose_order_was_chosen: KeepsSlotOrder, Honest, 0, ChosenOrder;
     the_judge_notices_a_stall: ForgetsBlocks, Honest, 2, Stalled;
 }

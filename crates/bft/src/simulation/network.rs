@@ -20,6 +20,9 @@ use {
 
 pub(super) const FIRST_NODE: u64 = 1_000;
 
+/// The real queues for three validators.
+const MAX_BACKLOG: u64 = 12 << 20;
+
 pub(super) fn draw(rng: &mut Rng, range: Range<u64>) -> u64 {
     range.start + rng.next_u64() % (range.end - range.start)
 }
@@ -43,12 +46,33 @@ pub(super) struct Links {
     pub(super) cut_off: Vec<Peer>,
     /// Extra delay for what a peer sends.
     pub(super) slowness: BTreeMap<Peer, Millis>,
+    /// How many bytes of data a node can send in a millisecond. The engine's messages are small, and
+    /// have streams of their own.
+    pub(super) uplink: Option<u64>,
+    /// Until when each uplink is busy, in units of the time that one byte takes.
+    pub(super) busy_until: BTreeMap<Peer, u64>,
     /// Everything that was sent since the world last looked, including what was lost.
     pub(super) sent: Vec<Packet>,
     pub(super) under_way: BTreeMap<(Millis, u64), Packet>,
 }
 
 impl Links {
+    /// Returns how many bytes wait for a node's uplink.
+    fn backlog(&self, from: Peer) -> u64 {
+        let both = self.uplink.zip(self.busy_until.get(&from));
+        both.map_or(0, |(rate, until)| until.saturating_sub(self.now * rate))
+    }
+
+    /// Queues data for an uplink, and returns how long it takes to leave. `None` if the queue is full.
+    fn transmit(&mut self, from: Peer, lane: Lane, bytes: usize) -> Option<Millis> {
+        let (Some(rate), Peer::Validator(_), Lane::Data) = (self.uplink, from, lane) else {
+            return Some(0);
+        };
+        let backlog = Some(self.backlog(from) + bytes as u64).filter(|it| *it < MAX_BACKLOG)?;
+        self.busy_until.insert(from, self.now * rate + backlog);
+        Some(backlog / rate)
+    }
+
     pub(super) fn send(&mut self, from: Peer, to: Peer, lane: Lane, bytes: Bytes) {
         let packet = || Packet {
             from,
@@ -59,9 +83,10 @@ impl Links {
         self.sent.push(packet());
         if self.cut_off.contains(&from) == self.cut_off.contains(&to)
             && draw(&mut self.rng, 0..100) >= self.loss_percent
+            && let Some(queued) = self.transmit(from, lane, bytes.len())
         {
-            let delay =
-                draw(&mut self.rng, self.delay.clone()) + self.slowness.get(&from).unwrap_or(&0);
+            let slowness = self.slowness.get(&from).unwrap_or(&0);
+            let delay = queued + draw(&mut self.rng, self.delay.clone()) + slowness;
             self.under_way.insert(
                 (self.now + delay, self.rng.next_u64()),
                 Packet {
@@ -118,7 +143,7 @@ impl Wire for Port {
     }
 
     fn has_room(&self, _: Peer) -> bool {
-        true
+        self.links.lock().backlog(self.own) < MAX_BACKLOG / 4
     }
 
     fn absence(&self, _: &PeerId) -> Option<Absence> {
@@ -128,7 +153,7 @@ impl Wire for Port {
 
 /// Outlives its validator. What the store had only buffered is lost in a crash.
 #[derive(Clone, Default)]
-pub(super) struct Memory(pub(super) Arc<Mutex<BTreeMap<Vec<u8>, Bytes>>>);
+pub(crate) struct Memory(pub(super) Arc<Mutex<BTreeMap<Vec<u8>, Bytes>>>);
 
 impl Disk for Memory {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String> {

@@ -7,15 +7,19 @@ use {
     super::{
         behaviours::{Behaviour, Overheard, flipped},
         change::Change,
-        clients::{Client, FLOODER},
-        judge::{Judge, Probe, Violation},
+        clients::{Client, FLOODER, flooder},
+        deploy::Deploy,
+        judge::{Judge, Kind, Kinds, LaterKind, Probe, Violation},
         network::{FIRST_NODE, Links, Memory, Packet, Port, draw},
+        secrecy::Finality,
     },
     crate::{
-        Charter, Halt, Problem, Status, corrupt,
+        Charter, Halt, Problem, Status,
+        block::Block,
+        corrupt,
         envelope::Envelope,
         keys::{self, Rng},
-        limits::{Millis, millis},
+        limits::{MIN_SEALED_WEIGHT, Millis, WAITING_WEIGHT, millis},
         message::{self, Message},
         net::{Class, Inbox, Lane, Out, Peer, Wire},
         node::{self, Parts, Seat},
@@ -26,7 +30,11 @@ use {
         Clock, Handle, Runner as _, Spawner, Supervisor,
         deterministic::{self, Context},
     },
-    core::time::Duration,
+    core::{
+        marker::PhantomData,
+        sync::atomic::{AtomicI64, Ordering::Relaxed},
+        time::Duration,
+    },
     futures::FutureExt,
     mosaik::{Digest, SecretKey},
     parking_lot::{Mutex, RwLock},
@@ -44,6 +52,9 @@ const STEP: Millis = 4;
 const STORM: Millis = 5_000;
 const DEADLINE: Millis = 45_000;
 const CLIENTS: usize = 2;
+const DAY: i64 = 86_400_000;
+/// 5 Mbit/s, in bytes per millisecond.
+const SLOW_UPLINK: u64 = 625;
 
 pub(super) struct Report {
     pub(super) violation: Option<Violation>,
@@ -61,7 +72,11 @@ pub(super) struct Node {
     pub(super) has_store: bool,
     /// Whether the node stays down.
     pub(super) is_retired: bool,
+    /// Whether the node runs the program with [`LaterKind`].
+    pub(super) is_upgraded: bool,
     skew: i64,
+    /// What the node adds to the true time: its skew, and any jump.
+    offset: Arc<AtomicI64>,
     disk: Memory,
     pub(super) secrets: Memory,
     pub(super) life: Option<Life>,
@@ -72,7 +87,7 @@ pub(super) struct Life {
     port: Arc<Port>,
     pub(super) inbox: Inbox,
     status: watch::Receiver<Status>,
-    machine: Arc<RwLock<Probe>>,
+    state: Arc<Mutex<(u64, Digest)>>,
 }
 
 impl Node {
@@ -94,6 +109,8 @@ pub(super) enum Event {
     Start(usize),
     Crash(usize),
     CutOff(Vec<Peer>),
+    /// A node's clock is this far ahead from now on, beside its skew.
+    Jump(usize, i64),
     Calm,
 }
 
@@ -110,6 +127,13 @@ pub(super) struct World {
     pub(super) nodes: Vec<Node>,
     pub(super) clients: Vec<Client>,
     pub(super) change: Option<Change>,
+    pub(super) deploy: Option<Deploy>,
+    /// How many more blocks of timed envelopes the flooder sends, and when the next.
+    pub(super) bursts_left: u32,
+    pub(super) burst_at: Millis,
+    /// Those of them that are in certified blocks.
+    hogged: BTreeSet<Digest>,
+    finality: Finality,
     /// The highest block of a receipt.
     height: u64,
     label_keys: BTreeSet<Bytes>,
@@ -164,7 +188,9 @@ impl World {
             is_honest,
             has_store,
             is_retired: false,
+            is_upgraded: false,
             skew: draw(&mut rng, 0..400).cast_signed() - 200,
+            offset: Arc::default(),
             disk: Memory::default(),
             secrets: Memory::default(),
             life: None,
@@ -175,6 +201,10 @@ impl World {
         let newcomers = change.iter().flat_map(|it| &it.newcomers);
         nodes.extend(newcomers.map(|key| node(key, true, true)));
         nodes.push(node(&secret_key(seed, 100), true, false));
+
+        for node in &nodes {
+            node.offset.store(node.skew, Relaxed);
+        }
 
         let slow = nodes
             .iter()
@@ -188,6 +218,8 @@ impl World {
             nodes: nodes.iter().map(|node| node.key.public()).collect(),
             cut_off: Vec::new(),
             slowness: slow.map(|node| (node.peer, 380 - longest)).collect(),
+            uplink: (behaviour == Behaviour::SlowUplinks).then_some(SLOW_UPLINK),
+            busy_until: BTreeMap::new(),
             sent: Vec::new(),
             under_way: BTreeMap::new(),
         }));
@@ -195,7 +227,7 @@ impl World {
             |at: usize| Client::new(at as u64, &secret_key(seed, 200 + at), &charter, &links);
         let mut judge = Judge::default();
         judge.honest = keys[faulty..].iter().map(SecretKey::public).collect();
-        Self {
+        let mut world = Self {
             context,
             behaviour,
             now: START,
@@ -208,11 +240,37 @@ impl World {
             overheard: Arc::default(),
             nodes,
             change,
+            deploy: (behaviour == Behaviour::NewVariant).then(Deploy::default),
+            bursts_left: if behaviour == Behaviour::HogSeals {
+                40
+            } else {
+                0
+            },
+            burst_at: 0,
+            hogged: BTreeSet::new(),
+            finality: Finality::default(),
             height: 0,
             label_keys: BTreeSet::new(),
             rejected: BTreeSet::new(),
             trace: blake3::Hasher::new(),
+        };
+        if behaviour == Behaviour::ClockJump {
+            let (after, length) = (
+                draw(&mut world.rng, 500..STORM),
+                draw(&mut world.rng, 1_000..4_000),
+            );
+            for at in 0..=world.charter.max_faulty() {
+                world.schedule(after, Event::Jump(at, DAY));
+                world.schedule(after + length, Event::Jump(at, 0));
+            }
         }
+        world
+    }
+
+    pub(super) fn schedule(&mut self, after: Millis, event: Event) {
+        let at = self.now - START + after;
+        let index = self.events.partition_point(|(other, _)| *other > at);
+        self.events.insert(index, (at, event));
     }
 
     /// Returns the events, last first.
@@ -245,7 +303,7 @@ impl World {
         events
     }
 
-    fn start(&mut self, at: usize) {
+    fn start<K: Kinds>(&mut self, at: usize) {
         // A node that does not know the key cannot follow a change, so its operator updates its charter.
         let guide = &self.clients[0].session.guide;
         let has_checkpoint = self.nodes[at].disk.0.lock().keys().any(|key| key[0] == 4);
@@ -266,21 +324,24 @@ impl World {
             wire = corrupt::wrap(wire, charter, &signer, tamper);
         }
         let is_salted = !node.is_honest && self.behaviour == Behaviour::Nondeterministic;
-        let machine = Arc::new(RwLock::new(Probe {
-            state: (0, Digest::zero()),
+        let state = Arc::new(Mutex::new((0, Digest::zero())));
+        let machine = Probe::<K> {
+            state: Arc::clone(&state),
             judge: node.is_honest.then(|| Arc::clone(&self.judge)),
             salt: is_salted.into(),
-        }));
+            noise: (self.behaviour == Behaviour::RandomQueries).then_some(at),
+            kinds: PhantomData,
+        };
         let (audit, (publish, status)) = (
             Audit::new(charter),
             watch::channel(Status::new(charter, false)),
         );
-        let (inbox, mail) = Inbox::new::<Probe>(&audit);
+        let (inbox, mail) = Inbox::new::<Probe<K>>(&audit);
         let parts = Parts {
             charter: charter.clone(),
             network: Digest::zero(),
             own,
-            live: Arc::clone(&machine),
+            live: Arc::new(RwLock::new(machine)),
             audit,
             out: Out::new(wire, own),
             mail,
@@ -291,7 +352,7 @@ impl World {
                 secrets: Box::new(node.secrets.clone()),
                 partition: format!("votes{at}"),
             }),
-            skew: node.skew,
+            skew: Arc::clone(&node.offset),
         };
         let context = self
             .context
@@ -303,7 +364,7 @@ impl World {
             port,
             inbox,
             status,
-            machine,
+            state,
         });
     }
 
@@ -329,7 +390,10 @@ impl World {
         }
         (0..CLIENTS).for_each(|index| self.drive_client(index));
         self.drive_change();
-        for node in &mut self.nodes {
+        self.drive_deploy();
+        self.hog();
+        for at in 0..self.nodes.len() {
+            let node = &mut self.nodes[at];
             let Some(life) = &mut node.life else { continue };
             if node.is_honest {
                 let status = life.status.borrow();
@@ -338,7 +402,9 @@ impl World {
             }
             if let Some(halt) = (&mut life.task).now_or_never() {
                 node.life = None;
-                let is_expected = !node.is_honest && matches!(halt, Ok(Halt::Diverged(_)));
+                let node = &self.nodes[at];
+                let is_expected = !node.is_honest && matches!(halt, Ok(Halt::Diverged(_)))
+                    || (halt.as_ref()).is_ok_and(|halt| self.may_halt_outdated(node, halt));
                 if !is_expected {
                     self.judge
                         .lock()
@@ -366,7 +432,11 @@ impl World {
     pub(super) fn happen(&mut self, event: Event) {
         match event {
             Event::Start(at) if self.nodes[at].life.is_none() && !self.nodes[at].is_retired => {
-                self.start(at);
+                if self.nodes[at].is_upgraded {
+                    self.start::<LaterKind>(at);
+                } else {
+                    self.start::<Kind>(at);
+                }
             }
             Event::Start(_) => {}
             Event::Crash(at) => {
@@ -374,6 +444,12 @@ impl World {
                 self.judge.lock().excuse(None);
             }
             Event::CutOff(peers) => self.links.lock().cut_off = peers,
+            Event::Jump(at, ahead) => {
+                let node = &self.nodes[at];
+                node.offset.store(node.skew + ahead, Relaxed);
+                // A validator whose clock is ahead takes its envelopes for abandoned.
+                self.judge.lock().excuse(None);
+            }
             Event::Calm => self.links.lock().loss_percent = 0,
         }
     }
@@ -385,12 +461,22 @@ impl World {
     fn overhear(&mut self, packet: &Packet) {
         self.trace.update(&packet.bytes);
         let from_honest = self.is_honest(packet.from);
-        if from_honest && packet.lane == Lane::Data {
-            match message::decode(&packet.bytes) {
-                Some(Message::Refused(id, _)) => self.judge.lock().excuse(Some(&id)),
-                Some(Message::Records { records, .. }) => {
-                    self.label_keys
-                        .extend(records.into_iter().flat_map(|it| it.label_keys));
+        self.finality.overhear_vote(packet);
+        if packet.lane == Lane::Data
+            && let Some(message) = message::decode(&packet.bytes)
+        {
+            let quorum = self.charter.founders().quorum();
+            if !self.finality.allows(packet.from, &message, quorum) && from_honest {
+                let detail = format!("{message:?} from {:?}", packet.from);
+                self.judge.lock().fail(Violation::SharedEarly, detail);
+            }
+            match message {
+                Message::Refused(id, _) if from_honest => self.judge.lock().excuse(Some(&id)),
+                Message::Records { records, .. } if from_honest => {
+                    for record in records {
+                        self.count_hogged(record.block);
+                        self.label_keys.extend(record.label_keys);
+                    }
                 }
                 _ => {}
             }
@@ -404,6 +490,23 @@ impl World {
             self.links
                 .lock()
                 .send(self.nodes[0].peer, packet.to, packet.lane, bytes);
+        }
+    }
+
+    /// The flooder has no ticket, so it may have half of the anonymous senders' room.
+    fn count_hogged(&mut self, block: Bytes) {
+        if self.behaviour == Behaviour::HogSeals {
+            let (block, flooder) = (Block::parse(block).unwrap(), flooder().public());
+            let own = block
+                .envelopes
+                .iter()
+                .filter(|it| it.head.sender == flooder);
+            self.hogged.extend(own.map(|it| it.id));
+            let room = Class::Anonymous.part_of(self.charter.founders().len() * WAITING_WEIGHT);
+            if self.hogged.len() * MIN_SEALED_WEIGHT > room * 3 / 4 {
+                let detail = format!("{} envelopes", self.hogged.len());
+                self.judge.lock().fail(Violation::Hogged, detail);
+            }
         }
     }
 
@@ -462,12 +565,15 @@ impl World {
         self.events.is_empty()
             && self.clients.iter().all(Client::is_settled)
             && self.change.as_ref().is_none_or(|it| it.is_complete)
+            && self.deploy.as_ref().is_none_or(|it| it.is_complete)
+            && self.bursts_left == 0
             && self.nodes.iter().all(has_caught_up)
     }
 
     fn report(self) -> Report {
         self.check_erasure();
         let mut judge = self.judge.lock();
+        judge.check_slots(&self.label_keys);
         let canary = self.overheard.lock().canary.clone();
         if canary.is_some_and(|it| self.label_keys.iter().any(|key| it.open(key).is_some())) {
             judge.fail(
@@ -481,7 +587,7 @@ impl World {
             .filter_map(|it| Some((it, it.life.as_ref()?)))
         {
             if node.is_honest || self.behaviour == Behaviour::Nondeterministic {
-                judge.compare(life.machine.read().state);
+                judge.compare(*life.state.lock());
             }
             let is_false = |problem: &&Problem| match problem {
                 Problem::Misbehaved(id) => self.is_honest(Peer::Validator(*id)),

@@ -4,7 +4,7 @@ use {
     super::store::{Store, damaged},
     crate::{
         block::Block,
-        limits::{IDLE, MAX_AHEAD, Millis, has_passed},
+        limits::{IDLE, MAX_AHEAD, Millis, VIEW, has_passed},
         message::Message,
         net::{Out, Peer},
         roster::Validators,
@@ -29,6 +29,8 @@ pub(super) struct Chain {
     /// The latest other blocks from each of `others`.
     offered: Vec<VecDeque<Arc<Block>>>,
     wanted: BTreeMap<Digest, Want>,
+    /// When each validator was sent each block, for the length of a view.
+    sent: BTreeMap<(PeerId, Digest), Millis>,
     /// The index of the validator that was asked last.
     source: usize,
     /// Whether that validator has just answered, so that the next request need not wait.
@@ -49,6 +51,7 @@ impl Chain {
             adopted: BTreeMap::new(),
             offered: vec![VecDeque::new(); others.len()],
             wanted: BTreeMap::new(),
+            sent: BTreeMap::new(),
             others,
             source: 0,
             is_source_helpful: false,
@@ -86,8 +89,16 @@ impl Chain {
         self.adopted.get(digest).or_else(offered)
     }
 
-    /// Returns a block from memory or from the disk, or else asks for it until it is no longer
-    /// looked for.
+    /// Returns a block from memory or from the disk.
+    pub(super) fn load(&self, digest: &Digest, store: &Store) -> Result<Option<Arc<Block>>, Halt> {
+        if let Some(block) = self.get(digest) {
+            return Ok(Some(Arc::clone(block)));
+        }
+        let parse = |bytes| Block::parse(bytes).ok_or_else(|| damaged("block"));
+        store.block(digest)?.map(parse).transpose()
+    }
+
+    /// Loads a block, or else asks for it until it is no longer looked for.
     pub(super) fn find(
         &mut self,
         digest: Digest,
@@ -95,12 +106,8 @@ impl Chain {
         out: &Out,
         now: Millis,
     ) -> Result<Option<Arc<Block>>, Halt> {
-        if let Some(block) = self.get(&digest) {
-            return Ok(Some(Arc::clone(block)));
-        }
-        if let Some(bytes) = store.block(&digest)? {
-            let block = Block::parse(bytes);
-            return block.map(Some).ok_or_else(|| damaged("block"));
+        if let Some(block) = self.load(&digest, store)? {
+            return Ok(Some(block));
         }
         // A proposal is usually on its way already, so the first request waits.
         let (asked_at, is_needed) = (now, true);
@@ -153,7 +160,23 @@ impl Chain {
         core::iter::successors(self.get(digest), |block| self.get(&block.parent))
     }
 
-    pub(super) fn sweep(&mut self, first_unfinished: u64) {
+    /// Sends a block, unless it was just sent. A validator asks for a block that is slow to arrive,
+    /// and more copies would only delay it.
+    pub(super) fn send(&mut self, block: &Block, to: &[PeerId], out: &Out, now: Millis) {
+        let is_new = |to: &&PeerId| !self.sent.contains_key(&(**to, block.digest));
+        let to: Vec<_> = to.iter().filter(is_new).collect();
+        (self.sent).extend(to.iter().map(|to| ((**to, block.digest), now)));
+        if !to.is_empty() {
+            out.broadcast(to, &Message::Block(block.bytes.clone()));
+        }
+    }
+
+    pub(super) fn forget(&mut self, digest: &Digest) {
+        self.adopted.remove(digest);
+    }
+
+    pub(super) fn sweep(&mut self, first_unfinished: u64, now: Millis) {
+        self.sent.retain(|_, at| !has_passed(VIEW, *at, now));
         self.adopted
             .retain(|_, block| block.height >= first_unfinished);
         self.wanted

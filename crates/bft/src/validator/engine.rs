@@ -3,7 +3,7 @@
 use {
     crate::{
         keys,
-        limits::{Millis, has_passed},
+        limits::{Millis, VIEW, has_passed},
         net::{Lane, Out, Peer, Route},
         replica::membership,
         roster::Validators,
@@ -45,7 +45,7 @@ use {
 
 /// What a faulty leader can cost the group, each time that it leads.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
-const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
+const VIEW_TIMEOUT: Duration = Duration::from_millis(VIEW);
 /// A validator that has been silent for this long is not waited for.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the engine ignores a validator that sent it something invalid.

@@ -12,6 +12,7 @@ mod chain;
 mod dealer;
 pub(crate) mod disk;
 pub(crate) mod engine;
+mod pace;
 mod pool;
 mod receipts;
 pub(crate) mod secrets;
@@ -23,7 +24,7 @@ mod voting;
 use {
     crate::{
         block::Block,
-        certificate::Certificate,
+        certificate::{Certificate, Header},
         envelope::Key,
         keys::Purpose,
         limits::{Millis, RETRY, has_passed},
@@ -31,16 +32,18 @@ use {
         message::Message,
         net::{Out, Peer},
         planted::{Plant, planted},
-        replica::{News, Replica, sequencer::Standing},
-        status::Halt,
+        replica::{News, Replica, executed::Executed, sequencer::Standing},
+        status::{Halt, Problem},
         verified::Verified,
     },
     ballot::{Ballot, VoteError},
     chain::Chain,
     commonware_cryptography::ed25519::PrivateKey,
+    core::time::Duration,
     dealer::Dealer,
     engine::Request,
     mosaik::{Digest, PeerId},
+    pace::Pace,
     pool::Pool,
     receipts::Receipts,
     secrets::Secrets,
@@ -51,6 +54,10 @@ use {
 
 /// How often a validator names the current validators to the others, in case one has missed the change.
 const INTRODUCTION_INTERVAL: Millis = 1_000;
+/// How long a block must lack a certificate before differing shares are reported as divergence.
+const DISPUTE_DELAY: Millis = 2_000;
+/// How long a fast clock is reported after its last block. Each validator leads within this time.
+const FAST_CLOCK_WARNING: Millis = 30_000;
 
 pub(crate) struct Validator {
     own: PeerId,
@@ -60,6 +67,7 @@ pub(crate) struct Validator {
     secrets: Secrets,
     verified: Verified,
     pool: Pool,
+    pace: Pace,
     chain: Chain,
     /// The epoch to which `chain`, `requests` and `target` belong.
     epoch: u64,
@@ -80,7 +88,12 @@ pub(crate) struct Validator {
     followers: BTreeMap<Peer, u64>,
     /// When a block was last certified, or the shares were last repeated.
     active_at: Millis,
+    certified_at: Millis,
     introduced_at: Millis,
+    /// How far ahead each leader's last stamp was, and when, if that was too far.
+    fast_clocks: BTreeMap<PeerId, (Millis, Millis)>,
+    /// The block that gets no certificate, and the validators that have signed other results.
+    dispute: Option<(u64, Vec<PeerId>)>,
 }
 
 impl Validator {
@@ -113,6 +126,7 @@ impl Validator {
             out,
             verified,
             pool: Pool::default(),
+            pace: Pace::new(),
             dealer: None,
             store,
             secrets,
@@ -125,7 +139,10 @@ impl Validator {
             waiters: BTreeMap::new(),
             followers: BTreeMap::new(),
             active_at: 0,
+            certified_at: 0,
             introduced_at: 0,
+            fast_clocks: BTreeMap::new(),
+            dispute: None,
         };
         validator.enter(replica)?;
         Ok(validator)
@@ -168,6 +185,16 @@ impl Validator {
         self.share_round.is_some() && self.shares.secret.is_none()
     }
 
+    /// Returns the problems that only a validator can notice.
+    pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
+        let clocks = self.fast_clocks.iter();
+        let clocks =
+            clocks.map(|(id, (ahead, _))| Problem::FastClock(*id, Duration::from_millis(*ahead)));
+        let dispute = self.dispute.clone();
+        let dispute = dispute.map(|(height, others)| Problem::Diverged(height, others));
+        dispute.into_iter().chain(clocks)
+    }
+
     pub(crate) fn offer(&mut self, from: PeerId, block: Arc<Block>) {
         self.chain.offer(from, block);
     }
@@ -183,6 +210,7 @@ impl Validator {
         from: Peer,
         message: Message,
         replica: &Replica<M>,
+        now: Millis,
     ) -> Result<(), Halt> {
         match (from, message) {
             (Peer::Validator(from), Message::Shares(height, purpose, list)) => {
@@ -201,7 +229,7 @@ impl Validator {
                     )?;
                 }
             }
-            (from, request) => self.serve(from, &request, replica)?,
+            (from, request) => self.serve(from, &request, replica, now)?,
         }
         Ok(())
     }
@@ -211,7 +239,9 @@ impl Validator {
         replica: &Replica<M>,
         now: Millis,
     ) -> Result<(), Halt> {
-        self.chain.sweep(replica.first_unfinished());
+        self.chain.sweep(replica.first_unfinished(), now);
+        self.pool.forget_abandoned(now);
+        (self.fast_clocks).retain(|_, (_, at)| !has_passed(FAST_CLOCK_WARNING, *at, now));
         self.followers
             .retain(|peer, _| self.out.wire.has_room(*peer));
         if let Some(dealer) = &mut self.dealer {
@@ -219,6 +249,7 @@ impl Validator {
         }
         if has_passed(RETRY, self.active_at, now) {
             self.active_at = now;
+            self.review_dispute(replica, now);
             for shares in self.shares.own() {
                 self.out.broadcast(replica.validators().iter(), &shares);
             }
@@ -234,6 +265,27 @@ impl Validator {
         let ballot = self.ballot.take();
         self.ballot = ballot.and_then(|it| it.review(&self.own, &replica.membership));
         Ok(())
+    }
+
+    /// Signs the fallbacks if the oldest block is stuck on differing shares, and notes if even that
+    /// does not help. Waiting first keeps a faulty validator from spoiling the answers to queries.
+    fn review_dispute<M: Machine>(&mut self, replica: &Replica<M>, now: Millis) {
+        let Some(oldest) = replica.uncertified().next() else {
+            return;
+        };
+        let height = oldest.header.height;
+        let mut others = self.shares.dissenters((height, Purpose::Header));
+        if !others.is_empty()
+            && oldest.fallback_header().is_some()
+            && !planted(Plant::SignsNoFallback)
+        {
+            for header in replica.uncertified().filter_map(Executed::fallback_header) {
+                (self.shares).sign((header.height, Purpose::Fallback), &[header.encode()]);
+            }
+            others = self.shares.dissenters((height, Purpose::Fallback));
+        }
+        let is_disputed = !others.is_empty() && has_passed(DISPUTE_DELAY, self.certified_at, now);
+        self.dispute = is_disputed.then_some((height, others));
     }
 
     /// Does everything that the inputs since the last call have made possible.
@@ -262,10 +314,10 @@ impl Validator {
     fn publish<M: Machine>(&mut self, replica: &mut Replica<M>, now: Millis) -> Result<(), Halt> {
         let mut executed = Vec::new();
         for news in core::mem::take(&mut replica.news) {
-            self.active_at = now;
+            (self.active_at, self.certified_at, self.dispute) = (now, now, None);
             self.store.append(&news)?;
             if let News::Certified(block, certificate) = news {
-                executed.extend(block.results.iter().map(|(key, _)| *key));
+                executed.extend(block.results.outcomes.iter().map(|(key, _)| *key));
                 self.receipts.add(*block, certificate);
             }
         }
@@ -301,20 +353,29 @@ impl Validator {
     }
 
     fn certify<M: Machine>(&mut self, replica: &mut Replica<M>) -> Result<(), Halt> {
-        let headers: Vec<_> = replica.uncertified().copied().collect();
-        for header in &headers {
+        let headers = replica.uncertified();
+        let headers: Vec<_> = headers
+            .map(|it| (it.header, it.fallback_header()))
+            .collect();
+        for (header, _) in &headers {
             let shares = self
                 .shares
                 .sign((header.height, Purpose::Header), &[header.encode()]);
             shares.inspect(|shares| self.out.broadcast(replica.validators().iter(), shares));
         }
-        for header in headers {
-            let subject = (header.height, Purpose::Header);
-            let signatures = self.signatures(subject, &[header.encode()], replica);
-            let Some(signature) = signatures.and_then(|mut one| one.pop()) else {
+        for (header, fallback) in headers {
+            let mut combine = |header: Header, purpose| {
+                let (subject, key) = ((header.height, purpose), replica.serving.key.as_ref()?);
+                let one = (self.shares).combine(subject, &[header.encode()], key, &replica.audit);
+                let signature = one?.pop()?;
+                Some(Certificate { header, signature })
+            };
+            let certificate = combine(header, Purpose::Header);
+            let Some(certificate) = certificate.or_else(|| combine(fallback?, Purpose::Fallback))
+            else {
                 break;
             };
-            replica.certify(Certificate { header, signature })?;
+            replica.certify(certificate)?;
         }
         Ok(())
     }

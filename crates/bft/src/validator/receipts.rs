@@ -5,7 +5,7 @@ use {
         certificate::{Certificate, Tree},
         envelope::Key,
         receipt,
-        replica::Executed,
+        replica::executed::Executed,
     },
     bytes::Bytes,
     std::collections::{BTreeMap, HashMap},
@@ -33,23 +33,21 @@ struct Results {
 impl Receipts {
     /// Adds a block, and forgets the oldest ones if there is no room.
     pub(super) fn add(&mut self, executed: Executed, certificate: Certificate) {
-        if executed.results.is_empty() {
+        let outcomes = executed.results.outcomes;
+        if outcomes.is_empty() {
             return;
         }
-        let sizes = executed
-            .results
-            .iter()
-            .map(|(_, it)| ENTRY_BYTES + it.len());
+        let sizes = outcomes.iter().map(|(_, it)| ENTRY_BYTES + it.len());
         let bytes = size_of::<Results>() + sizes.sum::<usize>();
         while self.bytes + bytes > MAX_BYTES
             && let Some((_, oldest)) = self.blocks.pop_first()
         {
             self.bytes -= oldest.bytes;
         }
-        let numbered = executed.results.into_iter().enumerate();
+        let numbered = outcomes.into_iter().enumerate();
         let results = Results {
             certificate,
-            tree: executed.tree,
+            tree: executed.results.tree,
             outcomes: numbered.map(|(at, (key, it))| (key, (at, it))).collect(),
             bytes,
         };

@@ -1,9 +1,9 @@
 //! Answers clients and followers.
 
 use {
-    super::Validator,
+    super::{Validator, pool::Waiting},
     crate::{
-        envelope::{Envelope, Key},
+        envelope::{Body, Envelope, Key, Sealing},
         guide::Introduction,
         limits::{CHUNK_BYTES, Millis},
         machine::Machine,
@@ -18,6 +18,14 @@ use {
 
 /// The most records in one answer. The receiver needs a pairing for each.
 const MAX_RECORDS: usize = 64;
+
+/// Returns whether the envelope has a variant that this program knows, and the group does not yet.
+/// Its client resends it, so it succeeds just after the last validator's upgrade.
+fn is_premature<M: Machine>(envelope: &Envelope, replica: &Replica<M>) -> bool {
+    replica.rules.offer().is_some()
+        && envelope.head.sealing == Sealing::Plain
+        && Body::decode(&envelope.body()).is_some_and(|body| !replica.rules.admit(&body))
+}
 
 impl Validator {
     /// Admits an authentic envelope, unless its fate is known.
@@ -41,7 +49,16 @@ impl Validator {
             class
         };
         let standing = replica.sequencer.standing(&key);
-        let waiting = replica.sequencer.waiting_weight(&self.own);
+        if standing == Standing::Eligible && is_premature(&envelope, replica) {
+            replica.audit.count(Rejected::EarlyEnvelope);
+            return (self.out).send(from, &Message::Refused(key.1, Refusal::Early));
+        }
+        let sender = envelope.is_timed().then_some(&envelope.head.sender);
+        let waiting = Waiting {
+            proposed: replica.sequencer.waiting_weight(&self.own),
+            of_sender: sender.map_or(0, |it| replica.sequencer.waiting_weight_from(it)),
+            validators: replica.validators().len(),
+        };
         // A block without a key would not execute the envelope, although later ones leave it out.
         let can_order = replica.address().is_some() && replica.validators().contains(&self.own);
         let is_busy = match standing {
@@ -106,12 +123,13 @@ impl Validator {
         })))
     }
 
-    /// Answers a request for an introduction, records, a chunk or a block.
+    /// Answers a request for an introduction, the next epoch, records, a chunk or a block.
     pub(super) fn serve<M: Machine>(
         &mut self,
         from: Peer,
         request: &Message,
         replica: &Replica<M>,
+        now: Millis,
     ) -> Result<(), Halt> {
         // Reading the disk for a peer that does not take its answers would be wasted.
         if !self.out.wire.has_room(from) {
@@ -120,7 +138,10 @@ impl Validator {
         let answer = match *request {
             Message::WantIntroduction => self.introduction(replica),
             Message::WantRecords(height) if height > replica.certified.0 => {
-                self.followers.insert(from, height);
+                // A validator gets that block from its leader, and a copy would load a slow uplink.
+                if !matches!(from, Peer::Validator(id) if replica.validators().contains(&id)) {
+                    self.followers.insert(from, height);
+                }
                 None
             }
             Message::WantRecords(height) => self.records(height, replica.certified.0)?,
@@ -128,11 +149,16 @@ impl Validator {
                 let chunk = self.store.chunk(height, index)?;
                 chunk.map(|chunk| Message::Chunk(height, index, chunk))
             }
-            Message::WantBlock(digest) if matches!(from, Peer::Validator(_)) => {
-                match self.chain.get(&digest) {
-                    Some(block) => Some(Message::Block(block.bytes.clone())),
-                    None => self.store.block(&digest)?.map(Message::Block),
+            Message::WantBlock(digest) if let Peer::Validator(from) = from => {
+                if let Some(block) = self.chain.load(&digest, &self.store)? {
+                    self.chain.send(&block, &[from], &self.out, now);
                 }
+                None
+            }
+            Message::WantNextEpoch => {
+                let membership = &replica.membership;
+                let pending = u64::from(membership.elected().is_some());
+                Some(Message::NextEpoch(membership.epoch.roster.epoch + pending))
             }
             _ => None,
         };

@@ -81,6 +81,13 @@ impl Shares {
         })
     }
 
+    /// Returns the validators whose shares were found wrong.
+    pub(super) fn dissenters(&self, subject: (u64, Purpose)) -> Vec<PeerId> {
+        let lists = self.lists.get(&subject).into_iter().flatten();
+        let wrong = lists.filter(|(_, list)| list.is_empty());
+        wrong.map(|(from, _)| *from).collect()
+    }
+
     pub(super) fn forget_before(&mut self, first: u64) {
         self.first = first;
         self.lists = self.lists.split_off(&(first, Purpose::Label));
@@ -133,7 +140,7 @@ impl Shares {
                 match subject.1 {
                     Purpose::Label => audit.blame(from, Rejected::WrongShare),
                     // The header that differs may be this validator's.
-                    Purpose::Header => audit.count(Rejected::WrongShare),
+                    Purpose::Header | Purpose::Fallback => audit.count(Rejected::WrongShare),
                 }
             }
         }

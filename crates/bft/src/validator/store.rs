@@ -20,11 +20,13 @@ use {
     bytes::Bytes,
     mosaik::Digest,
     serde::de::DeserializeOwned,
-    std::collections::BTreeMap,
+    std::collections::{BTreeMap, VecDeque},
 };
 
 /// More than this is written at once.
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
+/// How many blocks are kept that no quorum has voted for. A group that stalls goes on proposing.
+const MAX_PROPOSALS: usize = 32;
 
 /// The first byte of a key. A big-endian height follows.
 #[derive(Clone, Copy)]
@@ -44,6 +46,8 @@ pub(crate) struct Store {
     buffered_bytes: usize,
     /// The height of every stored block.
     heights: BTreeMap<Digest, u64>,
+    /// The blocks that were stored since the start, and are not known to be notarized. Oldest first.
+    proposals: VecDeque<Digest>,
     /// At most two, oldest first.
     checkpoints: Vec<Certificate>,
 }
@@ -63,6 +67,7 @@ impl Store {
             buffered: Changes::new(),
             buffered_bytes: 0,
             heights: BTreeMap::new(),
+            proposals: VecDeque::new(),
             checkpoints: Vec::new(),
         };
         for key in store.keys(Table::Block, u64::MAX)? {
@@ -113,10 +118,27 @@ impl Store {
     }
 
     fn put_block(&mut self, block: &Block) {
+        self.proposals.retain(|digest| *digest != block.digest);
         if self.heights.insert(block.digest, block.height).is_none() {
             let key = key(Table::Block, block.height, block.digest.as_bytes());
             self.put(key, block.bytes.clone());
         }
+    }
+
+    /// Stores a block that this validator has voted for, and returns an old one that it has dropped.
+    /// That is safe, because a block becomes final only after a quorum has [kept](Self::keep_block) it.
+    pub(super) fn add_proposal(&mut self, block: &Block) -> Result<Option<Digest>, Halt> {
+        if self.heights.contains_key(&block.digest) {
+            return Ok(None);
+        }
+        let is_full = self.proposals.len() == MAX_PROPOSALS;
+        let dropped = self.proposals.pop_front_if(|_| is_full);
+        if let Some((digest, height)) = dropped.and_then(|it| self.heights.remove_entry(&it)) {
+            (self.buffered).insert(key(Table::Block, height, digest.as_bytes()), None);
+        }
+        self.keep_block(block)?;
+        self.proposals.push_back(block.digest);
+        Ok(dropped)
     }
 
     /// Returns once the block is on disk.
@@ -226,5 +248,48 @@ impl Store {
         }
         self.heights.retain(|_, height| *height >= oldest);
         self.sync()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{block::Draft, simulation::Memory},
+        mosaik::SecretKey,
+    };
+
+    #[test]
+    fn a_stalled_group_keeps_its_notarized_blocks_and_only_the_latest_others() {
+        let disk = Memory::default();
+        let mut store = Store::open(Box::new(disk.clone())).unwrap();
+        let mut notarized = Vec::new();
+        for view in 0..10 * MAX_PROPOSALS as u64 {
+            let draft = Draft {
+                view,
+                height: 1,
+                parent: Digest::zero(),
+                proposer: SecretKey::from_bytes(&[1; 32]).public(),
+                stamp: 0,
+                dealer_log: None,
+                vote: None,
+                envelopes: Vec::new(),
+            };
+            let block = Block::parse(message::encode(&draft)).unwrap();
+            store.add_proposal(&block).unwrap();
+            if view % 100 == 0 {
+                store.keep_block(&block).unwrap();
+                // The engine asks again after a restart.
+                store.add_proposal(&block).unwrap();
+                notarized.push(block.digest);
+            }
+        }
+        let store = Store::open(Box::new(disk)).unwrap();
+        assert!(store.heights.len() <= notarized.len() + MAX_PROPOSALS);
+        assert!(
+            notarized
+                .iter()
+                .all(|it| store.block(it).unwrap().is_some())
+        );
     }
 }

@@ -8,11 +8,13 @@ use {
     },
     crate::{
         block::{Block, Draft},
-        limits::{IDLE, MAX_UNCERTIFIED, Millis, has_passed},
+        envelope::Envelope,
+        keys::Purpose,
+        limits::{BLOCK_WEIGHT, IDLE, MAX_STALENESS, MAX_UNCERTIFIED, Millis, has_passed},
         machine::Machine,
-        message::{self, Message},
+        message,
         planted::{Plant, planted},
-        replica::Replica,
+        replica::{Replica, rules},
         status::{Halt, Rejected},
     },
     mosaik::Digest,
@@ -41,6 +43,7 @@ impl Validator {
         {
             self.target = None;
             for block in path {
+                self.pace.arrived(&block.digest);
                 replica.finalize(block);
             }
         }
@@ -66,10 +69,13 @@ impl Validator {
                     if may_extend
                         && let Some(block) = self.propose(slot, since, replica, now)? =>
                 {
-                    let proposal = Message::Block(block.bytes.clone());
-                    self.out.broadcast(replica.validators().iter(), &proposal);
+                    (self.chain).send(&block, replica.validators(), &self.out, now);
                     let _ = answer.send(engine::payload(&block.digest));
-                    self.store.keep_block(&block)?;
+                    self.store_proposal(&block, replica)?;
+                }
+                // Dropping the answer gives up the view at once, without calling the block invalid.
+                Request::Verify(slot, digest, _) if self.is_early(slot, &digest, now)? => {
+                    replica.audit.count(Rejected::EarlyBlock);
                 }
                 Request::Verify(slot, digest, answer)
                     if may_extend
@@ -77,7 +83,7 @@ impl Validator {
                 {
                     let _ = answer.send(verdict.is_ok());
                     match verdict {
-                        Ok(block) => self.store.keep_block(&block)?,
+                        Ok(block) => self.store_proposal(&block, replica)?,
                         Err(reason) => replica.audit.blame(slot.leader, reason),
                     }
                 }
@@ -88,6 +94,47 @@ impl Validator {
             }
         }
         Ok(())
+    }
+
+    fn store_proposal<M: Machine>(
+        &mut self,
+        block: &Block,
+        replica: &Replica<M>,
+    ) -> Result<(), Halt> {
+        if planted(Plant::ReleasesSharesEarly) {
+            let labels = block.envelopes.iter().filter_map(|it| it.head.label());
+            let labels: Vec<_> = labels.collect();
+            self.signatures((block.height, Purpose::Label), &labels, replica);
+        }
+        let dropped = self.store.add_proposal(block)?;
+        dropped.inspect(|digest| self.chain.forget(digest));
+        Ok(())
+    }
+
+    /// Returns whether a proposal's stamp is far ahead of this validator's clock. The group's clock
+    /// never goes back, so f + 1 such stamps would disable the group, and open its timed seals.
+    fn is_early(&mut self, slot: Slot, digest: &Digest, now: Millis) -> Result<bool, Halt> {
+        let Some(block) = self.chain.load(digest, &self.store)? else {
+            return Ok(false);
+        };
+        let ahead = block.stamp.saturating_sub(now);
+        let is_early = ahead > MAX_STALENESS && !planted(Plant::VotesForAnyTime);
+        if is_early {
+            self.fast_clocks.insert(slot.leader, (ahead, now));
+        } else {
+            self.fast_clocks.remove(&slot.leader);
+        }
+        Ok(is_early)
+    }
+
+    /// Returns the envelope with this validator's offer, if it has one.
+    fn offer_envelope<M: Machine>(&self, replica: &Replica<M>) -> Result<Option<Envelope>, Halt> {
+        let sign = |offer: &bytes::Bytes| rules::offer_head(self.own).sign(offer, &self.signer);
+        replica.rules.offer().map(sign).transpose().map_err(|bytes| {
+            Halt::Machine(format!(
+                "its changed types take {bytes} bytes to describe, which exceeds an envelope; change one type at a time"
+            ))
+        })
     }
 
     /// Returns the height of a block that the engine has accepted as a parent.
@@ -116,10 +163,13 @@ impl Validator {
         let Some(parent_height) = self.height_of(slot.parent, replica, now)? else {
             return Ok(None);
         };
+        let offer = self.offer_envelope(replica)?;
+        let beside_offer = BLOCK_WEIGHT - offer.as_ref().map_or(0, Envelope::weight);
+        let room = self.pace.room().min(beside_offer);
         let ancestors = self.chain.ancestors(&slot.parent);
         let unplanned = ancestors.take_while(|block| block.height > replica.sequencer.height);
         let contained = unplanned.flat_map(|block| &block.envelopes).map(|it| it.id);
-        let (envelopes, stamp) = self.pool.select(&contained.collect(), now);
+        let selection = self.pool.select(&contained.collect(), room, now);
         let pending = replica.membership.pending.as_ref();
         let dealer_log = self.dealer.as_ref().and_then(|dealer| {
             let round = pending.filter(|it| it.number == dealer.round.number)?;
@@ -127,7 +177,7 @@ impl Validator {
             Some((round.number, dealer.log.clone().filter(|_| is_needed)?))
         });
         let vote = self.ballot.as_ref().and_then(Ballot::vote);
-        if envelopes.is_empty() && dealer_log.is_none() && !has_passed(IDLE, since, now) {
+        if selection.envelopes.is_empty() && dealer_log.is_none() && !has_passed(IDLE, since, now) {
             return Ok(None);
         }
         let draft = Draft {
@@ -135,14 +185,20 @@ impl Validator {
             height: parent_height + 1,
             parent: slot.parent,
             proposer: self.own,
-            stamp,
+            stamp: selection.stamp,
             dealer_log,
             vote,
-            envelopes,
+            envelopes: (offer.map(|it| it.bytes).into_iter())
+                .chain(selection.envelopes)
+                .collect(),
         };
         let block = Block::parse(message::encode(&draft));
         let block = block.expect("the pool keeps to the limits");
-        Ok(self.chain.adopt(&block, replica.tip().0).then_some(block))
+        if !self.chain.adopt(&block, replica.tip().0) {
+            return Ok(None);
+        }
+        self.pace.proposed(&block, selection.is_full);
+        Ok(Some(block))
     }
 
     /// Returns the verdict on a proposal, once the block and its parent are there. No clock is read,
@@ -181,6 +237,7 @@ impl Validator {
         replica: &Replica<M>,
         now: Millis,
     ) -> Result<bool, Halt> {
+        self.pace.arrived(&digest);
         let (height, tip) = replica.tip();
         if digest == tip {
             return Ok(true);

@@ -1,12 +1,12 @@
 //! Programs whose types have changed, on a group that is already running.
 
 use {
-    crate::support::{Command, Note, Notes, SIGNATURE, Validators, note},
+    crate::support::{Command, Note, Notes, SIGNATURE, Validators, note, reports},
     mosaik::{
         Bytes, UniqueId,
         groups::{ApplyContext, LogReplaySync, StateMachine},
     },
-    mosaik_bft::{Client, Halt, JoinError, Machine, join},
+    mosaik_bft::{Client, ExecuteError, Halt, JoinError, Machine, Problem, Seal, join},
     serde::{Deserialize, Serialize},
     std::io,
     testkit::future::{until, within},
@@ -150,8 +150,23 @@ async fn a_new_variant_is_deployed_one_validator_at_a_time_and_keeps_the_state()
     let mut validators = Validators::start("notes", None).await;
     let guest = validators.guest().await;
     let old_client = validators.client(&guest).await;
+    let old_observer = validators.join(&guest).await;
     let (charter, mut upgraded) = (&validators.charter, Vec::new());
+    let early = Client::<Extended>::connect(&guest, charter).await.unwrap();
     for (old, node) in validators.groups.drain(..).zip(&validators.nodes) {
+        // The builds that know the variant must refuse it too, now and when they replay it.
+        within("a current replica", old.reached(0)).await.unwrap();
+        let refused = early.execute_sealed(Longer::Twice("early".into()), Seal::UntilOrdered);
+        assert_eq!(refused.await.unwrap_err(), ExecuteError::Invalid);
+        if let Some(first) = upgraded.first() {
+            let id = node.local().id();
+            reports(
+                first,
+                "the pending upgrade",
+                |it| matches!(it, Problem::Upgrading(ids) if ids.contains(&id)),
+            )
+            .await;
+        }
         old.close().await;
         let group = within("joining", join(node, charter, Extended::default())).await;
         let group = group.unwrap();
@@ -162,9 +177,20 @@ async fn a_new_variant_is_deployed_one_validator_at_a_time_and_keeps_the_state()
         upgraded.push(group);
     }
 
+    for group in &upgraded {
+        until("the upgrade", || group.status().problems.is_empty()).await;
+    }
+    // A replica that lacks the variant follows the group until that is used.
+    let height = upgraded[0].status().height;
+    within("observing", old_observer.reached(height + 20))
+        .await
+        .unwrap();
+
     let client = Client::<Extended>::connect(&validators.nodes[0], charter).await;
     let twice = Longer::Twice("new".into());
     let receipt = client.unwrap().execute(twice).await.unwrap();
+    let halt = within("the halt", old_observer.halted()).await;
+    assert_eq!(halt, Halt::Outdated(receipt.height()));
     let observer = join(&guest, charter, Extended::default()).await.unwrap();
     for group in upgraded.iter().chain([&observer]) {
         within("catching up", group.reached(receipt.height()))

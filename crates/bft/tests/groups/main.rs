@@ -1,5 +1,6 @@
 //! Groups on real networks and disks. The simulation in `src` covers faulty validators.
 
+mod bounds;
 mod changes;
 mod commands;
 mod deploys;
@@ -7,5 +8,7 @@ mod joining;
 #[path = "../../src/bin/mosaik-bft/ledger.rs"]
 mod ledger;
 mod processes;
+mod released;
 mod support;
+mod tool;
 mod type_names;

@@ -1,7 +1,10 @@
 //! Validators as processes.
 
 use {
-    crate::ledger::{self, Ledger},
+    crate::{
+        ledger::{self, Ledger},
+        tool::{PROGRAM, Tool},
+    },
     futures::future::join_all,
     mosaik::{Digest, Network, network::Preset},
     mosaik_bft::{Charter, Client, Seal},
@@ -13,7 +16,7 @@ use {
 };
 
 fn program() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik-bft"));
+    let mut command = Command::new(PROGRAM);
     // A validator exits when its standard input closes.
     testkit::piped(&mut command).stdin(Stdio::piped());
     command
@@ -88,33 +91,22 @@ async fn killing_all_validators_loses_no_command_and_repeats_none() {
 
 #[test]
 fn the_commands_create_run_and_change_a_group() {
-    let (network, directory) = (format!("tool-{}", Digest::random()), TempDir::new("bft"));
-    let command = |line: &str| {
-        let (line, mut command) = (line.replace("NET", &network), program());
-        command.args(line.split(' ')).current_dir(directory.path());
-        command.env("MOSAIK_PRESET", "local");
-        command
-    };
-    let run = |line: &str| {
-        let output = command(line).output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        let text = text(output.stdout) + &text(output.stderr);
-        if output.status.success() {
-            Ok(text)
-        } else {
-            Err(text)
-        }
-    };
-    let ids = [0, 1, 2, 3, 4].map(|at| run(&format!("id NET --data-dir {at}")).unwrap());
-    let charter = run(&format!("create ledger {}", ids[..4].join(" "))).unwrap();
-    std::fs::write(directory.file("c"), charter).unwrap();
-    let mut nodes = [0, 1, 2, 3, 4]
-        .map(|at| Process::start(&mut command(&format!("run NET c --data-dir {at}"))));
-    let first = run("submit NET c hello --receipt r").unwrap();
-    assert!(first.starts_with("entry 1,"), "{first}");
-    assert!(run("verify c r").unwrap_err().contains("has no key"));
+    let tool = Tool::new();
+    let (run, ids) = (|line: &str| tool.run(line), tool.found(5));
+    let mut nodes = [0, 1, 2, 3, 4].map(|at| tool.validator(PROGRAM, at));
+    let first = run("submit NET charter hello --receipt r").unwrap();
+    assert!(
+        first.starts_with("entry 1,") && first.contains("throwaway key"),
+        "{first}"
+    );
+    assert!(run("verify charter r").unwrap_err().contains("has no key"));
 
-    let vote = |at: usize| run(&format!("vote c {} --data-dir {at}", ids[1..].join(" ")));
+    let vote = |at: usize| {
+        run(&format!(
+            "vote charter {} --data-dir {at}",
+            ids[1..].join(" ")
+        ))
+    };
     assert!(
         vote(4)
             .unwrap_err()
@@ -123,20 +115,50 @@ fn the_commands_create_run_and_change_a_group() {
     for at in 0..3 {
         vote(at).unwrap();
     }
-    let is_changed = || run("update NET c").unwrap().contains(&ids[4]);
-    testkit::until("the change", is_changed);
+    assert!(run("update NET charter").unwrap().contains(&ids[4]));
     nodes[0].kill();
-    let second = run("submit NET c again --sealed").unwrap();
+    let second = run("submit NET charter again --sealed --receipt s").unwrap();
     assert!(second.starts_with("entry 2,"), "{second}");
-    assert_eq!(run("verify c r"), Ok(first));
-    let renamed = std::fs::read_to_string(directory.file("c"))
+    let [first, second] = [&first, &second].map(|text| text.lines().next().unwrap());
+    assert_eq!(
+        run("verify charter r"),
+        Ok(format!("{first}\nnotarised: \"hello\"\n"))
+    );
+    let opened = Ok(format!("{second}\nnotarised: \"again\"\n"));
+    assert_eq!(run("verify charter s"), opened);
+    let file = |name| tool.directory.file(name);
+    std::fs::rename(file("s.key"), file("moved")).unwrap();
+    assert!(run("verify charter s").unwrap().contains("cannot tell"));
+    assert_eq!(run("verify charter s --opening-key moved"), opened);
+    std::fs::write(file("wrong"), "0".repeat(64)).unwrap();
+    assert!(run("verify charter s --opening-key wrong").is_err());
+
+    let charter = Charter::read(file("charter")).unwrap();
+    let query = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let network = Network::builder(tool.network.as_str()).with_preset(Preset::Local);
+        let network = network.build().await.unwrap();
+        let client = Client::<Ledger>::connect(&network, &charter).await.unwrap();
+        client.query(()).await.unwrap().to_bytes()
+    });
+    std::fs::write(file("query"), query).unwrap();
+    let refused = run("verify charter query").unwrap_err();
+    assert!(
+        refused.contains("query") && !refused.contains("entry 2"),
+        "{refused}"
+    );
+
+    let renamed = std::fs::read_to_string(file("charter"))
         .unwrap()
         .replace("ledger", "other");
-    std::fs::write(directory.file("renamed"), renamed).unwrap();
+    std::fs::write(file("renamed"), renamed).unwrap();
     assert!(
         run("verify renamed r")
             .unwrap_err()
             .contains("another name")
     );
-    assert!(run("verify c c").unwrap_err().contains("malformed receipt"));
+    assert!(
+        run("verify charter charter")
+            .unwrap_err()
+            .contains("malformed receipt")
+    );
 }

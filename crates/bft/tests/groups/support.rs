@@ -132,9 +132,8 @@ pub(crate) struct Validators {
 }
 
 impl Validators {
-    /// Starts four validators. `places` can give a folder for the first three, and the last one's
-    /// data directory.
-    pub(crate) async fn start(name: &str, places: Option<(&Path, &Path)>) -> Self {
+    /// Starts the nodes of [`Validators::start`], without their replicas.
+    pub(crate) async fn nodes(name: &str, places: Option<(&Path, &Path)>) -> Self {
         let (network, directory, mut nodes) = (Digest::random(), TempDir::new("bft"), Vec::new());
         for index in 0..4 {
             let own = places
@@ -145,12 +144,18 @@ impl Validators {
         }
         let ids = nodes.iter().map(|node| node.local().id());
         let charter = Charter::new(name, ids, SIGNATURE).unwrap();
-        let mut validators = Self {
+        Self {
             charter: charter.with_checkpoint_blocks(10),
             groups: Vec::new(),
             nodes,
             _directory: directory,
-        };
+        }
+    }
+
+    /// Starts four validators. `places` can give a folder for the first three, and the last one's
+    /// data directory.
+    pub(crate) async fn start(name: &str, places: Option<(&Path, &Path)>) -> Self {
+        let mut validators = Self::nodes(name, places).await;
         for index in 0..4 {
             validators
                 .groups
@@ -179,6 +184,10 @@ impl Validators {
     }
 }
 
-pub(crate) async fn reports(group: &Group<Notes>, what: &str, is_it: impl Fn(&Problem) -> bool) {
+pub(crate) async fn reports(
+    group: &Group<impl Machine>,
+    what: &str,
+    is_it: impl Fn(&Problem) -> bool,
+) {
     until(what, || group.status().problems.iter().any(&is_it)).await;
 }

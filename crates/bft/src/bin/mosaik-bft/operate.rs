@@ -4,29 +4,33 @@ use {
     crate::{
         Failure,
         ledger::{self, Ledger},
+        receipts,
     },
     core::time::Duration,
     mosaik::{
-        Digest, Network, PeerId,
+        Network, PeerId,
         network::{NetworkBuilder, Preset},
     },
-    mosaik_bft::{Charter, Client, Group, Problem, Receipt, Seal},
+    mosaik_bft::{Charter, Client, Group, Problem, Seal},
     mosaik_toolkit::{eprintln, network::parse_peer_id},
     std::{
         fs,
-        io::{Read, Write},
+        io::Write,
         mem::discriminant,
         path::{Path, PathBuf},
-        time::UNIX_EPOCH,
     },
-    tokio::time::sleep,
+    tokio::time::{Instant, sleep},
 };
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Long enough for a client to hear from every validator, and not only from f + 1.
 const INQUIRY_DURATION: Duration = Duration::from_millis(1_500);
-/// An envelope and its results take half of this at most.
-const MAX_RECEIPT_BYTES: u64 = 256 << 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long `update` waits for elected validators to take over.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Any of these gives a node an identity that outlasts its process.
+const IDENTITY_VARIABLES: [&str; 3] =
+    ["MOSAIK_IDENTITY", "MOSAIK_IDENTITY_FILE", "MOSAIK_DATA_DIR"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Target {
@@ -77,7 +81,7 @@ pub(crate) enum Command {
         /// Encrypt the entry until its position is final
         #[arg(long)]
         sealed: bool,
-        /// Save the receipt in this new file
+        /// Save the receipt in this new file, and a sealed entry's opening key in FILE.key
         #[arg(long, value_name = "FILE")]
         receipt: Option<PathBuf>,
     },
@@ -87,8 +91,12 @@ pub(crate) enum Command {
         charter: PathBuf,
         /// The file that `submit --receipt` has written
         receipt: PathBuf,
+        /// The file with a sealed entry's opening key [default: RECEIPT.key, if that exists]
+        #[arg(long, value_name = "FILE")]
+        opening_key: Option<PathBuf>,
     },
-    /// Adds the group's key and its current validators to a charter's file. Works for any group
+    /// Adds the group's key and its current validators to a charter's file, and first waits up to
+    /// 30 s for elected validators to take over. Works for any group
     Update(Target),
     /// Has a running validator vote for a list of validators. Works for any group
     Vote {
@@ -103,11 +111,11 @@ pub(crate) enum Command {
     },
 }
 
-fn say(line: impl core::fmt::Display) -> Result<(), Failure> {
+pub(crate) fn say(line: impl core::fmt::Display) -> Result<(), Failure> {
     Ok(writeln!(std::io::stdout(), "{line}")?)
 }
 
-fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
+pub(crate) fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
     move |error| format!("{}: {error}", path.display())
 }
 
@@ -120,15 +128,6 @@ fn ledger_charter(path: &Path) -> Result<Charter, Failure> {
         );
     }
     Ok(charter)
-}
-
-fn describe(receipt: &Receipt<(u64, Digest)>) -> Result<String, Failure> {
-    let (position, _) = receipt.result().ok_or("the receipt has no ledger entry")?;
-    let (sender, height) = (receipt.sender(), receipt.height());
-    let time = receipt.time().duration_since(UNIX_EPOCH)?.as_millis();
-    Ok(format!(
-        "entry {position}, from {sender}, in block {height} at Unix time {time} ms"
-    ))
 }
 
 impl Target {
@@ -187,8 +186,15 @@ impl Command {
                 receipt: path,
             } => {
                 let charter = ledger_charter(&target.charter)?;
-                if let Some(path) = path.as_ref().filter(|path| path.exists()) {
-                    return Err(format!("{} exists already", path.display()).into());
+                if let Some(path) = &path {
+                    receipts::check_unused(path, sealed)?;
+                }
+                let is_set = |name| std::env::var_os(name).is_some_and(|it| !it.is_empty());
+                if !IDENTITY_VARIABLES.into_iter().any(is_set) {
+                    eprintln!(
+                        "warning: this entry is signed with a throwaway key, so its receipt identifies nobody; \
+                         set MOSAIK_IDENTITY_FILE or MOSAIK_DATA_DIR to keep a key"
+                    );
                 }
                 let (network, client) = target.client(&charter).await?;
                 let seal = if sealed {
@@ -197,39 +203,33 @@ impl Command {
                     Seal::None
                 };
                 let receipt = client.execute_sealed(text.into(), seal).await?;
-                say(describe(&receipt)?)?;
+                say(receipts::describe(&receipt)?)?;
                 if let Some(path) = path {
-                    fs::write(&path, receipt.to_bytes()).map_err(at(&path))?;
+                    receipts::save(&receipt, &path)?;
                 }
                 network.close().await;
             }
-            Self::Verify { charter, receipt } => {
-                let charter = ledger_charter(&charter)?;
-                let key = charter
-                    .key()
-                    .ok_or("the charter has no key; `mosaik-bft update` adds it")?;
-                let file = fs::File::open(&receipt).map_err(at(&receipt))?;
-                let mut bytes = Vec::new();
-                (file.take(MAX_RECEIPT_BYTES).read_to_end(&mut bytes)).map_err(at(&receipt))?;
-                let receipt = Receipt::verify(&bytes, &key)?;
-                if receipt.group() != charter.id() {
-                    return Err(
-                        "the charter has this receipt's key, but another name or other founders"
-                            .into(),
-                    );
-                }
-                say(describe(&receipt)?)?;
+            Self::Verify {
+                charter,
+                receipt,
+                opening_key,
+            } => {
+                receipts::verify(&ledger_charter(&charter)?, &receipt, opening_key)?;
             }
             Self::Update(target) => {
                 let path = fs::canonicalize(&target.charter).map_err(at(&target.charter))?;
                 let (network, client) = target.client(&Charter::read(&path)?).await?;
-                sleep(INQUIRY_DURATION).await;
+                let is_changing = wait_for_change(&client).await;
                 let charter = client.charter();
                 let draft = path.with_added_extension("new");
                 fs::write(&draft, format!("{charter}\n")).map_err(at(&draft))?;
                 fs::rename(draft, &path).map_err(at(&path))?;
                 charter.validators().iter().try_for_each(say)?;
                 network.close().await;
+                if is_changing {
+                    return Err("these are still the validators, because the elected ones have not taken over \
+                                within 30 s; start them with data directories, and run `update` again".into());
+                }
             }
             Self::Vote {
                 charter,
@@ -241,6 +241,23 @@ impl Command {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns whether elected validators have still not taken over.
+async fn wait_for_change(client: &Client<Ledger>) -> bool {
+    let started = Instant::now();
+    loop {
+        let is_changing = client.poll_change();
+        let limit = if is_changing {
+            CHANGE_TIMEOUT
+        } else {
+            INQUIRY_DURATION
+        };
+        if started.elapsed() >= limit {
+            return is_changing;
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -489,7 +489,29 @@ kinds! {
             meaning: "The replica's clock is more than 10 s off: the group has stalled, the node \
                 lags, or its own clock is wrong; or the replica has yet to reach the current \
                 epoch.",
-            remedy: "Start any missing validators, and check this machine's clock.",
+            remedy: "Start any missing validators, and check this machine's clock. If the \
+                message says that the group's clock is ahead, see [clocks](byzantine.md#clocks).",
+        }
+        DIFFERING_RESULTS = "differing results" {
+            severity: "error or warning",
+            meaning: "The state machine is not deterministic. Error: validators have computed \
+                different results or states, and the group cannot certify the block. \
+                Warning: their answers to a query differed within the last minute.",
+            remedy: "Fix the state machine, for example by replacing `HashMap` with `BTreeMap`, \
+                and restart the validators.",
+        }
+        FAST_CLOCK = "fast clock" {
+            severity: "warning",
+            meaning: "A validator's clock is more than 10 s ahead of this node's, so this node \
+                does not vote for its blocks.",
+            remedy: "Correct the wrong [clock](byzantine.md#clocks).",
+        }
+        PENDING_UPGRADE = "pending upgrade" {
+            severity: "warning",
+            meaning: "This validator's program has other variants or newer rules than the group, \
+                and some validators do not run that program yet.",
+            remedy: "[Upgrade](byzantine.md#upgrading) the validators that the message names, or \
+                vote them out.",
         }
         LOST_QUORUM = "lost quorum" {
             severity: "error",

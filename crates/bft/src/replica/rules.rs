@@ -1,0 +1,157 @@
+//! [`Rules`]: which variants the group accepts, and whether it has left the rules of 0.6.0.
+//!
+//! Both are part of the replicated state, so a command means the same to every build. A validator
+//! whose program differs from that state puts an *offer* in its blocks. The group adopts an offer
+//! when every validator has made it since the last checkpoint. At a checkpoint n − f suffice, if
+//! the others have proposed nothing. The count starts anew there, so it need not be saved.
+//!
+//! An offer is a block's first envelope, addressed to no group. Validators of 0.6.0 skip it.
+
+use {
+    super::types::Types,
+    crate::{
+        block::Block,
+        envelope::{Body, Head, Sealing},
+        machine::Machine,
+        message,
+        planted::{Plant, planted},
+        roster::Validators,
+        status::Halt,
+    },
+    bytes::Bytes,
+    mosaik::{Digest, PeerId},
+    std::collections::BTreeMap,
+};
+
+/// Later rules need another address, and another marker.
+const OFFER_ADDRESS: Digest = mosaik::id!("mosaik-bft/rules/2");
+/// The first byte of a checkpoint with agreed types. Those of 0.6.0 start with 0 or 1.
+const MARKER: u8 = 2;
+
+pub(crate) struct Rules {
+    own: Types,
+    /// This program's types, until it has restored a checkpoint.
+    founded: Types,
+    /// `None` under the rules of 0.6.0, where each replica accepts what its own types decode.
+    agreed: Option<Types>,
+    /// The changes from the group's types to this program's, unless the group has adopted those.
+    offer: Option<Bytes>,
+    /// The offer in each validator's latest block since the last checkpoint.
+    offers: BTreeMap<PeerId, Option<Bytes>>,
+}
+
+/// Returns the head of a validator's offer.
+pub(crate) const fn offer_head(sender: PeerId) -> Head {
+    Head {
+        group: OFFER_ADDRESS,
+        sender,
+        nonce: [0; 16],
+        expiry: 0,
+        sealing: Sealing::Plain,
+    }
+}
+
+pub(super) fn is_offer(head: &Head) -> bool {
+    head.group == OFFER_ADDRESS
+}
+
+impl Rules {
+    pub(super) fn new<M: Machine>() -> Self {
+        let mut rules = Self {
+            own: Types::of::<M>(),
+            founded: Types::of::<M>(),
+            agreed: None,
+            offer: None,
+            offers: BTreeMap::new(),
+        };
+        rules.set(None).expect("types extend themselves");
+        rules
+    }
+
+    /// A program may lack agreed variants, so that a deploy can be rolled back while none is used.
+    fn set(&mut self, agreed: Option<Types>) -> Result<(), Halt> {
+        let current = agreed.as_ref().unwrap_or(&self.founded);
+        (self.own.check(current)).or_else(|halt| current.check(&self.own).or(Err(halt)))?;
+        let changes = self.own.changes_from(current);
+        self.offer = (agreed.is_none() || !changes.is_empty()).then(|| message::encode(&changes));
+        self.agreed = agreed;
+        self.offers.clear();
+        Ok(())
+    }
+
+    pub(crate) const fn is_upgraded(&self) -> bool {
+        self.agreed.is_some()
+    }
+
+    pub(crate) const fn offer(&self) -> Option<&Bytes> {
+        self.offer.as_ref()
+    }
+
+    /// Returns the validators for whose offers this replica's waits.
+    pub(crate) fn awaited(&self, validators: &Validators) -> Vec<PeerId> {
+        let lacks = |id: &PeerId| self.offer.is_some() && self.offers.get(id) != Some(&self.offer);
+        validators.iter().copied().filter(lacks).collect()
+    }
+
+    /// Returns whether the group knows the variants of these items.
+    pub(crate) fn admit(&self, body: &Body) -> bool {
+        let agreed = self.agreed.as_ref();
+        agreed.is_none_or(|it| it.have_variants_of(body)) || planted(Plant::DecodesByBuild)
+    }
+
+    /// Returns whether this program lacks a variant of items that the group admits.
+    pub(super) fn lack_variants_of(&self, body: &Body) -> bool {
+        self.is_upgraded()
+            && self.offer.is_some()
+            && !self.own.have_variants_of(body)
+            && !planted(Plant::DecodesByBuild)
+    }
+
+    /// Counts the offer of an executed block. An adopted one applies from the next block on.
+    pub(super) fn count(
+        &mut self,
+        block: &Block,
+        validators: &Validators,
+        is_checkpoint: bool,
+    ) -> Result<(), Halt> {
+        let first = block.envelopes.first().filter(|it| is_offer(&it.head));
+        let offer = first.map(crate::envelope::Envelope::body);
+        self.offers.insert(block.proposer, offer.clone());
+        let needed = if is_checkpoint {
+            validators.quorum()
+        } else {
+            validators.len()
+        };
+        let is_agreed = self.offers.len() >= needed && self.offers.values().all(|it| *it == offer);
+        if is_checkpoint {
+            self.offers.clear();
+        }
+        let adopted = offer.filter(|_| is_agreed || planted(Plant::TrustsOneOffer));
+        let Some(changes) = adopted.and_then(|it| message::decode(&it)) else {
+            return Ok(());
+        };
+        let current = self.agreed.as_ref().unwrap_or(&self.founded);
+        self.set(Some(current.clone().with_changes(changes)))
+    }
+
+    /// Returns the start of a checkpoint.
+    pub(super) fn save(&self) -> Bytes {
+        match &self.agreed {
+            Some(agreed) => message::encode(&(MARKER, agreed, &self.founded)),
+            None => message::encode(&self.founded),
+        }
+    }
+
+    /// Reads the start of a checkpoint, and returns the rest. Returns `None` for another format.
+    pub(super) fn restore<'s>(&mut self, state: &'s [u8]) -> Option<Result<&'s [u8], Halt>> {
+        let (agreed, state) = match state.split_first()? {
+            (&MARKER, rest) => postcard::take_from_bytes(rest).map(|(it, rest)| (Some(it), rest)),
+            _ => Ok((None, state)),
+        }
+        .ok()?;
+        let rest;
+        (self.founded, rest) = postcard::take_from_bytes(state).ok()?;
+        let checked = self.own.check(&self.founded);
+        Some(checked.and_then(|()| self.set(agreed)).map(|()| rest))
+    }
+}
