@@ -3,8 +3,9 @@
 use {
     crate::{
         Error, Role, Untyped,
-        follower::{Follower, Problem, describe},
+        follower::{Follower, describe},
         meter::Meter,
+        problem::{Board, Kind, Problem},
         service::{Service, ServiceHandles, ServiceServer},
     },
     core::{fmt, time::Duration},
@@ -61,11 +62,11 @@ impl Untyped {
         let serving = Arc::clone(&shared);
         let handler = advert.submit().with_max_concurrent(max_calls);
         let handler = handler.serve(move |envelope, _| Arc::clone(&serving).accept(envelope))?;
-        let handles = advert.handles();
+        let (handles, board) = (advert.handles(), Board::new(network, self));
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = handles.binding().closed() => {}
-                () = shared.follow(&handles) => {}
+                () = shared.follow(&handles, &board) => {}
             }
         });
         Ok(Aggregator {
@@ -101,10 +102,12 @@ impl Shared {
         Ok(())
     }
 
-    async fn follow(self: &Arc<Self>, handles: &ServiceHandles) {
-        let mut follower = Follower::new(handles.headers());
+    async fn follow(self: &Arc<Self>, handles: &ServiceHandles, board: &Board) {
+        let mut follower = Follower::new(handles.headers(), board);
         let committee = handles.fold();
-        let problem = Arc::default();
+        let problem = Arc::new(parking_lot::Mutex::new(
+            board.problem(Kind::UNSENT_ENVELOPES),
+        ));
         let mut forwarding: Option<(u64, AbortOnDropHandle<()>)> = None;
         loop {
             let Some(Event::Open(header)) = follower.next(None).await else {

@@ -4,7 +4,7 @@ use {
     core::{mem, time::Duration},
     mosaik::{
         PeerId, SecretKey,
-        deployments::{Access, Configuration, Instance},
+        deployments::{Access, Configuration, Fields, Instance},
         tickets::{
             EdDsa, EdDsaSigningKey, Expiration, Jwt, JwtTicketBuilder, Revocations, Ticket,
             TicketValidator,
@@ -164,6 +164,24 @@ pub(crate) struct Settings {
     client_issuers: Cow<'static, [PublicKey]>,
     #[content(9)]
     reader_issuers: Cow<'static, [PublicKey]>,
+    /// A successor record has this after the rest, where earlier versions ignore it.
+    #[flatten(10)]
+    #[serde(skip)]
+    pub(crate) safe_resends: SafeResends,
+}
+
+/// Is part of the id only when it is on, so that deployments without it keep their ids.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SafeResends(pub(crate) bool);
+
+impl Configuration for SafeResends {
+    const INSTANCES: usize = 0;
+
+    fn describe(&self, fields: &mut Fields) {
+        if self.0 {
+            fields.content(1, "safe_resends", &true);
+        }
+    }
 }
 
 /// Assigns without dropping the old value, which a `const fn` cannot do.
@@ -172,7 +190,8 @@ const fn overwrite<T>(place: &mut T, value: T) {
 }
 
 impl Config {
-    /// Starts with the interactive window, three servers and no access rules.
+    /// Starts with the interactive window, three servers and no access rules. New deployments should
+    /// add [`Config::with_safe_resends`].
     pub const fn new(name: &'static str) -> Self {
         Self::of(Instance::new(name))
     }
@@ -195,6 +214,7 @@ impl Config {
                 aggregators: Cow::Borrowed(&[]),
                 client_issuers: Cow::Borrowed(&[]),
                 reader_issuers: Cow::Borrowed(&[]),
+                safe_resends: SafeResends(false),
             },
             server_tickets: Access::OPEN,
             aggregator_tickets: Access::OPEN,
@@ -212,6 +232,30 @@ impl Config {
     pub const fn with_window(mut self, window: ShuffleWindow) -> Self {
         self.settings.window = window;
         self
+    }
+
+    /// Makes clients send a message again only if all servers of its round have signed that nobody can
+    /// have read it. Otherwise the message ends as [`Outcome::Lost`](crate::Outcome::Lost).
+    ///
+    /// **Without this, an attacker that destroys a message can identify its sender.** It is part of the
+    /// id, so a running deployment gets it through a successor.
+    pub const fn with_safe_resends(mut self) -> Self {
+        self.settings.safe_resends = SafeResends(true);
+        self
+    }
+
+    pub(crate) const fn has_safe_resends(&self) -> bool {
+        self.settings.safe_resends.0
+    }
+
+    pub(crate) fn warn_of_unsafe_resends(&self) {
+        if !self.has_safe_resends() && self.max_attempts > 1 {
+            tracing::warn!(
+                name = self.name(),
+                "the deployment lacks `safe_resends`, so an attacker that destroys a message can identify \
+                 its sender; move to a successor with that setting, or send each message only once"
+            );
+        }
     }
 
     /// Sets a public salt, which separates otherwise equal deployments. Default: zeros.
@@ -323,8 +367,8 @@ impl Config {
 
     /// Sets in how many rounds this process sends a message before it gives up. Default: 32.
     ///
-    /// **With more than 1, an attacker that destroys a message can identify its sender** by watching
-    /// when it is sent again. With 1, a crash or a late envelope can make a message fail.
+    /// **With more than 1 and without [safe resends](Config::with_safe_resends), an attacker that destroys a
+    /// message can identify its sender** by watching when it is sent again. With 1, a crash or a late envelope can make a message fail.
     pub const fn with_max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = attempts;
         self

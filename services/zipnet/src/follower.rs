@@ -1,8 +1,12 @@
 //! [`Follower`]: receives a feed from any server, and moves to another when that one fails.
 
 use {
-    crate::{Error, service::TIMEOUT},
-    core::{fmt::Display, time::Duration},
+    crate::{
+        Error,
+        problem::{Board, Kind, Problem},
+        service::TIMEOUT,
+    },
+    core::time::Duration,
     futures::StreamExt,
     mosaik::functions::{CallError, Caller, caller::Answers},
     tokio::time::{Instant, sleep},
@@ -10,9 +14,6 @@ use {
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How long a problem may last before it is logged. A change of leader takes less.
-const WARNING_DELAY: Duration = Duration::from_secs(5);
-pub(crate) const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(crate) struct Follower {
     caller: Caller<Option<u64>, Event, Refusal>,
@@ -23,12 +24,12 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn new(caller: Caller<Option<u64>, Event, Refusal>) -> Self {
+    pub(crate) fn new(caller: Caller<Option<u64>, Event, Refusal>, board: &Board) -> Self {
         Self {
             caller,
             answers: None,
             first: None,
-            outage: Problem::default(),
+            outage: board.problem(Kind::NO_COMMITTEE),
         }
     }
 
@@ -86,26 +87,6 @@ pub(crate) fn describe(error: CallError<Refusal>) -> String {
         CallError::Application(refusal) => refusal.to_string(),
         CallError::Unavailable => "no node that serves this was found".to_owned(),
         other => other.to_string(),
-    }
-}
-
-/// Logs a condition that persists, but not one that passes by itself.
-#[derive(Debug, Default)]
-pub(crate) struct Problem {
-    next_warning: Option<Instant>,
-}
-
-impl Problem {
-    pub(crate) fn note(&mut self, text: impl Display) {
-        let now = Instant::now();
-        if now >= *self.next_warning.get_or_insert(now + WARNING_DELAY) {
-            tracing::warn!("{text}");
-            self.next_warning = Some(now + WARNING_INTERVAL);
-        }
-    }
-
-    pub(crate) const fn clear(&mut self) {
-        self.next_warning = None;
     }
 }
 

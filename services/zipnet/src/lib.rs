@@ -27,6 +27,7 @@
 //!
 //! // In production, also pin the servers with `with_servers`.
 //! const ACME: zipnet::Config = zipnet::Config::new("acme.mainnet")
+//!     .with_safe_resends()
 //!     .with_window(zipnet::ShuffleWindow::interactive())
 //!     .with_init([0u8; 32]);
 //!
@@ -56,6 +57,7 @@ mod file;
 mod follower;
 mod meter;
 mod operator;
+mod problem;
 mod reader;
 mod server;
 mod service;

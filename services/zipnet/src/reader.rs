@@ -85,7 +85,7 @@ impl Reading {
     ) -> Result<Reader<Bytes>, Error> {
         let (version, skipped) = Version::bind(network, of, from.is_some()).await?;
         let mut reading = Self {
-            follower: Follower::new(version.handles.records()),
+            follower: Follower::new(version.handles.records(), &version.board),
             version,
             chain: from.map(Chain::from_round).unwrap_or_default(),
             ready: VecDeque::new(),
@@ -120,7 +120,7 @@ impl Reading {
             }
             if let Some(ending) = self.version.advance(&self.chain)? {
                 self.end(ending);
-                self.follower = Follower::new(self.version.handles.records());
+                self.follower = Follower::new(self.version.handles.records(), &self.version.board);
                 continue;
             }
             match self.version.next(&mut self.follower, &self.chain).await {

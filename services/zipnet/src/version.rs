@@ -3,9 +3,10 @@
 use {
     crate::{
         Error, Role, Untyped,
-        config::Settings,
-        follower::{Follower, Problem},
+        config::{SafeResends, Settings},
+        follower::Follower,
         meter::Meter,
+        problem::{Board, Kind, Problem},
         service::{Service, ServiceHandles},
     },
     bytes::Bytes,
@@ -38,13 +39,16 @@ pub(crate) struct Handover {
 
 impl Handover {
     pub(crate) fn encode(&self) -> Bytes {
-        let bytes = postcard::to_stdvec(self);
-        bytes.expect("settings can be encoded").into()
+        let mut bytes = postcard::to_stdvec(self).expect("settings can be encoded");
+        bytes.extend(self.settings.safe_resends.0.then_some(1));
+        bytes.into()
     }
 
     fn of(successor: &Successor) -> Result<Self, Error> {
-        postcard::from_bytes(successor.payload())
-            .map_err(|_| Error::Succession("its record is from a later version of zipnet"))
+        let (mut handover, rest) = postcard::take_from_bytes::<Self>(successor.payload())
+            .map_err(|_| Error::Succession("its record is from a later version of zipnet"))?;
+        handover.settings.safe_resends = SafeResends(rest.first() == Some(&1));
+        Ok(handover)
     }
 }
 
@@ -63,6 +67,7 @@ pub(crate) struct Version {
     stalled: Duration,
     /// How often in a row a server's history did not contain the records read so far.
     doubts: u32,
+    pub(crate) board: Board,
     problem: Problem,
 }
 
@@ -79,7 +84,10 @@ impl Version {
             let params = deployment.params()?;
             let options = BindOptions::default().allow_superseded(wants_history);
             match Service::bind_with(network, &deployment, options).await {
-                Ok(handles) => return Ok((Self::new(deployment, params, handles), skipped)),
+                Ok(handles) => {
+                    let board = Board::new(network, &deployment);
+                    return Ok((Self::new(deployment, params, handles, board), skipped));
+                }
                 Err(BindError::Superseded { successor, .. })
                     if deployment.config.follows_successors =>
                 {
@@ -92,7 +100,12 @@ impl Version {
         }
     }
 
-    fn new(deployment: Untyped, params: Arc<Params>, handles: ServiceHandles) -> Self {
+    fn new(
+        deployment: Untyped,
+        params: Arc<Params>,
+        handles: ServiceHandles,
+        board: Board,
+    ) -> Self {
         if deployment.config.access(Role::Server).is_open() {
             tracing::warn!(
                 name = deployment.config.name(),
@@ -106,7 +119,8 @@ impl Version {
             handles,
             stalled: Duration::ZERO,
             doubts: 0,
-            problem: Problem::default(),
+            problem: board.problem(Kind::FUTURE_ROUND),
+            board,
         }
     }
 
@@ -194,7 +208,8 @@ impl Version {
         let handles = binding.follow_now(&successor, &next)?;
         tracing::info!(epoch = successor.epoch(), "moving to the successor");
         let params = next.params()?;
-        *self = Self::new(next, params, handles);
+        let board = self.board.about(&next);
+        *self = Self::new(next, params, handles, board);
         Ok(Some(ending))
     }
 }

@@ -7,6 +7,7 @@ use {
         pad::{self, Ratchet, Secret},
         receipt::SealedReceipt,
         speaker::Speaker,
+        statement::Statement,
         vector::Reservation,
     },
     bytes::Bytes,
@@ -27,6 +28,9 @@ pub enum Outcome {
     Dropped,
     /// The message was published once or not at all. Records since it was sent are not available.
     Unknown,
+    /// The message was not published, but a server or a jammer may have read it, so it was not sent
+    /// again. **Submitting it again can reveal its sender.** Occurs only with safe resends.
+    Lost,
 }
 
 /// The final outcome of a queued message.
@@ -54,6 +58,16 @@ pub struct Client {
     session: Option<Session>,
     chain: Chain,
     pub(crate) speaker: Speaker,
+    exposed: Option<Exposed>,
+}
+
+/// The first envelope after the latest record, which alone can hold a message. It is tracked whether it
+/// holds one or not, and outlasts the session.
+struct Exposed {
+    round: u64,
+    client: ClientId,
+    /// The servers that have not stated that its slot stayed closed. Any of them may be the honest one.
+    awaited: Vec<ServerId>,
 }
 
 struct Session {
@@ -76,7 +90,20 @@ impl Client {
             session: None,
             chain: Chain::default(),
             speaker: Speaker::new(max_attempts),
+            exposed: None,
         }
+    }
+
+    /// Sets whether a message is sent again only if all servers of its round have signed that its slot
+    /// stayed closed. The servers need [the same setting](crate::Server::set_safe_resends).
+    pub const fn set_safe_resends(&mut self, is_on: bool) {
+        self.speaker.has_safe_resends = is_on;
+    }
+
+    /// Returns whether the servers' statements could still save a message, if this client had sent one.
+    pub fn awaits_statements(&self) -> bool {
+        let is_open = |it: &Exposed| !it.awaited.is_empty();
+        self.speaker.has_safe_resends && self.exposed.as_ref().is_some_and(is_open)
     }
 
     /// Appends a message to the queue. Fails if it does not have the deployment's size.
@@ -180,6 +207,13 @@ impl Client {
             return Err(Refusal::OtherRound);
         }
 
+        if header.has_slots() {
+            self.exposed.get_or_insert_with(|| Exposed {
+                round: header.round,
+                client: session.id,
+                awaited: roster.clone(),
+            });
+        }
         let hash = header.hash();
         let reservation = Reservation::random(&self.params, &mut self.entropy);
         let mut vector = self
@@ -201,8 +235,12 @@ impl Client {
     }
 
     /// Decrypts a receipt, and returns whether its round included this client's envelope. Returns
-    /// `None` if the receipt is for another envelope.
+    /// `None` if the receipt is for another envelope, or is a server's statement.
     pub fn receipt(&mut self, receipt: &SealedReceipt) -> Option<bool> {
+        if let Some(statement) = Statement::from_receipt(receipt) {
+            self.statement(&statement);
+            return None;
+        }
         let sealed = self.session.as_ref()?.sealed;
         let (round, hash) = sealed.filter(|(round, _)| *round == receipt.round)?;
         let is_included = receipt.open(&self.params, &self.receipt_key)? == hash;
@@ -210,9 +248,32 @@ impl Client {
         Some(is_included)
     }
 
+    /// Returns whether the slot of the statement's round is now known to have stayed closed.
+    pub(crate) fn statement(&mut self, statement: &Statement) -> bool {
+        let Some(exposed) = self
+            .exposed
+            .as_mut()
+            .filter(|it| it.round == statement.round)
+        else {
+            return false;
+        };
+        if statement.covers(&self.params, &exposed.client) {
+            exposed.awaited.retain(|server| *server != statement.server);
+            #[cfg(test)]
+            exposed
+                .awaited
+                .retain(|it| !crate::adversary::Fault::excuses(it, &statement.server));
+        }
+        if exposed.awaited.is_empty() {
+            self.speaker.stayed_closed(exposed.round);
+        }
+        exposed.awaited.is_empty()
+    }
+
     /// Verifies a record, and looks for this client's message and reservation in it.
     pub fn record(&mut self, record: &Record) -> Result<(), Refusal> {
         let gap = self.chain.accept(&self.params, record)?;
+        self.exposed = None;
         self.speaker
             .record(&self.params, &record.body, gap.as_ref());
         Ok(())
@@ -227,7 +288,7 @@ impl Client {
             None => Outcome::Dropped,
         });
         self.params = params;
-        self.session = None;
+        (self.session, self.exposed) = (None, None);
         self.chain = Chain::default();
     }
 }

@@ -28,7 +28,7 @@ pub struct Command {
 pub enum Action {
     /// The author is running, as this member of the committee's group.
     Announce(Peer),
-    /// The leader has lost contact with this server.
+    /// The leader has lost contact with this server, or the server is the author and is stopping.
     MarkAbsent(ServerId),
     /// The author has admitted this peer and shares a ratchet with it.
     Admit(Peer, ClientKeys),
@@ -48,7 +48,8 @@ pub enum Action {
     Abort(u64),
     /// Ends the history.
     Freeze(Freeze),
-    /// Stores an encoded successor record, so that servers advertise it after a restart.
+    /// Stores an encoded successor record, so that servers advertise it after a restart, or the
+    /// author's statement that a round's slots stayed closed.
     Remember(Bytes),
 }
 

@@ -24,7 +24,8 @@ pub enum Audience {
 pub enum Event {
     /// The feed starts with this round. Sent first if the follower named none.
     Start(u64),
-    /// A round has ended.
+    /// A round has ended. With safe resends, this also carries the servers' statements that slots
+    /// stayed closed.
     Receipt(SealedReceipt),
     /// A round was published.
     Record(Arc<Record>),
@@ -56,6 +57,7 @@ pub struct Feed {
     audience: Audience,
     next_record: Option<u64>,
     next_receipt: u64,
+    next_statement: u64,
     next_header: u64,
     status: Option<Status>,
 }
@@ -67,6 +69,7 @@ impl Feed {
             audience,
             next_record: from,
             next_receipt: from.unwrap_or_default(),
+            next_statement: 0,
             next_header: 0,
             status: None,
         }
@@ -88,7 +91,8 @@ impl Feed {
         let record = records.get(records.partition_point(|record| record.body.round < from));
         let record = record.filter(|_| self.audience != Audience::Aggregator);
         let until = record.map_or(u64::MAX, |record| record.body.round);
-        if let Some(receipt) = self.receipt(committee, until, entropy) {
+        let statement = self.statement(committee, from, until);
+        if let Some(receipt) = statement.or_else(|| self.receipt(committee, until, entropy)) {
             return Some(Event::Receipt(receipt));
         }
         if let Some(record) = record {
@@ -106,6 +110,17 @@ impl Feed {
         let status = self.status(committee);
         let earlier = self.status.replace(status.clone());
         (earlier != self.status).then_some(Event::Status(status))
+    }
+
+    /// A client decides about its message when it reads the next record, so statements come first.
+    fn statement(&mut self, of: &Committee, from: u64, until: u64) -> Option<SealedReceipt> {
+        let Audience::Client(_) = self.audience else {
+            return None;
+        };
+        let mut unsent = of.state.statements.since(self.next_statement);
+        let (number, statement) = unsent.find(|(_, it)| (from..=until).contains(&it.round))?;
+        self.next_statement = number + 1;
+        Some(statement.to_receipt())
     }
 
     fn receipt(&mut self, of: &Committee, until: u64, rng: &mut Entropy) -> Option<SealedReceipt> {

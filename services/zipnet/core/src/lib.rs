@@ -33,6 +33,7 @@ mod registration;
 mod round;
 mod server;
 mod speaker;
+mod statement;
 mod vector;
 
 pub use {

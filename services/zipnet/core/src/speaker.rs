@@ -17,6 +17,8 @@ use {
 #[derive(Default)]
 pub(crate) struct Speaker {
     max_attempts: u32,
+    /// Whether a message is sent again only if nobody can have read it.
+    pub(crate) has_safe_resends: bool,
     pub(crate) queue: VecDeque<(u64, Bytes)>,
     pub(crate) settled: VecDeque<Settled>,
     /// The latest reservation, and the hash of its round's header.
@@ -33,6 +35,8 @@ struct Attempt {
     round: u64,
     slot: u32,
     is_included: bool,
+    /// Whether all servers of the round have signed that the slot stayed closed.
+    is_unread: bool,
     /// Whether a signed record has shown that the message was not published.
     has_failed: bool,
 }
@@ -78,6 +82,7 @@ impl Speaker {
                 round: header.round,
                 slot,
                 is_included: false,
+                is_unread: false,
                 has_failed: false,
             });
         }
@@ -88,6 +93,13 @@ impl Speaker {
     pub(crate) fn receipt(&mut self, round: u64, is_included: bool) {
         if let Some(attempt) = self.attempt.as_mut().filter(|it| it.round == round) {
             attempt.is_included = is_included;
+        }
+    }
+
+    /// Notes that nobody can read what this client wrote to a slot of `round`.
+    pub(crate) fn stayed_closed(&mut self, round: u64) {
+        if let Some(attempt) = self.attempt.as_mut().filter(|it| it.round == round) {
+            attempt.is_unread = true;
         }
     }
 
@@ -116,14 +128,17 @@ impl Speaker {
         });
     }
 
-    /// Ends the latest attempt. Its message stays in the queue if it certainly was not published
-    /// and has attempts left.
-    pub(crate) fn conclude(&mut self, outcome: Outcome) {
+    /// Ends the latest attempt. Its message stays in the queue if it certainly was not published,
+    /// may be sent again, and has attempts left.
+    pub(crate) fn conclude(&mut self, mut outcome: Outcome) {
         let is_open = |it: &&mut Attempt| !it.has_failed || outcome == Outcome::Unknown;
         let Some(attempt) = self.attempt.as_mut().filter(is_open) else {
             return;
         };
         attempt.has_failed = matches!(outcome, Outcome::Dropped | Outcome::Collided);
+        if attempt.has_failed && self.has_safe_resends && !attempt.is_unread {
+            (outcome, attempt.has_failed) = (Outcome::Lost, false);
+        }
         if !attempt.has_failed || attempt.number >= self.max_attempts {
             let (id, _) = self.queue.pop_front().expect("an attempt has a message");
             self.settled.push_back(Settled {

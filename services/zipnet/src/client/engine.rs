@@ -7,9 +7,10 @@ use {
     super::{Receipt, SubmissionId},
     crate::{
         Error, Outcome, Role, Untyped,
-        follower::{Follower, Problem, describe, why_paused},
+        follower::{Follower, describe, why_paused},
         meter::Meter,
-        service::Service,
+        problem::{Kind, Problem},
+        service::{Service, TIMEOUT},
         version::Version,
     },
     bytes::Bytes,
@@ -73,7 +74,7 @@ pub(super) async fn join(network: &Network, deployment: &Untyped) -> Result<Arc<
         return Ok(outbox);
     }
     let (mut version, _) = Version::bind(network, deployment, false).await?;
-    let mut follower = Follower::new(version.handles.rounds());
+    let mut follower = Follower::new(version.handles.rounds(), &version.board);
     version.connect(&mut follower, None).await?;
 
     let mut running = RUNNING.lock();
@@ -94,7 +95,10 @@ pub(super) async fn join(network: &Network, deployment: &Untyped) -> Result<Arc<
     running.push(Arc::clone(&outbox));
     drop(running);
     let (params, attempts) = (Arc::clone(&version.params), deployment.config.max_attempts);
-    let engine = Engine {
+    let mut engine = Engine {
+        problem: version.board.problem(Kind::PAUSED_ROUNDS),
+        exclusion: version.board.problem(Kind::MISSED_ROUNDS),
+        send_problem: Arc::new(Mutex::new(version.board.problem(Kind::UNSENT_ENVELOPES))),
         meter: Meter::new(&params, Role::Client),
         client: Client::new(params, *node.1.as_bytes(), attempts, crate::entropy()),
         entropy: crate::entropy(),
@@ -105,10 +109,9 @@ pub(super) async fn join(network: &Network, deployment: &Untyped) -> Result<Arc<
         receipts,
         next_registration: Instant::now(),
         sending: None,
-        problem: Problem::default(),
-        exclusion: Problem::default(),
-        send_problem: Arc::default(),
+        superseded: None,
     };
+    engine.configure();
     tokio::spawn(engine.run());
     Ok(outbox)
 }
@@ -124,6 +127,8 @@ struct Engine {
     receipts: broadcast::Sender<Receipt>,
     next_registration: Instant,
     sending: Option<AbortOnDropHandle<()>>,
+    /// When this client first held back its move to a successor.
+    superseded: Option<Instant>,
     problem: Problem,
     exclusion: Problem,
     send_problem: Arc<Mutex<Problem>>,
@@ -151,14 +156,31 @@ impl Engine {
         }
     }
 
+    fn configure(&mut self) {
+        let config = &self.version.deployment.config;
+        config.warn_of_unsafe_resends();
+        self.client.set_safe_resends(config.has_safe_resends());
+    }
+
+    /// The statements about the last round can arrive after the successor record.
+    fn awaits_statements(&mut self) -> bool {
+        self.client.awaits_statements()
+            && self.version.handles.binding().successor().is_some()
+            && self.superseded.get_or_insert_with(Instant::now).elapsed() < TIMEOUT
+    }
+
     async fn take_part(&mut self) -> Result<(), Error> {
         while !self.retire() {
-            if let Some(ending) = self.version.advance(self.client.chain())? {
+            if !self.awaits_statements()
+                && let Some(ending) = self.version.advance(self.client.chain())?
+            {
                 let params = Arc::clone(&self.version.params);
                 self.meter = Meter::new(&params, Role::Client);
                 self.client.succeed(params, ending.last_round);
                 self.report(ending.epoch);
-                self.follower = Follower::new(self.version.handles.rounds());
+                self.configure();
+                self.superseded = None;
+                self.follower = Follower::new(self.version.handles.rounds(), &self.version.board);
                 self.next_registration = Instant::now();
                 *self.outbox.binding.lock() = self.version.handles.binding().clone();
                 continue;
@@ -212,6 +234,7 @@ impl Engine {
                 Outcome::Landed => "landed",
                 Outcome::Collided => "collided",
                 Outcome::Dropped => "dropped",
+                Outcome::Lost => "lost",
                 _ => "unknown",
             };
             self.meter.count("zipnet.submissions", "outcome", label);

@@ -34,6 +34,9 @@ struct Document {
     message_type: String,
     message_size: u32,
     retention: u32,
+    /// Files of earlier versions lack it, and must keep their ids.
+    #[serde(default)]
+    safe_resends: bool,
     servers: Vec<Parsed<Key>>,
     committee_size: Option<u32>,
     min_servers: Option<u32>,
@@ -150,6 +153,9 @@ impl Document {
         }
         if let Some(key) = self.operator {
             config = config.with_operator(*key.0.0.as_bytes());
+        }
+        if self.safe_resends {
+            config = config.with_safe_resends();
         }
         if let Some(size) = self.committee_size {
             config = config.with_committee_size(size);

@@ -58,6 +58,9 @@ message_type = \"{message_type}\"
 message_size = {size}
 # The number of rounds whose records the servers keep.
 retention = {retention}
+# Clients send a message again only if nobody can have read it. Without this, an attacker that
+# destroys a message can identify its sender.
+{unless_safe}safe_resends = true
 
 servers = [
 {servers}]{committee_size}
@@ -93,6 +96,7 @@ relays = []
         text = MESSAGE_TYPE,
         size = datum.message_size,
         retention = settings.retention,
+        unless_safe = if config.has_safe_resends() { "" } else { "# " },
         period = window.round_period.as_millis(),
         min = window.min_participants,
         max = window.max_participants,

@@ -2,7 +2,10 @@
 
 use {
     super::Shared,
-    crate::follower::{Problem, WARNING_INTERVAL, why_paused},
+    crate::{
+        follower::why_paused,
+        problem::{Board, Kind, Problem, WARNING_INTERVAL},
+    },
     bytes::Bytes,
     core::time::Duration,
     mosaik::{PeerId, deployments::Successor},
@@ -17,7 +20,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TWIN_DELAY: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-#[derive(Default)]
 struct Reported {
     /// The latest record that was counted.
     round: Option<u64>,
@@ -30,6 +32,18 @@ struct Reported {
 }
 
 impl Reported {
+    fn new(board: &Board) -> Self {
+        Self {
+            round: None,
+            successor: None,
+            outage: board.problem(Kind::NO_COMMITTEE),
+            pause: board.problem(Kind::PAUSED_ROUNDS),
+            fork: board.problem(Kind::FORKED_HISTORY),
+            old_clients: board.problem(Kind::OUTDATED_CLIENTS),
+            next_garbled_warning: None,
+        }
+    }
+
     /// Nodes state no version, but the records show those that follow the earlier, weaker rules.
     fn check_rules(&mut self, params: &Params, body: &RecordBody) {
         // Collisions alone almost never halve the schedule.
@@ -65,7 +79,7 @@ impl Shared {
 
     async fn serve_committee(self: &Arc<Self>) {
         let mut changed = self.replica.changed.subscribe();
-        let (mut reported, mut announced) = (Reported::default(), None);
+        let (mut reported, mut announced) = (Reported::new(&self.board), None);
         loop {
             changed.mark_unchanged();
             self.report(&mut reported);
@@ -76,6 +90,9 @@ impl Shared {
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 Err(_) => return,
             };
+            if command.is_ok() {
+                reported.fork.clear();
+            }
             let command = command.unwrap_or_else(|refusal| {
                 self.meter.refused(&refusal);
                 if refusal == Refusal::Fork {

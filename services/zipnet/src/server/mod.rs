@@ -12,7 +12,7 @@ mod start;
 pub use start::{Server, ServerSettings};
 
 use {
-    crate::{meter::Meter, service::ServiceServer},
+    crate::{meter::Meter, problem::Board, service::ServiceServer},
     machine::{Machine, Replica},
     mosaik::{Group, discovery::Discovery},
     parking_lot::Mutex,
@@ -32,6 +32,7 @@ struct Shared {
     /// The public network's.
     discovery: Discovery,
     meter: Meter,
+    board: Board,
     started: Instant,
 }
 

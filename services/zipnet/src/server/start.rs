@@ -2,7 +2,7 @@
 
 use {
     super::{Shared, handlers::Handlers, machine::Machine},
-    crate::{Error, Role, Untyped, meter::Meter, service::Service},
+    crate::{Error, Role, Untyped, meter::Meter, problem::Board, service::Service},
     core::{fmt, time::Duration},
     mosaik::{
         Digest, GroupKey, Network, SecretKey,
@@ -17,6 +17,9 @@ use {
 
 /// A majority must agree to form the group, so it need not search long for an existing one.
 const BOOTSTRAP_DELAY: Duration = Duration::from_millis(300);
+/// How long a server that is closing waits for the committee to end the current round.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A server's secrets and storage.
 #[derive(Clone)]
@@ -47,7 +50,7 @@ impl ServerSettings {
     }
 }
 
-/// A running server. It stops when dropped.
+/// A running server. It stops when dropped, as in a crash; see [`Server::close`].
 #[must_use = "dropping the server stops it"]
 pub struct Server {
     _handlers: Handlers,
@@ -97,13 +100,16 @@ impl Untyped {
             .groups()
             .with_key(GroupKey::new(secret.derive("group")));
         let group = group.with_consensus_config(consensus);
-        let secrets = zipnet_core::Server::new(
+        let mut secrets = zipnet_core::Server::new(
             Arc::clone(&params),
             SigningKey::from_bytes(&settings.key.to_bytes()),
             *private.local().id().as_bytes(),
             crate::entropy(),
         );
+        secrets.set_safe_resends(self.config.has_safe_resends());
+        self.config.warn_of_unsafe_resends();
         let shared = Arc::new(Shared {
+            board: Board::new(network, self),
             id: Mutex::new(secrets.id()),
             secrets: Mutex::new(secrets),
             replica,
@@ -145,9 +151,32 @@ impl Server {
     }
 
     /// Stops the server, and waits until its data directory can be used again.
+    ///
+    /// With [safe resends](crate::Config::with_safe_resends), the server first finishes the current
+    /// round or declares its slots closed, so that no message is lost. That takes at most 10 s.
     pub async fn close(self) {
+        if tokio::time::timeout(STOP_TIMEOUT, self.shared.leave_roster())
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                "the committee did not end the current round in time, so its messages may be lost"
+            );
+        }
         let private = { self }.private;
         private.close().await;
+    }
+}
+
+impl Shared {
+    async fn leave_roster(&self) {
+        self.secrets.lock().stop(&self.replica.state.read());
+        self.replica.changed.send_replace(());
+        let has_stopped = || self.secrets.lock().has_stopped(&self.replica.state.read());
+        // Without a leader, nothing can be committed.
+        while self.group.leader().is_some() && !has_stopped() {
+            tokio::time::sleep(STOP_POLL_INTERVAL).await;
+        }
     }
 }
 

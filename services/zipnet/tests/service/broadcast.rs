@@ -48,6 +48,7 @@ fn every_shared_setting_changes_the_id() {
         Config::new("acme.testnet"),
         ACME.with_init([1; 32]),
         ACME.with_epoch(1),
+        ACME.with_safe_resends(),
         ACME.with_operator(KEY[0]),
         ACME.with_servers(KEY),
         ACME.with_committee_size(1),

@@ -36,7 +36,7 @@ impl Client {
 #[test]
 fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
     let cycles = std::env::var("ZIPNET_CRASH_CYCLES").map_or(1, |count| count.parse().unwrap());
-    let tool = Tool::init("");
+    let tool = Tool::init_without_safe_resends();
     let commands = [
         "server --key server-1.key",
         "server --key server-2.key",

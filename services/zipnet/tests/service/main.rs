@@ -7,6 +7,7 @@ mod crashes;
 mod file;
 mod gating;
 mod released;
+mod resends;
 mod succession;
 mod tool;
 mod usage;

@@ -30,6 +30,16 @@ impl Tool {
         tool
     }
 
+    /// Like [`Tool::init`], with a file as versions up to 0.6.0 wrote it.
+    pub(crate) fn init_without_safe_resends() -> Self {
+        let tool = Self::init("");
+        tool.write(
+            "zipnet.toml",
+            tool.read("zipnet.toml").replace("safe_resends = true", ""),
+        );
+        tool
+    }
+
     pub(crate) fn read(&self, file: &str) -> String {
         fs::read_to_string(self.0.file(file)).unwrap()
     }

@@ -8,6 +8,7 @@ mod oracle;
 mod world;
 
 use {
+    crate::ServerId,
     core::cell::Cell,
     world::{Game, World},
 };
@@ -21,6 +22,14 @@ pub(crate) enum Fault {
     HeaderEndsAttempt,
     /// A client takes part in rounds before its start, whose records it cannot read.
     StartInTheFuture,
+    /// A client resends on the statement of any one server.
+    OneStatementSuffices,
+    /// A client accepts the statement of a server that has restarted since the round.
+    StatementOfAnotherRun,
+    /// A server opens slots that it has declared closed.
+    OpensAfterStatement,
+    /// A server declares slots closed that it has opened.
+    StatementAfterOpening,
 }
 
 thread_local! {
@@ -30,6 +39,12 @@ thread_local! {
 impl Fault {
     pub(crate) fn is_planted(self) -> bool {
         PLANTED.get() == Some(self)
+    }
+
+    /// Returns whether a faulty client takes a statement by `author` for one by `awaited`.
+    pub(crate) fn excuses(awaited: &ServerId, author: &ServerId) -> bool {
+        Self::OneStatementSuffices.is_planted()
+            || Self::StatementOfAnotherRun.is_planted() && awaited.key == author.key
     }
 }
 
@@ -44,7 +59,7 @@ fn first_finding(game: Game) -> u64 {
             .inspect_err(|why| println!("{why}"))
             .is_err()
     };
-    (0..200)
+    (0..1000)
         .find(is_found)
         .expect("the adversary finds a sender")
 }
@@ -53,31 +68,39 @@ fn first_finding(game: Game) -> u64 {
 #[test]
 fn every_message_has_the_minimum_of_possible_senders() {
     let seeds = std::env::var("ZIPNET_ADVERSARY_SEEDS").map_or(40, |count| count.parse().unwrap());
-    let mut messages = 0;
+    let (mut messages, mut safe_messages) = (0, 0);
     for seed in 0..seeds {
         let game = [Game::ONE_ATTEMPT, Game::RESENDS][seed % 2];
         messages += play(seed as u64, game).unwrap();
+        safe_messages += play(seed as u64, Game::SAFE_RESENDS).unwrap();
     }
-    println!("{seeds} seeds, {messages} messages");
-    assert!(messages >= seeds, "silence proves nothing");
+    println!("{seeds} seeds, {messages} messages, and {safe_messages} with safe resends");
+    assert!(
+        messages.min(safe_messages) >= seeds,
+        "silence proves nothing"
+    );
 }
 
 #[test]
 fn the_adversary_finds_each_planted_fault() {
-    for fault in [
-        Fault::MinimumOfOneRound,
-        Fault::HeaderEndsAttempt,
-        Fault::StartInTheFuture,
+    for (fault, game) in [
+        (Fault::MinimumOfOneRound, Game::RESENDS),
+        (Fault::HeaderEndsAttempt, Game::RESENDS),
+        (Fault::StartInTheFuture, Game::RESENDS),
+        (Fault::OneStatementSuffices, Game::SAFE_RESENDS),
+        (Fault::StatementOfAnotherRun, Game::SAFE_RESENDS),
+        (Fault::OpensAfterStatement, Game::SAFE_RESENDS),
+        (Fault::StatementAfterOpening, Game::SAFE_RESENDS),
     ] {
         println!("{fault:?}");
         PLANTED.set(Some(fault));
-        let seed = first_finding(Game::RESENDS);
+        let seed = first_finding(game);
         PLANTED.set(None);
-        play(seed, Game::RESENDS).unwrap();
+        play(seed, game).unwrap();
     }
 }
 
-/// The limit that `TRUST.md` describes under "Resending".
+/// The limit without safe resends, which `TRUST.md` describes under "Resending".
 #[test]
 fn resending_a_message_that_was_read_and_destroyed_can_reveal_its_sender() {
     first_finding(Game {

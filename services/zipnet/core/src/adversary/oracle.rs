@@ -20,6 +20,7 @@ pub(super) enum Input {
     Queued(Bytes),
     Registered,
     Sealed(Arc<Header>, Hash),
+    StayedClosed(u64),
     Record(Arc<Record>, Option<RangeInclusive<u64>>),
 }
 
@@ -38,6 +39,7 @@ type ByEnvelope<T> = BTreeMap<(usize, Hash), T>;
 pub(super) struct Transcript {
     pub(super) params: Arc<Params>,
     pub(super) max_attempts: u32,
+    pub(super) has_safe_resends: bool,
     pub(super) inputs: Vec<Vec<Input>>,
     pub(super) reservations: ByEnvelope<Reservation>,
     pub(super) senders: BTreeMap<Bytes, usize>,
@@ -148,10 +150,12 @@ impl Transcript {
         let mut sums = vec![vec![0; params.vector_bytes()]; self.sums.len()];
         for (client, inputs) in self.inputs.iter().enumerate() {
             let mut speaker = Speaker::new(self.max_attempts);
+            speaker.has_safe_resends = self.has_safe_resends;
             for input in inputs {
                 match input {
                     Input::Queued(_) if arrivals.is_some() => {}
                     Input::Queued(message) => speaker.queue.push_back((0, message.clone())),
+                    Input::StayedClosed(round) => speaker.stayed_closed(*round),
                     Input::Registered => speaker.registered(),
                     Input::Record(record, gap) => {
                         speaker.record(params, &record.body, gap.as_ref());

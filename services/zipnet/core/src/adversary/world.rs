@@ -11,6 +11,7 @@ use {
         committee::{Live, Stage},
         pad::{self, Ratchet},
         record::SIGNATURE_CONTEXT,
+        statement::Statement,
         vector,
     },
     bytes::Bytes,
@@ -26,16 +27,25 @@ pub(super) struct Game {
     pub(super) max_attempts: u32,
     /// Whether the adversary may keep a message that it has read out of the history.
     pub(super) destroys: bool,
+    pub(super) has_safe_resends: bool,
 }
 
 impl Game {
     pub(super) const ONE_ATTEMPT: Self = Self {
         max_attempts: 1,
         destroys: true,
+        has_safe_resends: false,
     };
     pub(super) const RESENDS: Self = Self {
         max_attempts: 32,
         destroys: false,
+        has_safe_resends: false,
+    };
+    /// What `zipnet init` writes.
+    pub(super) const SAFE_RESENDS: Self = Self {
+        max_attempts: 32,
+        destroys: true,
+        has_safe_resends: true,
     };
 }
 
@@ -53,6 +63,8 @@ enum Move {
     Abort,
     Jam,
     Fork,
+    AskForStatementFirst,
+    WithholdStatement,
 }
 
 struct Node {
@@ -133,6 +145,7 @@ impl World {
             run: Transcript {
                 params: params.clone(),
                 max_attempts: game.max_attempts,
+                has_safe_resends: game.has_safe_resends,
                 inputs: Vec::new(),
                 reservations: BTreeMap::new(),
                 senders: BTreeMap::new(),
@@ -156,6 +169,7 @@ impl World {
     fn restart_server(&mut self) {
         let entropy = Entropy::new(self.rng.bytes());
         self.honest = Server::new(self.params.clone(), self.keys[0].clone(), [0; 32], entropy);
+        self.honest.set_safe_resends(self.game.has_safe_resends);
         self.has_signed_since_restart = false;
         let announcement = self.honest.command(Action::Announce([0; 32]));
         self.shown.apply(0, announcement).unwrap();
@@ -167,6 +181,7 @@ impl World {
     fn node(&mut self, at: usize) -> Node {
         let (attempts, entropy) = (self.game.max_attempts, Entropy::new(self.rng.bytes()));
         let mut client = Client::new(self.params.clone(), [at as u8; 32], attempts, entropy);
+        client.set_safe_resends(self.game.has_safe_resends);
         client.start(if self.makes(Move::LieAboutStart, 4) {
             self.rng.below(2 * ROUNDS as u64)
         } else {
@@ -318,6 +333,32 @@ impl World {
         Some(body)
     }
 
+    /// Tells the honest server that the round with slots was aborted, and passes its statement to the
+    /// clients. The adversary's servers call all slots closed, also in the honest server's name.
+    fn call_slots_closed(&mut self) {
+        if !self.game.has_safe_resends {
+            return;
+        }
+        let (mut shown, head) = (self.shown.clone(), self.head());
+        let round = head.round + 1;
+        (shown.state.head, shown.state.next_round) = (head, round + 1);
+        let names = self.keys[1..].iter().map(|key| (server_id(key), key));
+        let names = names.chain([(self.honest.id(), &self.keys[1])]);
+        let mut statements: Vec<_> = names
+            .map(|by| Statement::new(&self.params, by, round, None))
+            .collect();
+        statements.extend(self.honest.statement(&shown));
+        for at in 0..self.nodes.len() {
+            for statement in &statements {
+                if !self.makes(Move::WithholdStatement, 8)
+                    && self.nodes[at].client.statement(statement)
+                {
+                    self.run.inputs[self.nodes[at].number].push(Input::StayedClosed(round));
+                }
+            }
+        }
+    }
+
     /// Asks the honest server to sign `body`, which then ends the history.
     fn publish(&mut self, body: RecordBody) {
         let hash = body.head().hash;
@@ -369,6 +410,9 @@ impl World {
         self.round += 1;
         let clients = 0..self.nodes.len();
         clients.clone().for_each(|at| self.prepare(at));
+        if self.round > self.head().round + 1 {
+            self.call_slots_closed();
+        }
         let header = self.header(self.round);
         let envelopes: Vec<_> = clients.clone().map(|at| self.seal(at, &header)).collect();
         for at in clients {
@@ -377,9 +421,12 @@ impl World {
                 self.seal(at, &self.header(round));
             }
         }
-        let Some(mut body) = self.open(&header, &envelopes) else {
-            return;
-        };
+        if self.game.has_safe_resends && self.makes(Move::AskForStatementFirst, 5) {
+            self.call_slots_closed();
+        }
+        let body = self.open(&header, &envelopes);
+        self.call_slots_closed();
+        let Some(mut body) = body else { return };
         if self.makes(Move::AskTwice, 3) {
             self.open(&header, &envelopes);
         }

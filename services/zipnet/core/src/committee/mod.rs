@@ -9,7 +9,10 @@ mod registry;
 pub(crate) use live::{Ended, Live, Stage};
 
 use {
-    crate::{Action, Command, Freeze, Hash, Head, Header, Params, Record, Refusal, ServerId},
+    crate::{
+        Action, Command, Freeze, Hash, Head, Header, Params, Record, Refusal, ServerId,
+        statement::{Statement, Statements},
+    },
     bytes::Bytes,
     registry::Registry,
     serde::{Deserialize, Serialize},
@@ -37,9 +40,12 @@ pub(crate) struct State {
     pub(crate) live: Option<Live>,
     pub(crate) ended: VecDeque<Arc<Ended>>,
     pub(crate) records: VecDeque<Arc<Record>>,
-    head: Head,
+    pub(crate) head: Head,
     frozen_for: Option<Hash>,
     successors: VecDeque<Bytes>,
+    /// Saved after the rest, and only if there are any, so that other states keep their bytes.
+    #[serde(skip)]
+    pub(crate) statements: Statements,
 }
 
 impl Committee {
@@ -57,6 +63,7 @@ impl Committee {
             },
             frozen_for: None,
             successors: VecDeque::new(),
+            statements: Statements::default(),
         };
         Self { params, state }
     }
@@ -116,7 +123,13 @@ impl Committee {
         Refusal::UnknownServer.unless(is_announcement || state.registry.knows(&author))?;
         match action {
             Action::Announce(node) => state.registry.announce(params, author, node)?,
-            Action::MarkAbsent(server) => state.registry.mark_absent(&server),
+            Action::MarkAbsent(server) => {
+                // The others may have opened the slots, so an abort would now lose the messages.
+                let is_needed = |it: &Live| it.is_closed() && it.awaited().any(|it| *it == author);
+                Refusal::OtherRound
+                    .unless(server != author || !state.live.as_ref().is_some_and(is_needed))?;
+                state.registry.mark_absent(&server);
+            }
             Action::Admit(peer, keys) => {
                 Refusal::Frozen.unless(state.frozen_for.is_none())?;
                 state.registry.admit(params, author, peer, keys, now_ms)?;
@@ -133,7 +146,15 @@ impl Committee {
             }
             Action::Abort(round) => state.abort(round)?,
             Action::Freeze(order) => state.freeze(params, &order)?,
-            Action::Remember(record) => state.remember(record)?,
+            Action::Remember(bytes) => match Statement::decode(&bytes).transpose()? {
+                Some(statement) => {
+                    Refusal::UnknownServer.unless(statement.server == author)?;
+                    Refusal::OtherRound
+                        .unless(Some(statement.round) == state.round_with_slots())?;
+                    state.statements.add(params, statement)?;
+                }
+                None => state.remember(bytes)?,
+            },
         }
         self.state.abort_if_stranded();
         Ok(())
@@ -167,7 +188,11 @@ impl Committee {
     /// Writes the state.
     pub fn save(&self, out: &mut dyn io::Write) -> io::Result<()> {
         out.write_all(&[FORMAT])?;
-        out.write_all(&postcard::to_stdvec(&self.state).map_err(io::Error::other)?)
+        out.write_all(&postcard::to_stdvec(&self.state).map_err(io::Error::other)?)?;
+        if !self.state.statements.is_empty() {
+            out.write_all(&postcard::to_stdvec(&self.state.statements).map_err(io::Error::other)?)?;
+        }
+        Ok(())
     }
 
     /// Replaces the state with one that [`Committee::save`] wrote.
@@ -177,7 +202,11 @@ impl Committee {
         let Some((&FORMAT, state)) = bytes.split_first() else {
             return Err(io::Error::other("the saved state has an unknown format"));
         };
-        let state: State = postcard::from_bytes(state).map_err(io::Error::other)?;
+        let (mut state, rest) =
+            postcard::take_from_bytes::<State>(state).map_err(io::Error::other)?;
+        if !rest.is_empty() {
+            state.statements = postcard::from_bytes(rest).map_err(io::Error::other)?;
+        }
         if !state.is_consistent(&self.params) {
             return Err(io::Error::other("the saved state is inconsistent"));
         }
@@ -201,7 +230,13 @@ impl State {
             && self.records.iter().is_sorted_by_key(|it| it.body.round)
             && self.ended.len() <= MAX_ENDED_ROUNDS
             && self.successors.len() <= MAX_SUCCESSORS
+            && self.statements.is_consistent(params)
             && self.live.iter().all(|live| live.is_consistent(params))
+    }
+
+    /// Returns the round after the latest record, once it has opened. No later one has slots.
+    pub(crate) fn round_with_slots(&self) -> Option<u64> {
+        Some(self.head.round + 1).filter(|round| (2..self.next_round).contains(round))
     }
 
     fn live(&mut self) -> Result<&mut Live, Refusal> {

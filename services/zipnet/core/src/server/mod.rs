@@ -1,5 +1,7 @@
 //! [`Server`]: one server's secrets, and the commands that it owes the committee.
 
+mod statements;
+
 use {
     crate::{
         Action, ClientId, ClientKeys, Command, Committee, Entropy, Grant, Head, Header, Params,
@@ -10,6 +12,7 @@ use {
         round::participants_hash,
     },
     core::{fmt, time::Duration},
+    statements::Witness,
     std::{
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
@@ -40,6 +43,7 @@ pub struct Server {
     /// When it saw that round stop accepting envelopes.
     closed: Option<Duration>,
     next_opening: Duration,
+    witness: Witness,
 }
 
 /// What the committee's leader knows beyond the replicated state.
@@ -67,6 +71,8 @@ struct Released {
     round: u64,
     partial: Partial,
     clients: BTreeSet<ClientId>,
+    /// The other clients of the header.
+    absent: Vec<ClientId>,
     /// Whether the partial includes the pads of the message slots.
     opens_slots: bool,
     /// The record of the partial's header, once the server has seen one.
@@ -91,6 +97,7 @@ impl Server {
             opened: None,
             closed: None,
             next_opening: Duration::ZERO,
+            witness: Witness::default(),
         }
     }
 
@@ -133,6 +140,7 @@ impl Server {
             started: now,
         };
         self.sessions.insert(client, session);
+        self.witness.first_round.get_or_insert(grant.first_round);
         Ok((grant, self.command(Action::Admit(peer, keys))))
     }
 
@@ -174,8 +182,8 @@ impl Server {
             let key = key.ok_or(Refusal::UnknownClient)?;
             pad::apply(&self.params, header.round, &hash, &key, &mut vector);
         }
-        let opens_slots =
-            self.possible_senders(header, &clients) >= self.params.min_participants as usize;
+        let opens_slots = self.witness.may_open(header.round)
+            && self.possible_senders(header, &clients) >= self.params.min_participants as usize;
         if !opens_slots {
             vector[self.params.schedule_bytes()..].fill(0);
         }
@@ -184,7 +192,9 @@ impl Server {
             participants: set,
             vector: core::mem::take(&mut *vector).into(),
         };
+        let listed = header.clients.iter().map(|member| member.id);
         self.released = Some(Released {
+            absent: listed.filter(|id| !clients.contains(id)).collect(),
             round: header.round,
             partial: partial.clone(),
             clients,
@@ -231,6 +241,7 @@ impl Server {
             .inspect_err(|_| {
                 self.sessions.clear();
                 self.id.incarnation = self.entropy.bytes();
+                self.witness.first_round = None;
             })?;
         let is_closed = self.released.as_ref().is_some_and(|it| !it.opens_slots);
         if is_closed && (is_last || header.roster.first() == Some(&self.id)) {
@@ -284,6 +295,9 @@ impl Server {
             let is_on_time = now.abs_diff(self.next_opening) < period / 4;
             self.next_opening = period + if is_on_time { self.next_opening } else { now };
         }
+        if let Some(live) = &committee.state.live {
+            self.witness.servers = live.header.roster.len();
+        }
         if committee.state.live.as_ref().is_some_and(Live::is_closed) {
             self.closed.get_or_insert(now);
         }
@@ -304,19 +318,33 @@ impl Server {
     }
 
     fn duty(&mut self, committee: &Committee, now: Duration) -> Result<Option<Action>, Refusal> {
-        if !committee.roster().contains(&self.id) {
+        if let Some(statement) = self.statement(committee) {
+            return Ok(Some(statement.to_action()));
+        }
+        let is_present = committee.roster().contains(&self.id);
+        if !is_present && !self.is_stopping() {
             return Ok(Some(Action::Announce(self.node)));
         }
         if let Some(live) = &committee.state.live {
             match &live.stage {
                 Stage::Unblinding if live.awaited().any(|server| *server == self.id) => {
-                    return self.unblind(live, now);
+                    let partial = self.unblind(live, now)?;
+                    // The statement goes first, so that clients have it before the record.
+                    return Ok(self
+                        .statement(committee)
+                        .map(|it| it.to_action())
+                        .or(partial));
                 }
                 Stage::Signing(record, _) if !record.signatures.contains_key(&self.id.key) => {
                     return self.sign(&record.body).map(Some);
                 }
                 _ => {}
             }
+        }
+        if self.is_stopping() {
+            let may_leave =
+                is_present && !committee.state.live.as_ref().is_some_and(Live::is_closed);
+            return Ok(may_leave.then_some(Action::MarkAbsent(self.id)));
         }
         let registry = &committee.state.registry;
         let expired = registry.members().values().find(|id| {

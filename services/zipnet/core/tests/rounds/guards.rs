@@ -7,7 +7,7 @@ use {
 
 impl Stage {
     /// Closes a round in which only the envelopes of these clients arrive.
-    fn close_with(&mut self, clients: &[usize]) {
+    pub(crate) fn close_with(&mut self, clients: &[usize]) {
         let header = self.open();
         let all = self.seal(&header);
         let arriving: Vec<_> = clients.iter().map(|at| all[*at].clone()).collect();
@@ -18,13 +18,13 @@ impl Stage {
         }
     }
 
-    fn round_with(&mut self, clients: &[usize]) {
+    pub(crate) fn round_with(&mut self, clients: &[usize]) {
         self.close_with(clients);
         self.serve();
     }
 
     /// Checks that the first client's message is published once, and that nothing looks jammed.
-    fn expect_landing(&mut self) {
+    pub(crate) fn expect_landing(&mut self) {
         for _ in 0..4 {
             self.round();
         }

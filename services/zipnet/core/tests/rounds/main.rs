@@ -7,5 +7,6 @@ pub mod fuzz;
 mod golden;
 mod guards;
 mod refusals;
+mod resends;
 mod shape;
 mod stage;

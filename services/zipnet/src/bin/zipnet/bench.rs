@@ -177,7 +177,7 @@ impl Cluster {
 }
 
 async fn pace(clients: usize, rounds: u64) -> Result<(), Failure> {
-    let cluster = Cluster::start(Config::new("bench"), clients).await?;
+    let cluster = Cluster::start(Config::new("bench").with_safe_resends(), clients).await?;
     let network = cluster.join().await?;
     let mut entries = cluster.deployment.read(&network).await?.with_meta();
     let (mut records, mut last_round) = (Vec::new(), 0);
@@ -226,6 +226,7 @@ async fn soak(rounds: u64) -> Result<(), Failure> {
         ..ShuffleWindow::interactive()
     };
     let config = Config::new("bench")
+        .with_safe_resends()
         .with_window(window)
         .with_retention(1000);
     let cluster = Cluster::start(config, 4).await?;

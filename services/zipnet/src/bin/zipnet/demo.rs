@@ -42,6 +42,12 @@ impl Process {
         Ok(Self { child, lines })
     }
 
+    /// Closes the input, on which the process stops as it does after SIGTERM.
+    fn stop(mut self) -> Result<(), Failure> {
+        drop(self.child.stdin.take());
+        Ok(self.child.wait().map(drop)?)
+    }
+
     fn line(&self) -> Result<String, Failure> {
         let line = self.lines.recv_timeout(LINE_TIMEOUT);
         line.map_err(|why| format!("no output from process {}: {why}", self.child.id()).into())
@@ -119,6 +125,7 @@ fn play(directory: &Path) -> Result<(), Failure> {
         window: Window::Interactive,
         message_size: 240,
         gated: false,
+        open: true,
         network: format!("zipnet-demo-{}", std::process::id()).parse()?,
     };
     init.write()?;
@@ -147,10 +154,12 @@ fn play(directory: &Path) -> Result<(), Failure> {
         Ok(())
     })?;
     traffic.stage(|| {
-        println!("Killing a server. Rounds pause, because every server's pads are needed.");
-        servers.pop();
+        println!("Stopping a server. Rounds pause, because every server's pads are needed.");
+        servers.pop().ok_or("no server")?.stop()?;
         thread::sleep(Duration::from_secs(3));
-        println!("Restarting it. The clients register again, and resend what was not published.");
+        println!(
+            "Restarting it. The clients register again, and resend what nobody can have read."
+        );
         servers.push(server(3)?);
         Ok(())
     })?;

@@ -41,6 +41,9 @@ pub(crate) struct Init {
     /// Admit only clients with a ticket from `issuer.key`
     #[arg(long)]
     pub(crate) gated: bool,
+    /// Admit everybody as a client, without a warning
+    #[arg(long, conflicts_with = "gated")]
+    pub(crate) open: bool,
     /// The network that the deployment runs on
     #[arg(long, value_name = "NAME", default_value = "mosaik.universe")]
     pub(crate) network: Name,
@@ -66,11 +69,11 @@ impl Init {
         }
         eprintln!("  zipnet aggregator --key aggregator.key");
         eprintln!("Rounds start once three clients run `zipnet submit` or `zipnet cover`.");
-        eprintln!(
-            "Resending a destroyed message can reveal its sender. See submit --max-attempts."
-        );
-        if !self.gated {
-            eprintln!("Anybody can join as a client, and so jam rounds or fill them. See --gated.");
+        if !self.gated && !self.open {
+            eprintln!(
+                "warning: this deployment admits everybody as a client, so anybody can jam rounds, or fill \
+                 them until a sender is hidden among nobody. Pass --gated to require tickets, or --open to accept that"
+            );
         }
         Ok(())
     }
@@ -84,6 +87,7 @@ impl Init {
         // Keeps the records of a deployment with large messages within 1 GiB.
         let retention = RETENTION.min(((1 << 30) / record_bytes).max(1) as u32);
         let config = Config::named(&self.name.0)
+            .with_safe_resends()
             .with_window(window)
             .with_retention(retention);
         let datum = DatumType {

@@ -27,8 +27,8 @@ pub(crate) struct Submit {
     /// appeared is easy to identify, and the others may be too few without it
     #[arg(long)]
     stay: bool,
-    /// Send each message in at most this many rounds. With more than 1, an attacker that destroys a
-    /// message can identify its sender by watching when it is sent again [default: 32]
+    /// Send each message in at most this many rounds. With more than 1 and without `safe_resends` in
+    /// the configuration, an attacker that destroys a message can identify its sender by watching when it is sent again [default: 32]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: Option<u32>,
 }
@@ -132,6 +132,7 @@ impl Submit {
                         Outcome::Landed => "landed",
                         Outcome::Collided => "was jammed, last",
                         Outcome::Dropped => "was dropped, last",
+                        Outcome::Lost => "was lost, and may have been read,",
                         _ => "may have landed",
                     };
                     tally.failed += usize::from(receipt.outcome != Outcome::Landed);

@@ -1,0 +1,143 @@
+//! [`Problem`]: a condition that a role logs and shows in `mosaik inspect` while it persists.
+
+use {
+    crate::Untyped,
+    core::{any::Any, fmt::Display, time::Duration},
+    mosaik::{Network, inspect},
+    parking_lot::Mutex,
+    std::sync::{Arc, Weak},
+    tokio::time::Instant,
+};
+
+/// How long a problem may last before it is logged. A change of leader takes less.
+const WARNING_DELAY: Duration = Duration::from_secs(5);
+pub(crate) const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+
+/// The README lists these. None depends on whether a client has a message.
+#[derive(Clone, Copy)]
+pub(crate) struct Kind {
+    name: &'static str,
+    is_error: bool,
+    remedy: &'static str,
+}
+
+impl Kind {
+    pub(crate) const NO_COMMITTEE: Self = Self::error(
+        "no committee",
+        "Start a majority of the servers, with the same file and committee secret.",
+    );
+    pub(crate) const PAUSED_ROUNDS: Self = Self::error(
+        "paused rounds",
+        "Start the missing servers or clients, or finish the succession.",
+    );
+    pub(crate) const UNSENT_ENVELOPES: Self = Self::error(
+        "unsent envelopes",
+        "Check that an aggregator runs, and that it reaches the servers.",
+    );
+    pub(crate) const FORKED_HISTORY: Self = Self::error(
+        "forked history",
+        "Restart this server only if the log was rolled back on purpose.",
+    );
+    pub(crate) const MISSED_ROUNDS: Self = Self::warning(
+        "missed rounds",
+        "Check this client's link, or raise `round_deadline_ms` in a successor.",
+    );
+    pub(crate) const OUTDATED_CLIENTS: Self =
+        Self::warning("outdated clients", "Upgrade the clients.");
+    pub(crate) const FUTURE_ROUND: Self =
+        Self::warning("future round", "Wait, or start at an earlier round.");
+
+    const fn error(name: &'static str, remedy: &'static str) -> Self {
+        Self {
+            name,
+            is_error: true,
+            remedy,
+        }
+    }
+
+    const fn warning(name: &'static str, remedy: &'static str) -> Self {
+        Self {
+            is_error: false,
+            ..Self::error(name, remedy)
+        }
+    }
+}
+
+type Shown = Mutex<Option<inspect::Problem>>;
+
+/// Adds the problems of one role to its node's reports, until the last clone is dropped.
+#[derive(Clone)]
+pub(crate) struct Board {
+    subject: inspect::Subject,
+    problems: Arc<Mutex<Vec<Weak<Shown>>>>,
+    _source: Arc<dyn Any + Send + Sync>,
+}
+
+impl Board {
+    pub(crate) fn new(network: &Network, deployment: &Untyped) -> Self {
+        let problems = Arc::<Mutex<Vec<Weak<Shown>>>>::default();
+        let listed = Arc::clone(&problems);
+        let source = network.extend_reports(move |report| {
+            let listed = listed.lock();
+            report
+                .problems
+                .extend(listed.iter().filter_map(|it| it.upgrade()?.lock().clone()));
+        });
+        let subject = inspect::Subject::default();
+        Self {
+            subject,
+            problems,
+            _source: source,
+        }
+        .about(deployment)
+    }
+
+    /// Returns a board whose new problems name another deployment, such as a successor.
+    pub(crate) fn about(&self, deployment: &Untyped) -> Self {
+        let mut board = self.clone();
+        board.subject.id = deployment.deployment_id();
+        deployment.config.name().clone_into(&mut board.subject.name);
+        board
+    }
+
+    pub(crate) fn problem(&self, kind: Kind) -> Problem {
+        let (mut template, shown) = (inspect::Problem::default(), Arc::default());
+        (template.kind, template.remedy) = (kind.name.to_owned(), kind.remedy.to_owned());
+        (template.is_error, template.subject) = (kind.is_error, self.subject.clone());
+        let mut problems = self.problems.lock();
+        problems.retain(|it| it.strong_count() > 0);
+        problems.push(Arc::downgrade(&shown));
+        Problem {
+            template,
+            shown,
+            next_warning: None,
+        }
+    }
+}
+
+/// Reports a condition that persists, but not one that passes by itself.
+pub(crate) struct Problem {
+    template: inspect::Problem,
+    shown: Arc<Shown>,
+    next_warning: Option<Instant>,
+}
+
+impl Problem {
+    pub(crate) fn note(&mut self, text: impl Display) {
+        let now = Instant::now();
+        if now >= *self.next_warning.get_or_insert(now + WARNING_DELAY) {
+            tracing::warn!("{text}");
+            self.next_warning = Some(now + WARNING_INTERVAL);
+            *self.shown.lock() = Some(self.template.clone());
+        }
+        if let Some(shown) = &mut *self.shown.lock() {
+            shown.detail = text.to_string();
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        if self.next_warning.take().is_some() {
+            *self.shown.lock() = None;
+        }
+    }
+}
