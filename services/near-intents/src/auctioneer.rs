@@ -8,7 +8,7 @@ use {
         council::Council,
         deployment,
         failures::FailureLog,
-        handler,
+        handler, health,
         machine::{Announced, Machine, Notice, Proposal, Question, Reply, Seat},
         market,
         messages::{Ask, Bid, Open, Order, Update},
@@ -41,7 +41,6 @@ const TICK_INTERVAL: Duration = Duration::from_millis(20);
 const FOLLOWER_DELAY: Duration = Duration::from_millis(500);
 /// How long the log must be idle before the state digest is printed.
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
-const RELAYER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of messages processed concurrently. Receiving pauses at this limit.
 const MAX_MESSAGES: usize = 10_000;
 
@@ -128,7 +127,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     };
     tokio::spawn(node.clone().report_leadership());
     tokio::spawn(node.clone().report_state());
-    tokio::spawn(node.clone().report_missing_relayer());
+    tokio::spawn(health::watch(&network, node.council.clone()));
     tokio::spawn(meter::watch(node.group.clone()));
     tokio::spawn(node.clone().commit_ticks());
     tokio::spawn(node.clone().forward_notices(notices));
@@ -244,23 +243,6 @@ impl Auctioneer {
             }
             Notice::Asked(it, _) => matches!(self.council.offers(it.id()).await, Ok((_, false))),
             _ => false,
-        }
-    }
-
-    /// Warns when the market has been without a relayer for two checks in a row.
-    async fn report_missing_relayer(self) {
-        let mut misses = 0_u64;
-        loop {
-            tokio::time::sleep(RELAYER_CHECK_INTERVAL).await;
-            match self.council.require_relayer() {
-                Ok(()) => misses = 0,
-                Err(why) => {
-                    misses += 1;
-                    if misses == 2 {
-                        eprintln!("warning: {why}");
-                    }
-                }
-            }
         }
     }
 

@@ -203,6 +203,18 @@ impl Council {
         }
     }
 
+    /// Returns how far ahead a deadline must be for its message to be matched.
+    pub(crate) fn margin_ms(&self) -> u64 {
+        #[cfg(feature = "byzantine")]
+        // A replica that is not current refuses the call that asks this.
+        if let Backend::Byzantine(member) = &self.backend
+            && let Ok(margin_ms) = member.group.read(byzantine::Guarded::margin_ms)
+        {
+            return margin_ms;
+        }
+        self.market.rules.margin_ms
+    }
+
     /// Returns whether this relayer may record a transaction for the settlement now.
     pub(crate) fn may_record(&self, settlement: &Settlement) -> bool {
         match (&self.backend, settlement) {
@@ -234,7 +246,9 @@ impl Council {
     pub(crate) fn require_relayer(&self) -> Result<(), Failure> {
         let (catalog, tag) = (self.discovery.catalog(), self.market.tag());
         let mut relayers = catalog.iter().filter(|peer| peer.has_tag("relayer"));
-        if relayers.any(|peer| peer.has_tag(tag) || !peer.has_tag(FOLLOWS_CHAIN)) {
+        if self.is_byzantine()
+            || relayers.any(|peer| peer.has_tag(tag) || !peer.has_tag(FOLLOWS_CHAIN))
+        {
             return Ok(());
         }
         Err("no relayer is running, so matched intents wait".into())

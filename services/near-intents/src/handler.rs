@@ -1,4 +1,5 @@
-//! Answers the [calls](crate::calls) of users and solvers on an auctioneer.
+//! Answers the [calls](crate::calls) of users and solvers: on an auctioneer, or in a Byzantine market on
+//! their own replica.
 
 use {
     crate::{
@@ -118,7 +119,11 @@ async fn publish(clerk: &Clerk<'_>, order: Order) -> Result<Stage, Fault> {
     Ok(stage(clerk.council, hash).await?)
 }
 
-async fn answer(clerk: &Clerk<'_>, caller: &PeerId, call: Call) -> Result<Answer, Fault> {
+pub(crate) async fn answer(
+    clerk: &Clerk<'_>,
+    caller: &PeerId,
+    call: Call,
+) -> Result<Answer, Fault> {
     let council = clerk.council;
     Ok(match call {
         Call::Hello(_) => {

@@ -48,6 +48,7 @@ mod failures;
 mod file;
 mod gateway;
 mod handler;
+mod health;
 mod load;
 mod machine;
 mod market;

@@ -202,6 +202,8 @@ pub(crate) struct Machine {
     pub(crate) market: Arc<Market>,
     waiters: Waiters,
     pub(crate) auction: Auction,
+    /// Whether the next request for quotes causes a notice.
+    pub(crate) announces_requests: bool,
     seat: Seat,
     notices: broadcast::Sender<Notice>,
     meter: Meter,
@@ -218,6 +220,7 @@ impl Machine {
             auction: market.auction(),
             market,
             waiters,
+            announces_requests: true,
             seat,
             notices,
             meter: Meter::default(),
@@ -292,7 +295,7 @@ impl Machine {
                 }
                 update(hash);
             }
-            Event::Asked(id) => {
+            Event::Asked(id) if self.announces_requests => {
                 if let Some((request, true)) = self.auction.request(&id) {
                     notify(Notice::Asked(request.clone(), self.auction.ledger().fee()));
                 }

@@ -96,11 +96,6 @@ impl Node {
     /// Returns the market for a role whose key anybody can derive from the network's name.
     pub(crate) fn demo_market(&self) -> Result<Arc<Market>, Failure> {
         let market = self.market()?;
-        if market.charter.is_some() {
-            return Err(
-                "in a market with a `charter`, users and solvers connect to a gateway".into(),
-            );
-        }
         if !market.is_simulated {
             return Err(
                 "anybody can derive this demo role's secret key, so it runs only on a simulated chain".into(),
@@ -163,7 +158,12 @@ impl Node {
     ) -> Result<(Council, Receiver<Notice>), Failure> {
         #[cfg(feature = "byzantine")]
         if market.charter.is_some() {
-            return Box::pin(crate::byzantine::join(network, market, false)).await;
+            return Box::pin(crate::byzantine::join(
+                network,
+                market,
+                crate::byzantine::Host::Role,
+            ))
+            .await;
         }
         let key = self.key(market)?;
         if market

@@ -3,7 +3,7 @@
 use {
     super::{
         input::{Fact, Input},
-        member::{self, Member},
+        member::{self, Host, Member},
         quotas::PERIOD_MS,
     },
     crate::{
@@ -36,7 +36,12 @@ pub(crate) async fn run(
     let tickets = market.tickets.gateways.as_ref();
     let tickets = tickets.map(|rule| rule.load(&network, &market.tickets.directory));
     let tickets = tickets.transpose()?;
-    let (council, notices) = member::join(&network, &market, settings.corrupt).await?;
+    let host = if settings.corrupt {
+        Host::CorruptAuctioneer
+    } else {
+        Host::Role
+    };
+    let (council, notices) = member::join(&network, &market, host).await?;
     let Backend::Byzantine(member) = council.backend.clone() else {
         unreachable!("`join` returns no other");
     };

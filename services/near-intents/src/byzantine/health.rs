@@ -1,8 +1,11 @@
 //! Shows a node's problems in its log and in `mosaik inspect`.
 
 use {
-    super::machine::Guarded,
-    crate::machine::{Question, Reply},
+    super::{Host, machine::Guarded},
+    crate::{
+        health::{self, Kind},
+        machine::{Question, Reply},
+    },
     core::any::Any,
     mosaik::{Network, inspect, tickets::Jwt},
     mosaik_bft::{Group, Problem},
@@ -20,40 +23,33 @@ const TICKET_DELAY: Duration = Duration::from_secs(15);
 /// Includes its problems in the node's reports until it is dropped.
 pub(crate) type Inspected = Arc<dyn Any + Send + Sync>;
 
-/// Returns a problem of the market whose group this is.
-pub(crate) fn problem(
-    group: &Group<Guarded>,
-    (kind, remedy): (&str, &str),
-    detail: String,
-) -> inspect::Problem {
-    let (mut problem, charter) = (inspect::Problem::default(), group.charter());
-    (problem.subject.id, problem.subject.name) = (charter.id(), charter.name().to_owned());
-    (problem.kind, problem.remedy, problem.detail) = (kind.to_owned(), remedy.to_owned(), detail);
-    problem
+/// Names the market in problems.
+pub(crate) fn subject(group: &Group<Guarded>) -> inspect::Subject {
+    let charter = group.charter();
+    health::subject(charter.id(), charter.name())
 }
 
 /// Watches a replica for as long as the returned value lives.
-pub(super) fn watch(network: &Network, group: &Arc<Group<Guarded>>) -> Inspected {
+pub(super) fn watch(network: &Network, group: &Arc<Group<Guarded>>, host: Host) -> Inspected {
     let ticket = Ticket {
         discovery: network.discovery().clone(),
         since: Instant::now(),
     };
-    tokio::spawn(log(Arc::downgrade(group), ticket.clone()));
+    if host != Host::Library {
+        tokio::spawn(log(Arc::downgrade(group), ticket.clone()));
+    }
     let group = Arc::clone(group);
     network.extend_reports(move |report| {
         if let Some(why) = chain_trouble(&group) {
-            let remedy = "Check the auctioneers' RPC servers.";
-            let mut problem = problem(&group, ("unreadable chain", remedy), why);
-            problem.is_error = true;
-            report.problems.push(problem);
-        }
-        if ticket.counts(&group) == Some(false) {
-            let remedy =
-                "Check the ticket's peer and expiry, and the auctioneers' `tickets.gateways`.";
-            let kind = ("ticket not accepted", remedy);
             report
                 .problems
-                .push(problem(&group, kind, NOT_ACCEPTED.to_owned()));
+                .push(Kind::UnreadableChain.problem(subject(&group), why));
+        }
+        if ticket.counts(&group) == Some(false) {
+            let detail = NOT_ACCEPTED.to_owned();
+            report
+                .problems
+                .push(Kind::TicketNotAccepted.problem(subject(&group), detail));
         }
     })
 }

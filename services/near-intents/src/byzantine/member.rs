@@ -38,11 +38,21 @@ pub(crate) struct Member {
     _inspected: Inspected,
 }
 
+/// The program that a member is part of.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Host {
+    /// One of the service's roles, which prints its problems and waits for the group.
+    Role,
+    CorruptAuctioneer,
+    /// A user's or solver's program.
+    Library,
+}
+
 /// Joins the market's group, as a validator if that lists this node, and waits until it has a key.
 pub(crate) async fn join(
     network: &Network,
     market: &Arc<Market>,
-    is_corrupt: bool,
+    host: Host,
 ) -> Result<(Council, Receiver<Notice>), Failure> {
     let path = market
         .charter
@@ -59,16 +69,17 @@ pub(crate) async fn join(
     }
     let waiters = Waiters::default();
     let (machine, notices) = Machine::new(Arc::clone(market), Seat::Relayer, waiters.clone());
-    let group = Arc::new(if is_corrupt {
+    let group = Arc::new(if host == Host::CorruptAuctioneer {
         mosaik_bft::join_corrupt(network, &charter, Guarded::new(machine)).await?
     } else {
         mosaik_bft::join(network, &charter, Guarded::new(machine)).await?
     });
-    let inspected = health::watch(network, &group);
+    let inspected = health::watch(network, &group, host);
     // The stored state may know later validators than the file.
     group.reached(0).await?;
     let client = loop {
         match Client::connect(network, &group.charter()).await {
+            Err(ConnectError::Timeout(_)) if host == Host::Library => {}
             Err(why @ ConnectError::Timeout(_)) => eprintln!("waiting for the auctioneers: {why}"),
             connected => break connected?,
         }
@@ -174,7 +185,17 @@ impl Member {
         limit: Duration,
     ) -> Result<Result<(), Refusal>, Failure> {
         let seal = match &proposal {
-            Proposal::Ask(_) => Seal::None,
+            Proposal::Ask(request) => {
+                let id = request.id();
+                let verdict = self
+                    .submit(Input::Propose(proposal), Seal::None, limit + self.window)
+                    .await?;
+                // Otherwise the request would look as if no solver wanted to quote.
+                if self.group.read(|it| it.announcements.has_withheld(&id))? {
+                    return Err("too many requests for quotes from nodes without a ticket".into());
+                }
+                return Ok(verdict);
+            }
             // So many would not fit an envelope, and they settle in these groups anyway.
             Proposal::Publish(messages, terms)
                 if messages.len() > CANCELLATIONS_PER_SETTLEMENT

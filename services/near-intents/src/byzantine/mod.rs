@@ -10,7 +10,7 @@
 //! | `health` | a node's problems, for its log and `mosaik inspect` |
 //! | `founding` | the commands that print ids and the charter |
 //!
-//! The gateway is the same as in other markets, and `relayer::shared` has the work on the chain.
+//! The gateway is the same as in other markets, `client::observer` serves the library, and `relayer::shared` has the work on the chain.
 
 mod auctioneer;
 mod founding;
@@ -25,8 +25,8 @@ mod tests;
 pub(crate) use {
     auctioneer::run as run_auctioneer,
     founding::Founding,
-    health::problem,
+    health::subject,
     input::answer_id,
-    machine::Want,
-    member::{Member, join},
+    machine::{Guarded, Want},
+    member::{Host, Member, join},
 };

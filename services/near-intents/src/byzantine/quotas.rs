@@ -6,9 +6,9 @@
 use {
     crate::quota::Exceeded,
     mosaik::PeerId,
-    near_intents_core::auction::Needs,
+    near_intents_core::{Hash, auction::Needs},
     serde::{Deserialize, Serialize},
-    std::collections::BTreeMap,
+    std::collections::{BTreeMap, VecDeque},
 };
 
 /// The auctioneers vouch for a ticket's holder once in each period, for that period and the next.
@@ -23,6 +23,12 @@ const CALLS_PER_SECOND: u64 = 200;
 /// Senders without a ticket are refused while the state is larger, and all senders at twice this
 /// size. The group would halt at four times this size.
 const SHARED_STATE_BYTES: u64 = 64 << 20;
+
+/// The sealed quotes that requests without a ticket may cause: a rate per second, and a burst. In a
+/// window of 3 s, they take less than a third of a validator's pool.
+const SHARED_QUOTES: (u64, u64, u64) = (32, 1000, 64);
+/// A request counts as one quote for each known solver, up to this many.
+const MAX_SOLVERS: usize = 16;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Quotas {
@@ -134,6 +140,33 @@ impl Quotas {
         let meter = &mut self.of(sender).0.tgas;
         let is_allowed = meter.take(tgas, (per_hour, 3_600_000, per_hour), now_ms);
         is_allowed.then_some(()).ok_or(Exceeded::Gas)
+    }
+}
+
+/// Decides which requests without a ticket this node's solvers hear of.
+///
+/// A request costs its sender little, but each solver answers with a sealed quote, at the expense of its
+/// own ticket. This is not part of the group's state, so it protects a node as soon as that is upgraded.
+#[derive(Debug, Default)]
+pub(super) struct Announcements {
+    quotes: Meter,
+    /// The latest requests that were not announced.
+    withheld: VecDeque<Hash>,
+}
+
+impl Announcements {
+    pub(super) fn admit(&mut self, request: Hash, solvers: impl Iterator, now_ms: u64) -> bool {
+        let quotes = solvers.take(MAX_SOLVERS).count().max(1);
+        let is_admitted = self.quotes.take(quotes as u64, SHARED_QUOTES, now_ms);
+        if !is_admitted {
+            self.withheld.truncate(BURST as usize);
+            self.withheld.push_front(request);
+        }
+        is_admitted
+    }
+
+    pub(super) fn has_withheld(&self, request: &Hash) -> bool {
+        self.withheld.contains(request)
     }
 }
 

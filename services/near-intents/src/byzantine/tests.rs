@@ -7,7 +7,7 @@ use {
     },
     crate::{
         config,
-        machine::{Machine, Proposal, Question, Reply, Seat},
+        machine::{Machine, Notice, Proposal, Question, Reply, Seat},
         market::{self, ASSETS, Market},
         near::EXECUTE,
         quota::Exceeded,
@@ -77,6 +77,7 @@ impl ApplyContext for Context {
 struct World {
     market: Arc<Market>,
     machine: Guarded,
+    notices: tokio::sync::broadcast::Receiver<Notice>,
     ctx: Context,
 }
 
@@ -85,7 +86,8 @@ impl World {
     fn new() -> Self {
         let text = "name = 'm'\nchain_id = 'simulated'\ncontract = 'intents.near'\ncharter = 'c'";
         let market = Arc::new(config::parse(text).unwrap());
-        let (machine, _) = Machine::new(Arc::clone(&market), Seat::Relayer, Waiters::default());
+        let (machine, notices) =
+            Machine::new(Arc::clone(&market), Seat::Relayer, Waiters::default());
         let ids = (0..6).map(|byte| SecretKey::from_bytes(&[byte; 32]).public());
         let ctx = Context {
             ids: ids.collect(),
@@ -97,6 +99,7 @@ impl World {
         let mut world = Self {
             market,
             machine,
+            notices,
             ctx,
         };
         world.wait(0);
@@ -511,5 +514,53 @@ fn only_the_trouble_of_nearly_all_auctioneers_is_the_markets() {
             panic!("not an overview");
         };
         assert_eq!(overview.chain.unwrap().trouble.is_some(), is_shown);
+    }
+}
+
+#[test]
+fn an_upgraded_market_refuses_deadlines_that_a_dead_auctioneers_turn_would_pass() {
+    let mut world = World::new();
+    let wallet = market::wallet("tests", "alice");
+    // A replica that restores an old checkpoint replays the blocks after it by the old rules.
+    for (is_upgraded, valid_ms, is_accepted) in [
+        (false, 6500, true),
+        (true, 6500, false),
+        (true, 10_500, false),
+        (true, 11_500, true),
+        (false, 6500, true),
+    ] {
+        world.machine.set_upgraded(is_upgraded);
+        let mut payload = world.transfer("alice").payload().clone();
+        payload.deadline = near_intents_core::Deadline::from_millis(world.ctx.now_ms + valid_ms);
+        let message = Verified::new(wallet.sign(&payload)).unwrap();
+        let verdict = world.publish(GATEWAY, &message, Terms::default());
+        assert_eq!(
+            verdict.is_ok(),
+            is_accepted,
+            "{is_upgraded} {valid_ms}: {verdict:?}"
+        );
+    }
+}
+
+#[test]
+fn solvers_hear_of_few_requests_without_a_ticket_and_of_all_with_one() {
+    let mut world = World::new();
+    let period = world.ctx.now_ms / super::quotas::PERIOD_MS;
+    world.report(&[1, 2], &Fact::Holder(world.ctx.ids[GATEWAY], period));
+    let mut numbers = 0..;
+    for (sender, wait_ms, expected) in [(STRANGER, 0, 64), (GATEWAY, 0, 200), (STRANGER, 1000, 32)]
+    {
+        world.wait(wait_ms);
+        let asked = numbers
+            .by_ref()
+            .take(200)
+            .map(|number| world.ask(sender, number).unwrap());
+        let asked: Vec<_> = asked.collect();
+        let notices = core::iter::from_fn(|| world.notices.try_recv().ok());
+        let heard = notices.filter(|it| matches!(it, Notice::Asked(..))).count();
+        let withheld = asked
+            .iter()
+            .filter(|id| world.machine.announcements.has_withheld(id));
+        assert_eq!((heard, withheld.count()), (expected, 200 - expected));
     }
 }

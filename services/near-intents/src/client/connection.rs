@@ -1,24 +1,20 @@
-//! [`Connection`]: calls a market's auctioneers, and fails over between them.
+//! [`Connection`]: makes the calls of a user or solver, and repeats them after failures.
 
+#[cfg(feature = "byzantine")]
+use super::observer::Observer;
 use {
-    super::{Error, Signer, batches::Batches, fallback::Fallback, signer},
+    super::{Error, Signer, remote::Remote, signer},
     crate::{
-        auctioneer_key::AuctioneerKey,
-        calls::{self, Answer, Call, Fault, Party, Stage},
-        deployment::{self, Bound, NO_KEY},
-        market::{Market, shortened},
+        calls::{Answer, Call, Party, Stage},
+        market::Market,
     },
     core::fmt,
     mosaik::{
-        Datum, Network, UniqueId,
-        deployments::BindError,
-        discovery::{Discovery, PeerInfo},
-        functions::{CallError, Caller, Preference},
+        Network,
         futures::{
             FutureExt,
             future::{BoxFuture, Shared},
         },
-        tickets::Jwt,
     },
     near_intents_core::{Intent, Refusal, Salt, Verified},
     parking_lot::Mutex,
@@ -33,8 +29,6 @@ use {
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a refusal of tickets is repeated, because a new ticket takes time to spread.
 const TICKET_DELAY: Duration = Duration::from_secs(3);
-/// One attempt takes about 5 s, in which a busy machine may not find the auctioneers.
-const BIND_ATTEMPTS: u32 = 4;
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Half of the calls that an auctioneer runs for one node, so that watching never blocks publishing.
@@ -44,18 +38,17 @@ const SALT_MAX_AGE: Duration = Duration::from_secs(10);
 pub(super) struct Connection {
     pub(super) market: Market,
     pub(super) party: Party,
-    pub(super) bound: Bound,
-    /// Recognises the auctioneers, if the market has a key.
-    pub(super) validator: Option<Jwt>,
+    pub(super) link: Link,
     pub(super) watches: Semaphore,
-    caller: Caller<Call, Answer, Fault>,
-    batches: Batches,
-    /// Chooses the auctioneer. It changes after a failure, because one that is cut off still answers.
-    route: Mutex<UniqueId>,
     salt: Mutex<Option<(Instant, Salt)>>,
-    fallback: Fallback,
-    discovery: Discovery,
-    closed: Shared<BoxFuture<'static, ()>>,
+    pub(super) closed: Shared<BoxFuture<'static, ()>>,
+}
+
+/// Who answers the calls.
+pub(super) enum Link {
+    Remote(Box<Remote>),
+    #[cfg(feature = "byzantine")]
+    Observer(Arc<Observer>),
 }
 
 impl fmt::Debug for Connection {
@@ -64,69 +57,30 @@ impl fmt::Debug for Connection {
     }
 }
 
-async fn bind(network: &Network, market: &Market) -> Result<Bound, BindError> {
-    for _ in 1..BIND_ATTEMPTS {
-        match deployment::bind(network, market).await {
-            Err(BindError::Unreachable | BindError::NotServed) => {}
-            decided => return decided,
-        }
-    }
-    deployment::bind(network, market).await
-}
-
-/// Returns a caller that calls only the market's auctioneers, if a `validator` recognises them.
-fn caller_of<Req: Datum, Res: Datum>(
-    network: &Network,
-    function: UniqueId,
-    validator: Option<Jwt>,
-) -> Caller<Req, Res, Fault> {
-    let caller = network.functions().caller().with_function_id(function);
-    // `require_handler_ticket` would make the optional key part of the function's id.
-    let is_auctioneer = move |peer: &PeerInfo| {
-        validator
-            .as_ref()
-            .is_none_or(|it| peer.validate_ticket(it).is_ok())
-    };
-    caller.require(is_auctioneer).idempotent(true).build()
-}
-
 impl Connection {
     pub(super) async fn open(
         network: &Network,
         market: &Market,
         party: Party,
     ) -> Result<Arc<Self>, Error> {
-        if market.charter.is_some() {
-            // An auctioneer would read the quotes.
-            return Err(Error::config(
-                "a market with a `charter` is used through a gateway, which seals quotes and intents",
-            ));
-        }
-        let validator = market.auctioneer_key.map(AuctioneerKey::validator);
-        match validator {
-            None if !market.is_simulated => return Err(Error::config(NO_KEY)),
-            None if market.name.is_some() => tracing::warn!("{NO_KEY}"),
-            _ => {}
-        }
-        let caller = caller_of(network, calls::function(market), validator.clone());
-        let bound = bind(network, market).await?;
+        let link = match market.charter {
+            None => Link::Remote(Box::new(Remote::open(network, market).await?)),
+            #[cfg(feature = "byzantine")]
+            Some(_) => Link::Observer(Observer::of(network, market).await?),
+            #[cfg(not(feature = "byzantine"))]
+            Some(_) => {
+                return Err(Error::config(
+                    "a market with a `charter` needs the feature `byzantine` of the library `near-intents`",
+                ));
+            }
+        };
         let connection = Self {
             market: market.clone(),
             party,
-            fallback: Fallback::new(&bound, validator.as_ref()),
-            bound,
+            link,
             watches: Semaphore::new(MAX_WATCHES),
-            caller,
-            batches: Batches::new(caller_of(
-                network,
-                calls::batch_function(market),
-                validator.clone(),
-            )),
-            route: Mutex::new(UniqueId::random()),
             salt: Mutex::default(),
-            discovery: network.discovery().clone(),
             closed: network.closed().boxed().shared(),
-            validator,
         };
         connection.hello().await?;
         Ok(Arc::new(connection))
@@ -175,7 +129,10 @@ impl Connection {
         let (begun, mut delay) = (Instant::now(), MIN_RETRY_DELAY);
         let end = begun + TIMEOUT + Duration::from_millis(self.market.rules.window_ms);
         let mut cause = None;
-        let _publishing = matches!(call, Call::Publish(_)).then(|| self.batches.begin());
+        let _publishing = match (&self.link, &call) {
+            (Link::Remote(remote), Call::Publish(_)) => Some(remote.batches.begin()),
+            _ => None,
+        };
         loop {
             let is_first = delay == MIN_RETRY_DELAY;
             match Box::pin(self.attempt(call.clone(), end, is_first)).await {
@@ -188,7 +145,6 @@ impl Connection {
                 }
                 decided => return decided,
             }
-            *self.route.lock() = UniqueId::random();
             tokio::select! {
                 () = sleep(delay) => delay = MAX_RETRY_DELAY.min(delay * 2),
                 () = self.closed.clone() => return Err(Error::Closed),
@@ -196,51 +152,20 @@ impl Connection {
         }
     }
 
-    async fn attempt(&self, call: Call, end: Instant, may_share: bool) -> Result<Answer, Error> {
-        if !self.caller.when().is_online() {
-            return self.without_handler(call).await;
-        }
-        let route = *self.route.lock();
-        let batched = match &call {
-            Call::Publish(order) if may_share => self.batches.publish(order, route).await,
-            _ => None,
-        };
-        let answer = if let Some(answer) = batched {
-            answer.map(Answer::Stage).map_err(CallError::Application)
-        } else {
-            let request = self.caller.request(call).prefer(Preference::Sticky(route));
-            request.timeout(end - Instant::now()).send().await
-        };
-        answer.map_err(|why| match why {
-            CallError::Application(Fault::Refused(why)) => {
-                let why = Refusal::from(why);
-                if why == Refusal::InvalidSalt {
-                    *self.salt.lock() = None;
+    async fn attempt(&self, call: Call, end: Instant, is_first: bool) -> Result<Answer, Error> {
+        let answer = match &self.link {
+            Link::Remote(remote) => {
+                if !is_first {
+                    remote.reroute();
                 }
-                Error::Refused(why)
+                remote.attempt(call, end, is_first).await
             }
-            CallError::Application(Fault::NotAdmitted(why)) => Error::NotAdmitted(shortened(&why)),
-            CallError::Application(Fault::Quota(why)) => Error::Quota(shortened(&why)),
-            CallError::Application(Fault::Temporary(why)) => Error::Unavailable(shortened(&why)),
-            other => Error::Unavailable(other.to_string()),
-        })
-    }
-
-    async fn without_handler(&self, call: Call) -> Result<Answer, Error> {
-        let (catalog, id) = (self.discovery.catalog(), calls::function(&self.market));
-        let handlers = || catalog.iter().filter(|peer| peer.functions().contains(&id));
-        if handlers().next().is_none() {
-            // Auctioneers without the function cannot prove a key either.
-            if self.validator.is_none() && self.fallback.is_online() {
-                return self.fallback.answer(&self.bound, call).await;
-            }
-        } else if let Some(validator) = &self.validator
-            && handlers().all(|peer| peer.validate_ticket(validator).is_err())
-        {
-            return Err(Error::config(
-                "no auctioneer holds the file's `auctioneer_key`; is this the file of another market?",
-            ));
+            #[cfg(feature = "byzantine")]
+            Link::Observer(observer) => observer.attempt(call, end).await,
+        };
+        if matches!(answer, Err(Error::Refused(Refusal::InvalidSalt))) {
+            *self.salt.lock() = None;
         }
-        Err(Error::Unavailable("no auctioneer was found".into()))
+        answer
     }
 }

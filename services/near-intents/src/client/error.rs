@@ -1,6 +1,11 @@
 //! [`Error`]: why an operation of a user or solver failed.
 
-use {crate::Failure, core::fmt, mosaik::deployments::BindError, near_intents_core::Refusal};
+use {
+    crate::{Failure, calls::Fault, market::shortened},
+    core::fmt,
+    mosaik::deployments::BindError,
+    near_intents_core::Refusal,
+};
 
 /// Why an operation failed. `Debug` shows the message too, for programs that return it from `main`.
 #[derive(thiserror::Error)]
@@ -36,6 +41,15 @@ pub enum Error {
 impl Error {
     pub(crate) fn config(why: impl fmt::Display) -> Self {
         Self::Config(why.to_string())
+    }
+
+    pub(super) fn of(fault: Fault) -> Self {
+        match fault {
+            Fault::Refused(why) => Self::Refused(why.into()),
+            Fault::NotAdmitted(why) => Self::NotAdmitted(shortened(&why)),
+            Fault::Quota(why) => Self::Quota(shortened(&why)),
+            Fault::Temporary(why) => Self::Unavailable(shortened(&why)),
+        }
     }
 
     pub(super) fn unexpected() -> Self {

@@ -5,6 +5,9 @@ mod connection;
 mod error;
 mod fallback;
 mod filter;
+#[cfg(feature = "byzantine")]
+mod observer;
+mod remote;
 mod requests;
 mod signer;
 mod solver;

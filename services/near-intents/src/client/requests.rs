@@ -1,12 +1,23 @@
 //! [`Requests`]: the trades that a solver may quote for.
 
 use {
-    super::{Error, Filter, connection::Connection, user::VALIDITY},
+    super::{
+        Error, Filter,
+        connection::{Connection, Link},
+        remote::Remote,
+        user::VALIDITY,
+    },
     crate::{
         deployment::Item,
         messages::{Ask, Open},
     },
-    mosaik::{futures::StreamExt, primitives::Limits, streams::Consumer},
+    mosaik::{
+        futures::{
+            StreamExt,
+            stream::{self, BoxStream},
+        },
+        primitives::Limits,
+    },
     near_intents_core::{AccountId, Fee, Hash, TokenId, Verified, auction::Exact},
     std::{
         collections::{HashSet, VecDeque},
@@ -101,34 +112,71 @@ pub struct Requests {
 /// Merges the auctioneers' announcements. It runs as a task, because only the time of arrival tells a
 /// copy from an intent that has returned.
 struct Listener {
-    opened: Consumer<Open>,
-    asked: Consumer<Ask>,
+    announced: BoxStream<'static, Announcement>,
     memory: Duration,
     seen: HashSet<Hash>,
     by_age: VecDeque<(Instant, Hash)>,
 }
 
+enum Announcement {
+    Open(Open),
+    Ask(Ask),
+}
+
+async fn subscribe(
+    remote: &Remote,
+    filter: &Filter,
+) -> Result<BoxStream<'static, Announcement>, Error> {
+    let [open, ask] = filter.criteria();
+    ask.check(&Limits::DEFAULT)
+        .map_err(|why| Error::Config(format!("the filter has too many tokens: {why}")))?;
+    let (bound, validator) = (&remote.bound, remote.validator.as_ref());
+    let (opened, asked) = (
+        bound.consumer(Item::Opened, validator, open),
+        bound.consumer(Item::Asks, validator, ask),
+    );
+    for when in [opened.when(), asked.when()] {
+        timeout(SUBSCRIBE_TIMEOUT, when.subscribed())
+            .await
+            .map_err(|_| Error::Unavailable("no auctioneer accepted the subscription".into()))?;
+    }
+    Ok(stream::select(opened.map(Announcement::Open), asked.map(Announcement::Ask)).boxed())
+}
+
+/// Announces what the program's own replica applies.
+#[cfg(feature = "byzantine")]
+fn follow(
+    notices: broadcast::Receiver<crate::machine::Notice>,
+) -> BoxStream<'static, Announcement> {
+    use crate::machine::Notice;
+    let announced = stream::unfold(notices, async |mut notices| {
+        let announcement = match notices.recv().await {
+            Ok(Notice::Open(intent)) => Some(Announcement::Open(Open::new(&intent))),
+            Ok(Notice::Asked(request, fee)) => Ask::new(&request, fee).map(Announcement::Ask),
+            Ok(_) => None,
+            Err(RecvError::Lagged(missed)) => {
+                tracing::warn!(
+                    "the solver is too slow, and may have missed up to {missed} requests"
+                );
+                None
+            }
+            Err(RecvError::Closed) => return None,
+        };
+        Some((stream::iter(announcement), notices))
+    });
+    announced.flatten().boxed()
+}
+
 impl Requests {
     pub(super) async fn open(connection: Arc<Connection>, filter: Filter) -> Result<Self, Error> {
-        let [open, ask] = filter.criteria();
-        ask.check(&Limits::DEFAULT)
-            .map_err(|why| Error::Config(format!("the filter has too many tokens: {why}")))?;
-        let (bound, validator) = (&connection.bound, connection.validator.as_ref());
-        let (opened, asked) = (
-            bound.consumer(Item::Opened, validator, open),
-            bound.consumer(Item::Asks, validator, ask),
-        );
-        for when in [opened.when(), asked.when()] {
-            timeout(SUBSCRIBE_TIMEOUT, when.subscribed())
-                .await
-                .map_err(|_| {
-                    Error::Unavailable("no auctioneer accepted the subscription".into())
-                })?;
-        }
+        let announced = match &connection.link {
+            Link::Remote(remote) => subscribe(remote, &filter).await?,
+            #[cfg(feature = "byzantine")]
+            Link::Observer(observer) => follow(observer.notices()),
+        };
         let rules = &connection.market.rules;
         let listener = Listener {
-            opened,
-            asked,
+            announced: announced.take_until(connection.closed.clone()).boxed(),
             memory: MIN_MEMORY.max(Duration::from_millis(rules.window_ms)),
             seen: HashSet::new(),
             by_age: VecDeque::new(),
@@ -181,11 +229,12 @@ impl Listener {
         fee: Fee,
         sender: broadcast::Sender<(Instant, Request)>,
     ) {
-        loop {
-            let request = tokio::select! {
-                Some(open) = self.opened.next() => self.is_new(open.intent).then(|| Request::opened(open, fee)),
-                Some(ask) = self.asked.next() => self.is_new(ask.request).then(|| Request::asked(&ask)),
-                else => return,
+        while let Some(announcement) = self.announced.next().await {
+            let request = match announcement {
+                Announcement::Open(open) => {
+                    self.is_new(open.intent).then(|| Request::opened(open, fee))
+                }
+                Announcement::Ask(ask) => self.is_new(ask.request).then(|| Request::asked(&ask)),
             };
             if let Some(request) = request.flatten().filter(|it| filter.passes(it))
                 && sender.send((Instant::now(), request)).is_err()

@@ -38,7 +38,8 @@ impl<S: Signer> Solver<S> {
         Requests::open(Arc::clone(&self.connection), filter).await
     }
 
-    /// Signs a binding quote, and returns once a majority of the auctioneers has stored it.
+    /// Signs a binding quote, and returns once a majority of the auctioneers has stored it. In a
+    /// Byzantine market, the quote is sealed, and this returns when its window closes.
     ///
     /// `price` is the side that the request leaves open: how much of `token_out` the solver pays for
     /// [`Exact::In`], or how much of `token_in` it charges for [`Exact::Out`]. The solver's balances change

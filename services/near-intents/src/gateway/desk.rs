@@ -152,7 +152,7 @@ impl Desk {
     /// Leaves out cancellations whose nonces expire too soon for any message with them to be
     /// matched. They would make the auction refuse the other cancellations of the call.
     fn needed(&self, mut messages: Vec<Verified>) -> Vec<Verified> {
-        let soonest_ms = market::now_ms().saturating_add(self.council.market.rules.margin_ms);
+        let soonest_ms = market::now_ms().saturating_add(self.council.margin_ms());
         let is_needed = |message: &Verified| {
             let versioned = message.payload().nonce.contents().ok().flatten();
             versioned.is_none_or(|nonce| nonce.deadline.to_millis() > soonest_ms)

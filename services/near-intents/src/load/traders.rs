@@ -41,6 +41,9 @@ pub(super) fn users(network: &str) -> Vec<Wallet> {
 /// Publishes the planned intents, prints throughput and latency, and audits the settlements.
 pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let market = node.demo_market()?;
+    if market.charter.is_some() {
+        return Err("in a market with a `charter`, load goes through a gateway".into());
+    }
     // Only the audit needs a replica. It is closed while the users trade, because real ones have none.
     let auditor = async || {
         let network = node.join(&market, "auditor").await?;

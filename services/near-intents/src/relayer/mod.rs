@@ -34,6 +34,7 @@ use {
         Failure,
         council::Council,
         credentials::Credentials,
+        health::Kind,
         machine::{Notice, Overview, Seat},
         market::{ACCOUNTS, Market},
         near::Contract,
@@ -189,6 +190,13 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         }
         println!("deposits are made");
     }
+    let (link, subject) = (relayer.link.clone(), market.subject());
+    let _inspected = network.extend_reports(move |report| {
+        let trouble = link.as_ref().and_then(|link| link.trouble());
+        report
+            .problems
+            .extend(trouble.map(|why| Kind::IdleRelayer.problem(subject.clone(), why)));
+    });
     let Some(count) = settings.settlements else {
         loop {
             tokio::select! {

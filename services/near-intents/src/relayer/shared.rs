@@ -12,6 +12,7 @@ use {
         Failure,
         byzantine::{self, Member, Want},
         council::Council,
+        health::Kind,
         machine::Notice,
         market::Market,
         meter,
@@ -81,13 +82,8 @@ pub(crate) async fn run(
     health.spawn(watch_health(Arc::clone(&relayer.link)));
     let (link, group) = (Arc::clone(&relayer.link), Arc::clone(&relayer.member.group));
     let _inspected = network.extend_reports(move |report| {
-        let kind = (
-            "idle relayer",
-            "Check this auctioneer's RPC servers, and its keys' balances.",
-        );
-        let problem = link
-            .trouble()
-            .map(|why| byzantine::problem(&group, kind, why));
+        let describe = |why| Kind::IdleRelayer.problem(byzantine::subject(&group), why);
+        let problem = link.trouble().map(describe);
         report.problems.extend(problem);
     });
     let mut was_validator = None;

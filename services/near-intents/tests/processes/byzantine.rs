@@ -10,7 +10,7 @@ use {
         chain::{Chain, SALT, sign},
         client::{Client, Status, request},
         market::Market,
-        nodes::{PROGRAM, until},
+        nodes::until,
     },
     mosaik::{
         SecretKey,
@@ -19,10 +19,8 @@ use {
     },
     serde_json::{Value, json},
     std::{
-        collections::BTreeSet,
         fs,
         path::Path,
-        process::Command,
         thread,
         time::{Duration, UNIX_EPOCH},
     },
@@ -30,12 +28,6 @@ use {
 };
 
 const AUCTIONEERS: [&str; 4] = ["corrupt", "1", "2", "3"];
-
-fn output(arguments: &[&str]) -> String {
-    let output = Command::new(PROGRAM).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
 
 fn open(real: &Chain, fake: &Chain) -> (Market, Client) {
     let mut market = Market::configured("byzantine", "main", "simulated");
@@ -45,14 +37,11 @@ fn open(real: &Chain, fake: &Chain) -> (Market, Client) {
     market.replace_in_config("window_ms = 300", &settings);
     let root = market.directory.path().to_owned();
     let data = |name: &str| format!("--data-dir={}", root.join(name).display());
-    let id = |name| output(&["id", &market.network, &data(name)]);
-    let (ids, gateway) = (AUCTIONEERS.map(id), id("gateway").trim().parse().unwrap());
-    let config = market.write_config("charter", &real.address).unwrap();
-    let charter = output(&["charter", &config, &ids[0], &ids[1], &ids[2], &ids[3]]);
+    market.write_charter(AUCTIONEERS, &real.address);
+    let gateway = market.node_id("gateway").trim().parse().unwrap();
     let ticket = JwtTicketBuilder::new(EdDsaSigningKey::from_bytes([7; 32]));
     let ticket = ticket.expires_in(ChronoDuration::hours(1)).build(&gateway);
     let office = SecretKey::from_bytes(&[7; 32]).public().to_string();
-    fs::write(root.join("charter"), charter).unwrap();
     fs::write(root.join("office"), office).unwrap();
     fs::write(root.join("ticket"), ticket.data()).unwrap();
     for (number, name) in AUCTIONEERS.into_iter().enumerate() {
@@ -187,7 +176,7 @@ async fn a_corrupt_auctioneer_invents_no_balance_blocks_no_user_and_reads_no_quo
         "{status:?}"
     );
 
-    assert!(!problems(&market).await.contains("unreadable chain"));
+    assert!(!market.problems().await.contains("unreadable chain"));
     real.set_conditions(&json!({ "down": true }));
     let is_named = || {
         let answer = client.publish_once(&sign(mallory, transfer(alice, USDC, 1)));
@@ -199,23 +188,9 @@ async fn a_corrupt_auctioneer_invents_no_balance_blocks_no_user_and_reads_no_quo
     testkit::until("the outage in the market's state", || {
         client.get("/state")["chain"]["trouble"].is_string()
     });
-    let problems = problems(&market).await;
+    let problems = market.problems().await;
     assert!(
         problems.contains("unreadable chain") && problems.contains("idle relayer"),
         "{problems:?}"
     );
-}
-
-/// Returns the kinds of problems that the market's running nodes report.
-async fn problems(market: &Market) -> BTreeSet<String> {
-    let (network, mut kinds) = (market.network.as_str().into(), BTreeSet::new());
-    for node in mosaik::inspect::local_nodes() {
-        // The killed nodes do not answer.
-        if node.is_in(&network) == Some(true)
-            && let Ok(report) = node.report().await
-        {
-            kinds.extend(report.problems.into_iter().map(|it| it.kind));
-        }
-    }
-    kinds
 }

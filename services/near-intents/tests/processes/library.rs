@@ -21,6 +21,9 @@ use {
     testkit::future::within,
 };
 
+#[cfg(feature = "byzantine")]
+const VALIDATORS: [&str; 4] = ["0", "1", "2", "3"];
+
 struct World {
     chain: Chain,
     market: Market,
@@ -42,6 +45,34 @@ impl World {
             &[chain.credentials(0)],
         );
         market.nodes.wait_for_line("relayer", "is active");
+        Self::of(chain, market)
+    }
+
+    /// Starts a Byzantine market, whose auctioneers run `program` until they are restarted.
+    #[cfg(feature = "byzantine")]
+    fn start_byzantine(test: &str, program: String) -> Self {
+        let chain = Chain::start(&["alice", "bob"].map(Account::named));
+        let mut market = Market::configured(test, "main", "simulated");
+        let window_ms = testkit::seconds(4).as_millis().next_multiple_of(100);
+        market.replace_in_config(
+            "window_ms = 300",
+            &format!("charter = 'charter'\nwindow_ms = {window_ms}"),
+        );
+        market.nodes.first_program = program;
+        market.write_charter(VALIDATORS, &chain.address);
+        for (number, name) in VALIDATORS.into_iter().enumerate() {
+            let data = format!("--data-dir={}", market.directory.file(name).display());
+            market.start(
+                name,
+                "auctioneer",
+                &chain.address,
+                &[data, chain.credentials(number)],
+            );
+        }
+        Self::of(chain, market)
+    }
+
+    fn of(chain: Chain, market: Market) -> Self {
         Self {
             chain,
             market,
@@ -112,7 +143,92 @@ fn assert_fails(result: Result<impl Debug, Error>, cause: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_and_a_solver_quote_trade_and_cancel() {
-    let world @ World { usdc, near, .. } = &World::start("library", Market::protect);
+    quote_trade_and_cancel(&World::start("library", Market::protect)).await;
+}
+
+#[cfg(feature = "byzantine")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_and_a_solver_do_the_same_in_a_byzantine_market() {
+    let world = World::start_byzantine("sealed", PROGRAM.to_owned());
+    world.market.wait_for_chain().await;
+    quote_trade_and_cancel(&world).await;
+}
+
+#[cfg(feature = "byzantine")]
+#[tokio::test(flavor = "multi_thread")]
+async fn byzantine_auctioneers_are_upgraded_one_at_a_time_and_then_refuse_close_deadlines() {
+    let mut world = World::start_byzantine("margin", testkit::released(PROGRAM));
+    world.market.wait_for_chain().await;
+    // A user and a solver on one node share its replica, which is in its data directory.
+    let node = Network::builder(world.market.network.as_str()).with_preset(Preset::Local);
+    let node = node
+        .with_data_dir(world.market.directory.file("wallet"))
+        .build()
+        .await
+        .unwrap();
+    let (user, solver) = tokio::join!(world.user(&node, "alice"), world.solver(&node));
+    let (user, _solver) = (user.unwrap(), solver.unwrap());
+    let waiting = user.publish(&world.order(&user, 999).await).await.unwrap();
+    let mut tokens = near_intents_core::Amounts::default();
+    tokens.add(&world.usdc, 1).unwrap();
+    let receiver_id = Account::named("bob").id;
+    let intents = vec![near_intents_core::Intent::Transfer {
+        receiver_id,
+        tokens,
+    }];
+    let transfer = async |seconds| {
+        let order = user
+            .sign(intents.clone(), Duration::from_secs(seconds))
+            .await;
+        user.publish(&order.unwrap()).await
+    };
+    for name in VALIDATORS {
+        world.market.nodes.kill(name);
+        world.market.nodes.restart(name);
+        world
+            .market
+            .nodes
+            .wait_for_line(name, "validates and relays");
+        world.assert_settles(transfer(600).await.unwrap()).await;
+    }
+    world
+        .market
+        .wait_for_problem("pending upgrade", false)
+        .await;
+    assert_fails(transfer(9).await, "deadline");
+    assert_eq!(
+        *user.follow(waiting.hash()).await.unwrap().status(),
+        Status::Pending
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inspect_shows_an_unreadable_chain_and_a_missing_relayer() {
+    let mut world = World::start("inspect", |_| {});
+    let node = world.node().await;
+    let user = world.user(&node, "alice").await.unwrap();
+    let order = world.order(&user, 1 << 100).await;
+    world.chain.set_conditions(&json!({ "down": true }));
+    let shown = async {
+        world
+            .market
+            .wait_for_problem("unreadable chain", true)
+            .await;
+        world.market.wait_for_problem("idle relayer", true).await;
+    };
+    // The order makes the relayer read the chain.
+    let publish = async {
+        assert_fails(user.publish(&order).await, "cannot read the chain");
+        core::future::pending().await
+    };
+    tokio::select! { () = shown => {}, () = publish => {} }
+    assert!(!world.market.problems().await.contains("missing relayer"));
+    world.market.nodes.kill("relayer");
+    world.market.wait_for_problem("missing relayer", true).await;
+}
+
+async fn quote_trade_and_cancel(world: &World) {
+    let World { usdc, near, .. } = world;
     let nodes = [world.node().await, world.node().await];
     let user = world.user(&nodes[0], "alice").await.unwrap();
     let solver = world.solver(&nodes[1]).await.unwrap();

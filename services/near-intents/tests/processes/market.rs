@@ -7,7 +7,7 @@ use {
         client::{Client, KEYS},
         nodes::{Nodes, until},
     },
-    std::fs,
+    std::{collections::BTreeSet, fs},
     testkit::TempDir,
 };
 
@@ -118,6 +118,29 @@ impl Market {
         self.start_gateway(rpc, 100_000)
     }
 
+    /// Returns the kinds of problems that the market's running nodes report.
+    pub(crate) async fn problems(&self) -> BTreeSet<String> {
+        let (network, mut kinds) = (self.network.as_str().into(), BTreeSet::new());
+        for node in mosaik::inspect::local_nodes() {
+            // The killed nodes do not answer.
+            if node.is_in(&network) == Some(true)
+                && let Ok(report) = node.report().await
+            {
+                kinds.extend(report.problems.into_iter().map(|it| it.kind));
+            }
+        }
+        kinds
+    }
+
+    pub(crate) async fn wait_for_problem(&self, kind: &str, is_reported: bool) {
+        testkit::future::within(kind, async {
+            while self.problems().await.contains(kind) != is_reported {
+                tokio::time::sleep(core::time::Duration::from_millis(200)).await;
+            }
+        })
+        .await;
+    }
+
     /// Returns the running auctioneer that was the last to become the leader.
     pub(crate) fn leader(&self) -> &'static str {
         let since = |name| Some((self.nodes.said(name, "leads")?.0, name));
@@ -137,6 +160,36 @@ impl Market {
     /// Returns the latest state that each auctioneer has printed.
     pub(crate) fn states(&self) -> [Option<String>; 3] {
         AUCTIONEERS.map(|name| Some(self.nodes.said(name, "commands: state")?.1))
+    }
+}
+
+#[cfg(feature = "byzantine")]
+impl Market {
+    fn output(&self, arguments: &[&str]) -> String {
+        let output = std::process::Command::new(&self.nodes.first_program)
+            .args(arguments)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    pub(crate) async fn wait_for_chain(&self) {
+        self.nodes.wait_for_line("0", "validates and relays");
+        self.wait_for_problem("unreadable chain", false).await;
+    }
+
+    /// Creates a node's data directory, and returns its id.
+    pub(crate) fn node_id(&self, name: &str) -> String {
+        let data = format!("--data-dir={}", self.directory.file(name).display());
+        self.output(&["id", &self.network, &data])
+    }
+
+    pub(crate) fn write_charter(&self, auctioneers: [&str; 4], rpc: &str) {
+        let ids = auctioneers.map(|name| self.node_id(name));
+        let config = self.write_config("charter", rpc).unwrap();
+        let charter = self.output(&["charter", &config, &ids[0], &ids[1], &ids[2], &ids[3]]);
+        fs::write(self.directory.file("charter"), charter).unwrap();
     }
 }
 

@@ -261,6 +261,12 @@ impl Auction {
         }
     }
 
+    /// Replaces [`Config::margin_ms`]. All replicas must do so between the same two commands.
+    #[doc(hidden)]
+    pub const fn set_margin_ms(&mut self, margin_ms: u64) {
+        self.config.margin_ms = margin_ms;
+    }
+
     /// Returns the auction's current time plus the time reserved for settling. Only messages
     /// with a later deadline can be matched.
     fn soonest_deadline(&self) -> Deadline {

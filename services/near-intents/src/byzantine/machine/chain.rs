@@ -16,6 +16,8 @@ use {
 const TURN_MS: u64 = 6000;
 /// A record may take this long to be ordered after its turn.
 const TURN_GRACE_MS: u64 = 2000;
+/// The time that a settlement needs once a working auctioneer has its turn.
+const SETTLING_MS: u64 = 5000;
 /// The longest reason that is kept, in bytes.
 const MAX_TEXT: usize = 400;
 
@@ -46,6 +48,19 @@ impl Guarded {
             .is_some_and(|at| all[at as usize] == *who)
             && recorded.count() < Submission::MAX_SENT / all.len()
             && !self.books.wants.contains_key(&settlement.id)
+    }
+
+    /// Returns how far ahead a deadline must be. A settlement may first wait out the turns of all
+    /// faulty auctioneers. The setting is part of the market's id, so it is only a minimum.
+    pub(crate) fn margin_ms(&self) -> u64 {
+        let faulty = self.books.validators.len().saturating_sub(1) as u64 / 3;
+        let needed = u64::from(self.is_upgraded) * (faulty * TURN_MS + SETTLING_MS);
+        needed.max(self.inner.market.rules.margin_ms)
+    }
+
+    pub(super) fn update_margin(&mut self) {
+        let margin_ms = self.margin_ms();
+        self.inner.auction.set_margin_ms(margin_ms);
     }
 
     fn apply_chain(&mut self, command: ChainCommand) {

@@ -10,7 +10,7 @@ pub(crate) use chain::Want;
 use {
     super::{
         input::{Denial, Input, answer_id},
-        quotas::Quotas,
+        quotas::{Announcements, Quotas},
     },
     crate::{
         machine::{Machine, Proposal, Question, Reply, committed_ms},
@@ -62,6 +62,9 @@ struct Books {
 pub(crate) struct Guarded {
     inner: Machine,
     books: Books,
+    /// Whether the group has left the rules of 0.6.0, under which stored blocks must replay.
+    is_upgraded: bool,
+    pub(super) announcements: Announcements,
 }
 
 fn encoded_len(value: &impl Serialize) -> usize {
@@ -85,8 +88,12 @@ impl Write for Counter {
 impl Guarded {
     pub(super) fn new(mut inner: Machine) -> Self {
         inner.apply_at(0, Command::Upgrade, |_| {});
-        let books = Books::default();
-        Self { inner, books }
+        Self {
+            inner,
+            books: Books::default(),
+            is_upgraded: false,
+            announcements: Announcements::default(),
+        }
     }
 
     pub(crate) fn answer(&self, question: Question) -> Reply {
@@ -136,6 +143,13 @@ impl Guarded {
         if matches!(proposal, Proposal::Ask(_)) && now_ms >= self.books.parameters_ms + ACTIVE_MS {
             self.want_routine(0);
         }
+        let is_unticketed_request = matches!(proposal, Proposal::Ask(_))
+            && assessment.verdict.is_ok()
+            && self.vouched_until_ms(sender) == 0;
+        self.inner.announces_requests = !is_unticketed_request || {
+            let solvers = self.inner.auction.solvers();
+            self.announcements.admit(subject, solvers, now_ms)
+        };
         let mut verdict = Ok(());
         self.inner.apply_at(now_ms, proposal.into(), |event| {
             if let Event::Refused {
@@ -264,6 +278,7 @@ impl mosaik_bft::Machine for Guarded {
     fn tick(&mut self, ctx: &dyn ApplyContext) {
         let now_ms = committed_ms(ctx) / SLOT_MS * SLOT_MS;
         ctx.validators().clone_into(&mut self.books.validators);
+        self.update_margin();
         if now_ms == self.now_ms() {
             return;
         }
@@ -286,5 +301,10 @@ impl mosaik_bft::Machine for Guarded {
         } else if now_ms >= self.books.parameters_ms + interval_ms {
             self.want_routine(0);
         }
+    }
+
+    fn set_upgraded(&mut self, is_upgraded: bool) {
+        self.is_upgraded = is_upgraded;
+        self.update_margin();
     }
 }
