@@ -12,6 +12,8 @@ use {
 /// How long a problem may last before it is logged. A change of leader takes less.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 pub(crate) const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+/// A problem that is no longer noted may have ended without a chance to clear it.
+const LIFETIME: Duration = Duration::from_secs(80);
 
 /// The README lists these. None depends on whether a client has a message.
 #[derive(Clone, Copy)]
@@ -63,7 +65,8 @@ impl Kind {
     }
 }
 
-type Shown = Mutex<Option<inspect::Problem>>;
+/// A problem, and when it was last noted.
+type Shown = Mutex<Option<(inspect::Problem, Instant)>>;
 
 /// Adds the problems of one role to its node's reports, until the last clone is dropped.
 #[derive(Clone)]
@@ -79,9 +82,9 @@ impl Board {
         let listed = Arc::clone(&problems);
         let source = network.extend_reports(move |report| {
             let listed = listed.lock();
-            report
-                .problems
-                .extend(listed.iter().filter_map(|it| it.upgrade()?.lock().clone()));
+            let shown = listed.iter().filter_map(|it| it.upgrade()?.lock().clone());
+            let current = shown.filter(|(_, noted)| noted.elapsed() < LIFETIME);
+            report.problems.extend(current.map(|(problem, _)| problem));
         });
         let subject = inspect::Subject::default();
         Self {
@@ -128,10 +131,10 @@ impl Problem {
         if now >= *self.next_warning.get_or_insert(now + WARNING_DELAY) {
             tracing::warn!("{text}");
             self.next_warning = Some(now + WARNING_INTERVAL);
-            *self.shown.lock() = Some(self.template.clone());
+            *self.shown.lock() = Some((self.template.clone(), now));
         }
-        if let Some(shown) = &mut *self.shown.lock() {
-            shown.detail = text.to_string();
+        if let Some((shown, noted)) = &mut *self.shown.lock() {
+            (shown.detail, *noted) = (text.to_string(), now);
         }
     }
 
