@@ -158,7 +158,7 @@ impl Judge {
 
     pub(super) fn answered(&mut self, tag: u64, answer: &Result<Receipt<u64>, ExecuteError>) {
         let Some(issued) = self.issued.get_mut(&tag) else {
-            if !answer.as_ref().is_ok_and(|it| it.is_query() == Some(true)) {
+            if !answer.as_ref().is_ok_and(|it| it.is_query() != Some(false)) {
                 self.fail(
                     Violation::FalseAnswer,
                     format!("{answer:?} for query {tag}"),

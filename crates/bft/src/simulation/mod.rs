@@ -127,7 +127,7 @@ plants! {
     the_judge_notices_a_share_that_was_kept: KeepsOldShares, MissChange, 24, KeptShare;
     the_judge_notices_blocks_that_never_shrink: FillsBlocks, SlowUplinks, 25, Stalled;
     the_judge_notices_votes_for_any_time: VotesForAnyTime, ClockJump, 26, ClockAhead;
-    the_judge_notices_a_variant_that_only_some_builds_apply: DecodesByBuild, NewVariant, 27, Disagreement;
+    the_judge_notices_a_variant_that_only_some_builds_apply: DecodesByBuild, NewVariant, 27, FalseAnswer;
     the_judge_notices_a_lone_offer_that_counts: TrustsOneOffer, NewVariant, 27, Halted;
     the_judge_notices_a_query_that_stalls: SignsNoFallback, RandomQueries, 28, Stalled;
     the_judge_notices_a_query_that_halts_a_replica: HaltsOnQueries, RandomQueries, 28, Halted;

@@ -562,7 +562,13 @@ impl World {
             Some(life) if node.is_honest => life.status.borrow().height >= self.height,
             _ => !node.is_honest || node.is_retired,
         };
+        // A leader needs ten turns to spend its budget.
+        let has_had_turns = |node: &Node| {
+            node.status()
+                .is_some_and(|it| it.height > 12 * self.charter.validators().len() as u64)
+        };
         self.events.is_empty()
+            && (self.behaviour != Behaviour::BurnBudget || self.nodes.iter().any(has_had_turns))
             && self.clients.iter().all(Client::is_settled)
             && self.change.as_ref().is_none_or(|it| it.is_complete)
             && self.deploy.as_ref().is_none_or(|it| it.is_complete)
