@@ -159,8 +159,8 @@ pub enum Halt {
     /// The consensus engine stopped, usually because it could not write its journal.
     #[error("the consensus engine stopped: {0}")]
     Engine(String),
-    /// The block at this height has a variant that the validators have added, and this program lacks.
-    #[error("block {0} has a variant that this program lacks; upgrade the program")]
+    /// The block at this height may use a variant that the validators have added, and this program lacks.
+    #[error("block {0} may use a variant that this program lacks; upgrade the program")]
     Outdated(u64),
 }
 

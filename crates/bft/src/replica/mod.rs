@@ -13,6 +13,7 @@ pub(crate) mod membership;
 pub(crate) mod rules;
 pub(crate) mod sequencer;
 mod types;
+mod variants;
 
 use {
     crate::{
@@ -271,8 +272,8 @@ impl<M: Machine> Replica<M> {
             self.audit.count(Rejected::GarbageCiphertext);
             return Ok(None);
         };
-        let body = Body::decode(&body).filter(|it| self.rules.admit(it));
-        if (body.as_ref()).is_some_and(|it| self.rules.lack_variants_of(it)) {
+        let body = Body::decode(&body).filter(|it| !self.rules.are_premature::<M>(it));
+        if (body.as_ref()).is_some_and(|it| self.rules.may_be_unknown::<M>(it)) {
             return Err(Halt::Outdated(height));
         }
         let work = body.as_ref().and_then(Work::decode);

@@ -8,18 +8,18 @@
 //! An offer is a block's first envelope, addressed to no group. Validators of 0.6.0 skip it.
 
 use {
-    super::types::Types,
+    super::{types::Types, variants::Variants},
     crate::{
         block::Block,
         envelope::{Body, Head, Sealing},
-        machine::Machine,
+        machine::{Machine, contained, decode_whole},
         message,
         planted::{Plant, planted},
         roster::Validators,
         status::Halt,
     },
     bytes::Bytes,
-    mosaik::{Digest, PeerId},
+    mosaik::{Datum, Digest, PeerId},
     std::collections::BTreeMap,
 };
 
@@ -34,6 +34,9 @@ pub(crate) struct Rules {
     founded: Types,
     /// `None` under the rules of 0.6.0, where each replica accepts what its own types decode.
     agreed: Option<Types>,
+    /// The variants of commands and of queries that only this program has, or only the group.
+    added: [Variants; 2],
+    lacked: [Variants; 2],
     /// The changes from the group's types to this program's, unless the group has adopted those.
     offer: Option<Bytes>,
     /// The offer in each validator's latest block since the last checkpoint.
@@ -55,12 +58,30 @@ pub(super) fn is_offer(head: &Head) -> bool {
     head.group == OFFER_ADDRESS
 }
 
+/// Returns whether any item has one of the variants, or `None` if an item does not decode.
+fn search<M: Machine>(body: &Body, variants: &Variants) -> Option<bool> {
+    fn among<T: Datum>(items: &[Bytes], variants: &Variants) -> Option<bool> {
+        let has = |item| Some(variants.occur_in(&decode_whole::<T>(item)?));
+        items
+            .iter()
+            .try_fold(false, |any, item| Some(any | has(item)?))
+    }
+    let search = if body.is_query {
+        among::<M::Query>
+    } else {
+        among::<M::Command>
+    };
+    contained(|| search(&body.items, variants)).ok()?
+}
+
 impl Rules {
     pub(super) fn new<M: Machine>() -> Self {
         let mut rules = Self {
             own: Types::of::<M>(),
             founded: Types::of::<M>(),
             agreed: None,
+            added: Default::default(),
+            lacked: Default::default(),
             offer: None,
             offers: BTreeMap::new(),
         };
@@ -74,6 +95,10 @@ impl Rules {
         (self.own.check(current)).or_else(|halt| current.check(&self.own).or(Err(halt)))?;
         let changes = self.own.changes_from(current);
         self.offer = (agreed.is_none() || !changes.is_empty()).then(|| message::encode(&changes));
+        let binding = agreed.as_ref().filter(|_| !planted(Plant::DecodesByBuild));
+        let binding = binding.unwrap_or(&self.own);
+        self.added = self.own.variants_beyond(binding);
+        self.lacked = binding.variants_beyond(&self.own);
         self.agreed = agreed;
         self.offers.clear();
         Ok(())
@@ -93,18 +118,17 @@ impl Rules {
         validators.iter().copied().filter(lacks).collect()
     }
 
-    /// Returns whether the group knows the variants of these items.
-    pub(crate) fn admit(&self, body: &Body) -> bool {
-        let agreed = self.agreed.as_ref();
-        agreed.is_none_or(|it| it.have_variants_of(body)) || planted(Plant::DecodesByBuild)
+    /// Returns whether the items have a variant that this program knows, and the group does not yet.
+    pub(crate) fn are_premature<M: Machine>(&self, body: &Body) -> bool {
+        let added = &self.added[usize::from(body.is_query)];
+        !added.is_empty() && search::<M>(body, added) == Some(true)
     }
 
-    /// Returns whether this program lacks a variant of items that the group admits.
-    pub(super) fn lack_variants_of(&self, body: &Body) -> bool {
-        self.is_upgraded()
-            && self.offer.is_some()
-            && !self.own.have_variants_of(body)
-            && !planted(Plant::DecodesByBuild)
+    /// Returns whether the items may have a variant that the group knows, and this program does not.
+    /// Such an item cannot be told from a malformed one.
+    pub(super) fn may_be_unknown<M: Machine>(&self, body: &Body) -> bool {
+        let lacked = &self.lacked[usize::from(body.is_query)];
+        !lacked.is_empty() && search::<M>(body, lacked).is_none()
     }
 
     /// Counts the offer of an executed block. An adopted one applies from the next block on.

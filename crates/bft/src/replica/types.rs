@@ -4,11 +4,9 @@
 //! the group's history when it restarts. Every checkpoint therefore has the founders' types.
 
 use {
-    crate::{envelope::Body, machine::Machine, status::Halt},
-    mosaik::{
-        Datum,
-        dynamic::{Id, Node, Shape, Value},
-    },
+    super::variants::Variants,
+    crate::{machine::Machine, status::Halt},
+    mosaik::dynamic::{Id, Node, Shape},
     serde::{Deserialize, Serialize},
     std::{collections::HashSet, sync::Arc},
 };
@@ -29,12 +27,12 @@ impl Types {
         Self(shapes.map(|shape| shape.map(Arc::unwrap_or_clone)))
     }
 
-    /// Returns whether the items use only variants that these types have.
-    pub(super) fn have_variants_of(&self, body: &Body) -> bool {
-        let has_enum = |shape: &&Shape| shape.nodes().iter().any(|it| matches!(it, Node::Enum(_)));
-        let shape = self.0[usize::from(body.is_query)].as_ref().filter(has_enum);
-        shape
-            .is_none_or(|it| (body.items.iter()).all(|item| Value::decode_as(it, it, item).is_ok()))
+    /// Returns the variants of commands and of queries that `other` lacks.
+    pub(super) fn variants_beyond(&self, other: &Self) -> [Variants; 2] {
+        [0, 1].map(|at| {
+            let shapes = self.0[at].as_ref().zip(other.0[at].as_ref());
+            shapes.map_or_else(Variants::default, |(new, old)| Variants::appended(new, old))
+        })
     }
 
     /// Returns the shapes in which these types differ from `other`.
@@ -77,12 +75,18 @@ impl Types {
 
 /// Returns whether `new` is `old`, apart from more variants at the end of enums.
 fn extends(new: &Shape, old: &Shape) -> bool {
+    counterparts(new, old).is_some()
+}
+
+/// If `new` [`extends`] `old`, returns its nodes that correspond to one of `old`.
+pub(super) fn counterparts<'s>(new: &'s Shape, old: &'s Shape) -> Option<Vec<&'s Node>> {
+    let mut nodes = Vec::new();
     let (mut open, mut seen) = (vec![(0, 0)], HashSet::<(Id, Id)>::new());
     while let Some(ids) = open.pop() {
         let [Some(ours), Some(theirs)] =
             [(new, ids.0), (old, ids.1)].map(|(shape, id)| shape.nodes().get(usize::from(id)))
         else {
-            return false;
+            return None;
         };
         let is_alike = match (ours, theirs) {
             (Node::Struct(a), Node::Struct(b)) => {
@@ -102,13 +106,14 @@ fn extends(new: &Shape, old: &Shape) -> bool {
             (a, b) => a == b,
         };
         if !is_alike {
-            return false;
+            return None;
         }
+        nodes.push(ours);
         let parts = ours.parts().zip(theirs.parts());
         open.extend(parts.filter(|ids| seen.insert(*ids)));
     }
     // One self-describing part changes the encoding of the whole value.
-    new.needs_names() == old.needs_names()
+    (new.needs_names() == old.needs_names()).then_some(nodes)
 }
 
 #[cfg(test)]

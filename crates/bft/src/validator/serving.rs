@@ -24,7 +24,8 @@ const MAX_RECORDS: usize = 64;
 fn is_premature<M: Machine>(envelope: &Envelope, replica: &Replica<M>) -> bool {
     replica.rules.offer().is_some()
         && envelope.head.sealing == Sealing::Plain
-        && Body::decode(&envelope.body()).is_some_and(|body| !replica.rules.admit(&body))
+        && Body::decode(&envelope.body())
+            .is_some_and(|body| replica.rules.are_premature::<M>(&body))
 }
 
 impl Validator {
