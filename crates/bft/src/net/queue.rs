@@ -103,7 +103,9 @@ mod tests {
     fn guests_that_do_not_read_are_dropped_until_all_queues_fit_together() {
         let queues: Vec<_> = (0..100).map(|_| Queue::default()).collect();
         let message = Bytes::from(vec![0; (1 << 20) - ENTRY_BYTES]);
-        queues.iter().for_each(|it| it.push(message.clone()));
+        for queue in &queues {
+            queue.push(message.clone());
+        }
         // The first guest has read its message, and has another.
         queues[0].take().now_or_never().unwrap();
         assert_eq!(queues[0].take().now_or_never(), None);

@@ -219,7 +219,7 @@ async fn inspect_shows_an_unreadable_chain_and_a_missing_relayer() {
     // The order makes the relayer read the chain.
     let publish = async {
         assert_fails(user.publish(&order).await, "cannot read the chain");
-        core::future::pending().await
+        core::future::pending::<()>().await;
     };
     tokio::select! { () = shown => {}, () = publish => {} }
     assert!(!world.market.problems().await.contains("missing relayer"));

@@ -90,7 +90,7 @@ fn problems(tool: &Tool) -> BTreeSet<String> {
         .filter(|node| node.is_in(&name.into()) == Some(true));
     let reports = tokio::runtime::Runtime::new()
         .unwrap()
-        .block_on(join_all(nodes.map(|node| node.report())));
+        .block_on(join_all(nodes.map(mosaik::inspect::LocalNode::report)));
     // The killed node does not answer.
     let problems = reports
         .into_iter()
