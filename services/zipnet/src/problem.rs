@@ -42,7 +42,7 @@ impl Kind {
     );
     pub(crate) const MISSED_ROUNDS: Self = Self::warning(
         "missed rounds",
-        "Check this client's link, or raise `round_deadline_ms` in a successor.",
+        "If rounds are not paused, check this client's link, or raise `round_deadline_ms` in a successor.",
     );
     pub(crate) const OUTDATED_CLIENTS: Self =
         Self::warning("outdated clients", "Upgrade the clients.");

@@ -136,6 +136,18 @@ impl World {
         let is_next = |node: &Node| next.contains(&node.key.public());
         let honest = self.nodes.iter().filter(|it| it.is_honest && is_next(it));
         self.judge.lock().honest = honest.map(|it| it.key.public()).collect();
+        // Newcomers that started from a checkpoint have no earlier receipts, so such calls end as unknown.
+        let judge = self.judge.lock();
+        if !judge
+            .honest
+            .iter()
+            .any(|it| self.charter.founders().contains(it))
+        {
+            for client in &mut self.clients {
+                client.unsettled.retain(|tag, _| !judge.has_applied(*tag));
+            }
+        }
+        drop(judge);
         let mut spare = absentee.map_or(0, |_| next.max_faulty());
         for at in 0..self.nodes.len() {
             let node = &mut self.nodes[at];

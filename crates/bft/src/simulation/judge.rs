@@ -133,6 +133,12 @@ impl Judge {
         self.issued.insert(tag, issued);
     }
 
+    pub(super) fn has_applied(&self, tag: u64) -> bool {
+        self.issued
+            .get(&tag)
+            .is_some_and(|it| it.position.is_some())
+    }
+
     fn by_id(&mut self, id: &Digest) -> Option<&mut Issued> {
         self.issued.get_mut(self.tags.get(id)?)
     }

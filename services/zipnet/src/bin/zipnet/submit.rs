@@ -59,6 +59,11 @@ impl Submit {
             () = stopped(false) => match tally.pending.len() {
                 0 if self.stay => Ok(()),
                 0 => Err("interrupted".into()),
+                MAX_PENDING => Err(format!(
+                    "interrupted before {MAX_PENDING} of the messages landed; the first may still do so. \
+                     Any after message {} were not sent",
+                    tally.pending[MAX_PENDING - 1]
+                ).into()),
                 count => Err(format!(
                     "interrupted before {count} of the messages landed; the first may still do so"
                 ).into()),
