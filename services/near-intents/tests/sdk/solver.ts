@@ -13,7 +13,7 @@ import { eventually } from "./wait.js";
 /** How many units the solver pays for each unit that it gets. */
 export const PRICE = 2n;
 /** How much longer than requested its quotes are valid. */
-const EXTRA_MS = 30_000;
+const EXTRA_MS = 36_000;
 
 export interface Request {
   quote_id: string;
