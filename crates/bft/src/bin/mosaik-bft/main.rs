@@ -5,6 +5,7 @@ mod cluster;
 mod demo;
 mod ledger;
 mod operate;
+mod output;
 mod receipts;
 
 use {

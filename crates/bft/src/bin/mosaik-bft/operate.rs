@@ -4,6 +4,7 @@ use {
     crate::{
         Failure,
         ledger::{self, Ledger},
+        output::{at, say},
         receipts,
     },
     core::time::Duration,
@@ -15,7 +16,6 @@ use {
     mosaik_toolkit::{eprintln, network::parse_peer_id},
     std::{
         fs,
-        io::Write,
         mem::discriminant,
         path::{Path, PathBuf},
     },
@@ -109,14 +109,6 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
-}
-
-pub(crate) fn say(line: impl core::fmt::Display) -> Result<(), Failure> {
-    Ok(writeln!(std::io::stdout(), "{line}")?)
-}
-
-pub(crate) fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
-    move |error| format!("{}: {error}", path.display())
 }
 
 fn ledger_charter(path: &Path) -> Result<Charter, Failure> {

@@ -3,7 +3,7 @@
 use {
     crate::{
         Failure,
-        operate::{at, say},
+        output::{at, say},
     },
     mosaik::{Bytes, Digest},
     mosaik_bft::{Charter, CommandsError},
