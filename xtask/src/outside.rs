@@ -27,7 +27,12 @@ const PACKAGES: [&str; 9] = [
     "mosaik-primitives",
 ];
 /// The packages that only the command-line tool needs.
-const TOOL: [&str; 3] = ["mosaik-cli", "mosaik-relay", "mosaik-toolkit"];
+const TOOL: [&str; 4] = [
+    "mosaik-cli",
+    "mosaik-http",
+    "mosaik-relay",
+    "mosaik-toolkit",
+];
 /// The pages whose programs must compile without any of mosaik's features.
 const FIRST_STEPS: [&str; 2] = ["README.md", "docs/tutorial.md"];
 /// The page whose blocks are the parts of a single program.

@@ -9,6 +9,8 @@ mod end;
 mod functions;
 mod groups;
 #[cfg(target_os = "linux")]
+mod http;
+#[cfg(target_os = "linux")]
 mod idle;
 mod inspection;
 #[cfg(target_os = "linux")]
@@ -39,6 +41,7 @@ mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
 mosaik-bench end ROLE …   one process of `cargo xtask compare`
 mosaik-bench regions …    groups, calls and bulk data across a long link
 mosaik-bench servers …    what dropped objects and greedy clients cost servers
+mosaik-bench http TOOL    the HTTP API of that program, beside etcd's gateway
 mosaik-bench links        a stream on awkward links, beside the kernel's TCP
 mosaik-bench idle [N]…    how soon N processes meet, and what they then cost (20 and 100)
 
@@ -132,11 +135,11 @@ fn main() -> ExitCode {
         #[cfg(target_os = "linux")]
         (Some(regions::COMMAND), _) => return regions::main(std::env::args().skip(2)),
         #[cfg(target_os = "linux")]
-        (Some(command @ (idle::COMMAND | links::COMMAND)), _) => {
-            let run = if command == idle::COMMAND {
-                idle::main
-            } else {
-                links::main
+        (Some(command @ (http::COMMAND | idle::COMMAND | links::COMMAND)), _) => {
+            let run = match command {
+                http::COMMAND => http::main,
+                idle::COMMAND => idle::main,
+                _ => links::main,
             };
             let words: Vec<_> = std::env::args().skip(2).collect();
             let outcome = run(&words).inspect_err(|error| eprintln!("{error}"));

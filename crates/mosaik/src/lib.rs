@@ -52,6 +52,8 @@ pub mod functions;
 #[cfg(fuzzing)]
 #[doc(hidden)]
 pub mod fuzzing;
+#[doc(hidden)]
+pub mod gateway;
 pub mod groups;
 pub mod keepers;
 pub mod network;

@@ -29,7 +29,8 @@ mod server;
 mod session;
 mod share;
 mod tickets;
-mod tls;
+#[doc(hidden)]
+pub mod tls;
 
 pub use {
     access::Access,

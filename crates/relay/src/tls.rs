@@ -1,4 +1,4 @@
-//! The relay's TLS certificate, which can be replaced without a restart.
+//! The TLS certificate of a relay or of the HTTP API, which can be replaced without a restart.
 
 use {
     crate::config::{Error, TlsFiles},
@@ -19,7 +19,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The certificate currently served, and the files from which it is reloaded.
 #[derive(Debug)]
-pub(crate) struct Certificate {
+pub struct Certificate {
     files: TlsFiles,
     provider: Arc<CryptoProvider>,
     current: RwLock<(Contents, Arc<CertifiedKey>)>,
@@ -28,11 +28,12 @@ pub(crate) struct Certificate {
 type Contents = (Vec<u8>, Vec<u8>);
 
 impl Certificate {
+    /// Reads the files.
     #[expect(
         deprecated,
         reason = "the provider with post-quantum algorithms needs a C compiler, and clients use this one, too"
     )]
-    pub(crate) fn load(files: TlsFiles) -> Result<Arc<Self>, Error> {
+    pub fn load(files: TlsFiles) -> Result<Arc<Self>, Error> {
         let provider = Arc::new(ring::default_provider());
         let contents = read(&files)?;
         let key = parse(&files, &contents, &provider)?;
@@ -43,7 +44,8 @@ impl Certificate {
         }))
     }
 
-    pub(crate) fn config(self: &Arc<Self>) -> Result<ServerConfig, Error> {
+    /// Returns the settings of a server that has this certificate.
+    pub fn config(self: &Arc<Self>) -> Result<ServerConfig, Error> {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider));
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| invalid_file(&self.files.key, &error))?;
@@ -52,7 +54,7 @@ impl Certificate {
     }
 
     /// Reloads the files when they change. Keeps the old certificate if the new one is invalid.
-    pub(crate) async fn renew(self: Arc<Self>) {
+    pub async fn renew(self: Arc<Self>) {
         let mut refused = None;
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;

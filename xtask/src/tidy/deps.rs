@@ -148,6 +148,9 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                     name != "near-intents" || dependency["optional"] != true
                 }
                 None if name == "mosaik-cli" => {
+                    internal && !["mosaik", "mosaik-http", "mosaik-relay"].contains(&to)
+                }
+                None if name == "mosaik-http" => {
                     internal && !["mosaik", "mosaik-relay"].contains(&to)
                 }
                 None => internal && to != "mosaik",

@@ -25,7 +25,7 @@ const LAYERS: &[&[&str]] = &[
     &["deployments", "testing"],
     &["tee", "declare"],
     &["zones"],
-    &["fuzzing"],
+    &["fuzzing", "gateway"],
     &["lib"],
 ];
 

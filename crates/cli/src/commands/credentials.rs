@@ -75,6 +75,15 @@ pub(crate) enum CredentialsCommand {
         #[arg(long)]
         finish: bool,
     },
+    /// Print a secret bearer token with a file's rights, for the HTTP API.
+    Token {
+        /// The credentials of a service or an admin.
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: PathBuf,
+        /// The token's lifetime, which ends with the file's at the latest.
+        #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_time)]
+        expires_in: Duration,
+    },
     /// Print a ticket with a file's rights, for a node of mosaik 0.6.0.
     Ticket {
         /// The service's credentials.
@@ -205,6 +214,22 @@ fn rotate(path: &Path, is_finish: bool) -> Result<(), Failure> {
     Ok(())
 }
 
+fn token(file: &Path, lifetime: Duration) -> Result<(), Failure> {
+    let credentials = parsed::<Credentials>(file)?;
+    let (token, id) = credentials
+        .token(lifetime)
+        .map_err(|why| in_file(file, why))?;
+    say!(
+        "the token of {} has the id {id}. It expires at {}, or when the credentials {} are revoked",
+        credentials.holder(),
+        expiry(&credentials)
+            .min(Utc::now() + lifetime)
+            .trunc_subsecs(0),
+        credentials.id()
+    );
+    Ok(writeln!(io::stdout(), "{token}")?)
+}
+
 async fn revoke(revoked: &Path, client: &Client) -> Result<(), Failure> {
     let text = revoked.to_string_lossy();
     let is_id = !revoked.exists() && text.trim().chars().all(|it| it.is_ascii_hexdigit());
@@ -236,6 +261,7 @@ pub(crate) async fn run(command: CredentialsCommand) -> Result<(), Failure> {
         CredentialsCommand::Inspect { file } => inspect(&file),
         CredentialsCommand::Revoke { revoked, client } => revoke(&revoked, &client).await,
         CredentialsCommand::Rotate { root, finish } => rotate(&root.path, finish),
+        CredentialsCommand::Token { file, expires_in } => token(&file, expires_in),
         CredentialsCommand::Ticket {
             file,
             peer,

@@ -160,43 +160,42 @@ pub(crate) async fn revoke(RevokeArgs { all, grants: args }: RevokeArgs) -> Resu
         (named.right, &named.objects) == (held.right, &held.objects)
             && (args.group.is_empty() || named.group == held.group)
     };
-    args.client
-        .run_secured(async |cluster| {
-            let held = cluster
-                .grants()
-                .await?
-                .grants
-                .into_iter()
-                .filter(|it| it.service == args.service);
-            let (gone, kept): (Vec<_>, Vec<_>) =
-                held.partition(|held| all || named.iter().any(|it| means(it, held)));
-            cluster.revoke(&gone).await?;
-            for grant in &gone {
-                say!("revoked {}", safe(&grant.to_string()));
-            }
-            for grant in kept
-                .iter()
-                .filter(|kept| named.iter().any(|it| overlap(&it.objects, &kept.objects)))
-            {
-                say!("still granted: {}", safe(&grant.to_string()));
-            }
-            // A typing mistake must not look like a revocation.
-            match named
-                .iter()
-                .find(|it| !gone.iter().any(|held| means(it, held)))
-            {
-                Some(missing) => Err(Failure::new(format!(
-                    "there is no grant {}; see `mosaik grants`",
-                    safe(&missing.to_string())
-                ))),
-                None if gone.is_empty() => Err(Failure::new(format!(
-                    "service {:?} has no grants",
-                    args.service
-                ))),
-                None => Ok(()),
-            }
-        })
-        .await
+    Box::pin(args.client.run_secured(async |cluster| {
+        let held = cluster
+            .grants()
+            .await?
+            .grants
+            .into_iter()
+            .filter(|it| it.service == args.service);
+        let (gone, kept): (Vec<_>, Vec<_>) =
+            held.partition(|held| all || named.iter().any(|it| means(it, held)));
+        cluster.revoke(&gone).await?;
+        for grant in &gone {
+            say!("revoked {}", safe(&grant.to_string()));
+        }
+        for grant in kept
+            .iter()
+            .filter(|kept| named.iter().any(|it| overlap(&it.objects, &kept.objects)))
+        {
+            say!("still granted: {}", safe(&grant.to_string()));
+        }
+        // A typing mistake must not look like a revocation.
+        match named
+            .iter()
+            .find(|it| !gone.iter().any(|held| means(it, held)))
+        {
+            Some(missing) => Err(Failure::new(format!(
+                "there is no grant {}; see `mosaik grants`",
+                safe(&missing.to_string())
+            ))),
+            None if gone.is_empty() => Err(Failure::new(format!(
+                "service {:?} has no grants",
+                args.service
+            ))),
+            None => Ok(()),
+        }
+    }))
+    .await
 }
 
 pub(crate) async fn limit(args: LimitArgs) -> Result<(), Failure> {

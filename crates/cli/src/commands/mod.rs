@@ -10,6 +10,7 @@ pub(crate) mod dashboard;
 pub(crate) mod deployments;
 pub(crate) mod dht;
 pub(crate) mod doctor;
+pub(crate) mod gateway;
 pub(crate) mod grants;
 pub(crate) mod group;
 pub(crate) mod id;
@@ -118,6 +119,9 @@ pub(crate) enum Command {
     /// Keep every collection, lock and topic that clients open, until interrupted.
     #[command(after_help = server::HELP)]
     Server(server::ServerArgs),
+    /// Serve maps, topics, queues, locks and functions over HTTP, until interrupted.
+    #[command(after_help = gateway::HELP)]
+    Gateway(gateway::GatewayArgs),
     /// List, add, replace and retire the keepers of all groups.
     #[command(after_help = keeper::HELP)]
     Keeper(keeper::KeeperArgs),
@@ -179,6 +183,7 @@ impl Command {
             | Self::Dashboard(_)
             | Self::Demo(_)
             | Self::Dht(_)
+            | Self::Gateway(_)
             | Self::Lock(_)
             | Self::Map(_)
             | Self::Peers(_)
@@ -221,6 +226,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Queue(args) => Box::pin(queue::run(args)).await,
         Command::Topic(command) => Box::pin(topic::run(command)).await,
         Command::Server(args) => Box::pin(server::run(args)).await,
+        Command::Gateway(args) => Box::pin(gateway::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,
         Command::Ls(args) => Box::pin(objects::list(args)).await,
         Command::Drop(args) => Box::pin(objects::drop(args)).await,

@@ -1,12 +1,13 @@
 //! `mosaik server`: keeps the collections of stateless programs.
 
 use {
+    super::gateway::{self, HttpArgs},
     crate::{
         admission::{RoleArgs, Rule},
         args::{ListenArgs, NetworkArgs},
         environment,
         failure::Failure,
-        session::{self, interrupted, say},
+        session::{self, say},
     },
     bytes::Bytes,
     clap::{Args, ValueHint},
@@ -68,6 +69,8 @@ pub(crate) struct ServerArgs {
     /// Refuse writes that add data while all keys, values and topics' state exceed this many bytes [default: 4294967296]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_bytes: Option<u64>,
+    #[command(flatten)]
+    http: HttpArgs,
 }
 
 struct Health {
@@ -110,6 +113,13 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
             .with_prometheus_addr(args.metrics)
     });
     let network = session::start(node.with_data_dir(directory)).await?;
+    let gateway = match args.http.bind(&network, &args.validator) {
+        Ok(gateway) => gateway,
+        Err(failure) => {
+            network.close().await;
+            return Err(failure);
+        }
+    };
     for address in network.local().addr().ip_addrs() {
         say!("join with --peer {}@{address}", network.local().id());
     }
@@ -129,7 +139,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let outcome = tokio::select! {
         biased;
         Err(error) = server.run(&network) => Err(Failure::new(error.to_string())),
-        () = interrupted() => Ok(()),
+        () = gateway::serve(&network, gateway) => Ok(()),
         never = watch_health(&network, &health) => match never {},
         never = serve_health(listener, health.subscribe()) => match never {},
     };

@@ -187,12 +187,7 @@ fn the_page_works_in_chromium() {
         if !directory.join("node_modules/playwright-core").is_dir() {
             return Err(format!("run `npm ci` in {}", directory.display()));
         }
-        let browser = find("chromium").or_else(|why| {
-            ["chromium-browser", "google-chrome"]
-                .into_iter()
-                .find_map(on_path)
-                .ok_or(why)
-        })?;
+        let browser = browser()?;
         Ok((find("node")?, browser))
     };
     let Some((node, browser)) = or_skip("Node.js, Playwright and Chromium", programs()) else {
@@ -217,4 +212,13 @@ fn the_page_works_in_chromium() {
     let status = test.wait(seconds(240));
     let output = [test.lines(), test.said()].concat().join("\n");
     assert!(status.success(), "{output}");
+}
+
+pub(crate) fn browser() -> Result<std::path::PathBuf, String> {
+    find("chromium").or_else(|why| {
+        ["chromium-browser", "google-chrome"]
+            .into_iter()
+            .find_map(on_path)
+            .ok_or(why)
+    })
 }

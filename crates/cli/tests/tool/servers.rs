@@ -1,6 +1,7 @@
 //! Tests `mosaik server` and `mosaik keeper`.
 
 mod credentials;
+mod http;
 mod many;
 mod objects;
 

@@ -116,7 +116,7 @@ mod site;
 mod token;
 mod transaction;
 mod type_names;
-mod types;
+pub(crate) mod types;
 mod value;
 mod version;
 mod when;

@@ -59,7 +59,7 @@ fn fields<'a, const N: usize>(
     Ok(values)
 }
 
-fn secret(hex: &str) -> Option<SecretKey> {
+pub(super) fn secret(hex: &str) -> Option<SecretKey> {
     Some(SecretKey::from_bytes(Digest::from_hex(hex)?.as_bytes()))
 }
 

@@ -21,6 +21,7 @@ mod access;
 mod certificate;
 mod decisions;
 mod file;
+pub(crate) mod guest;
 #[cfg(test)]
 mod tests;
 mod validator;
@@ -45,6 +46,12 @@ pub(crate) fn fuzz(bytes: &[u8]) -> bool {
         text.parse::<Root>().is_ok(),
         certificate::Presented::verify(bytes, &[]).is_ok(),
         postcard::from_bytes::<Notice>(bytes).is_ok(),
+        guest::verify(
+            bytes,
+            &"fuzz".into(),
+            &iroh::SecretKey::from_bytes(&[1; 32]).public(),
+        )
+        .is_some(),
     ]
     .contains(&true)
 }

@@ -72,7 +72,7 @@ impl MapKeys {
         request: &[u8],
     ) -> Claiming {
         // Mix in the caller's id, so that different callers can use the same idempotency key.
-        let key = key.derive(context.caller().id().as_bytes());
+        let key = key.derive(context.key_scope(discovery).as_bytes());
         let me = discovery.catalog().local_id();
         let claim = ClaimedCall {
             id: Digest::random(),

@@ -3,8 +3,9 @@
 use {
     super::trace::TraceContext,
     crate::{
+        discovery::Discovery,
         peer::{PeerEntry, PeerInfo},
-        primitives::UniqueId,
+        primitives::{Digest, UniqueId},
         util::impl_debug,
     },
     core::{
@@ -66,13 +67,25 @@ impl CallContext {
         }))
     }
 
-    /// The caller's discovery entry.
+    /// The caller's discovery entry. For a call through the HTTP API, it has only the caller's id and tickets.
     pub fn caller(&self) -> &PeerEntry {
         &self.0.caller
     }
 
     pub(crate) fn caller_info(&self) -> &PeerInfo {
         &self.0.caller
+    }
+
+    /// Returns what keeps the idempotency keys of callers apart. A guest may repeat a call through another gateway, and
+    /// with a newer token.
+    pub(crate) fn key_scope(&self, discovery: &Discovery) -> Digest {
+        let caller = &self.0.caller;
+        if !caller.is_guest() {
+            return Digest::from_bytes(*caller.id().as_bytes());
+        }
+        let holder = discovery.access().and_then(|it| it.holder(caller));
+        let holder = holder.map(|(holder, _)| holder.to_string());
+        Digest::hash(b"mosaik guests").derive(holder.unwrap_or_default())
     }
 
     /// Returns only the caller's discovery entry.

@@ -12,6 +12,7 @@ use {
         requirements::{INQUIRY, Variants},
     },
     crate::{
+        credentials::guest::Guest,
         discovery::Discovery,
         peer::PeerInfo,
         transport::links::{Links, Protocol},
@@ -41,7 +42,7 @@ const QUIET_PERIOD: Duration = Duration::from_millis(100);
 
 /// Creates the handlers and callers of one node. Cheap to clone.
 #[derive(Clone)]
-pub struct Functions(pub(super) Arc<Inner>);
+pub struct Functions(pub(super) Arc<Inner>, Option<Arc<Guest>>);
 
 pub(super) struct Inner {
     pub(super) links: Links,
@@ -57,19 +58,22 @@ impl_debug! { Functions { .. } }
 
 impl Functions {
     pub(crate) fn start(links: &Links, discovery: &Discovery, config: Config) -> Self {
-        let functions = Self(Arc::new(Inner {
-            links: links.clone(),
-            discovery: discovery.clone(),
-            config,
-            quota: CallQuota::new(links.limits()),
-            meter: Meter::new(&[label("network", links.network_id())]),
-            shutdown: Shutdown::default(),
-            handlers: RwLock::default(),
-        }));
+        let functions = Self(
+            Arc::new(Inner {
+                links: links.clone(),
+                discovery: discovery.clone(),
+                config,
+                quota: CallQuota::new(links.limits()),
+                meter: Meter::new(&[label("network", links.network_id())]),
+                shutdown: Shutdown::default(),
+                handlers: RwLock::default(),
+            }),
+            None,
+        );
         // `Functions` owns `links`, so a strong reference in this callback would form a cycle.
         let weak = Arc::downgrade(&functions.0);
         links.serve(Protocol::Function, move |incoming| {
-            let functions = weak.upgrade().map(Self);
+            let functions = weak.upgrade().map(|inner| Self(inner, None));
             async move {
                 match functions {
                     Some(functions) if incoming.resource == INQUIRY => {
@@ -84,6 +88,21 @@ impl Functions {
             }
         });
         functions
+    }
+
+    /// Returns a handle whose callers act for `guest`.
+    pub(crate) fn acting_for(&self, guest: Guest) -> Self {
+        Self(Arc::clone(&self.0), Some(Arc::new(guest)))
+    }
+
+    pub(crate) fn guest(&self) -> Option<&Guest> {
+        self.1.as_deref()
+    }
+
+    /// Returns the id under which handlers know this handle's callers.
+    pub(crate) fn caller_id(&self) -> PeerId {
+        self.guest()
+            .map_or_else(|| self.0.links.local_id(), |it| *it.entry.id())
     }
 
     /// Resolves when the network begins to close, and waits for running calls.

@@ -30,6 +30,8 @@ const MAX_INLINE_BYTES: usize = 8 << 10;
 /// Buffer capacity for a typical request header.
 const ASK_BYTES: usize = 128;
 const HEAD_BYTES: usize = 5;
+/// The version of a header with a guest. Earlier releases refuse it, and so cannot mistake the gateway for the caller.
+const GUEST_VERSION: u16 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ask {
@@ -44,10 +46,20 @@ pub(super) struct Ask {
     pub(super) trace: Option<TraceContext>,
     /// Whether the caller expects a stream of responses.
     pub(super) many: bool,
+    /// The proof of the guest for which the caller acts. It follows the other fields, under [`GUEST_VERSION`].
+    #[serde(skip)]
+    pub(super) guest: Option<Bytes>,
 }
 
 impl Versioned for Ask {
     const VERSION: u16 = 1;
+}
+
+#[derive(Serialize, Deserialize)]
+struct ForGuest(Ask, Bytes);
+
+impl Versioned for ForGuest {
+    const VERSION: u16 = GUEST_VERSION;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -71,8 +83,13 @@ impl Ask {
         };
         let mut greeting = BytesMut::with_capacity(ASK_BYTES + front);
         greeting.put_u16_le(0);
-        greeting.put_u16_le(Self::VERSION);
-        codec::serialize_into(self, &mut greeting)?;
+        if let Some(guest) = &self.guest {
+            greeting.put_u16_le(GUEST_VERSION);
+            codec::serialize_into(&(self, guest), &mut greeting)?;
+        } else {
+            greeting.put_u16_le(Self::VERSION);
+            codec::serialize_into(self, &mut greeting)?;
+        }
         let len = greeting.len() - 2;
         let len = u16::try_from(len).map_err(|_| EncodeError::SerializeBufferFull)?;
         greeting[..2].copy_from_slice(&len.to_le_bytes());
@@ -90,7 +107,16 @@ impl Ask {
         if rest.len() < len {
             return Err(AskError::Short);
         }
-        let ask = Self::from_versioned(&rest.split_to(len), len)?;
+        let header = rest.split_to(len);
+        let ask = if header.starts_with(&GUEST_VERSION.to_le_bytes()) {
+            let ForGuest(ask, guest) = ForGuest::from_versioned(&header, len)?;
+            Self {
+                guest: Some(guest),
+                ..ask
+            }
+        } else {
+            Self::from_versioned(&header, len)?
+        };
         if rest.len() > ask.request_bytes as usize {
             return Err(AskError::Long);
         }
@@ -264,6 +290,7 @@ mod tests {
             key: Some(Digest::hash(b"key")),
             trace: Some(TraceContext::begin()),
             many: true,
+            guest: None,
         }
     }
 

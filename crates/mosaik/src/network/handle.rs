@@ -14,6 +14,7 @@ use {
     },
     crate::{
         channels::Channels,
+        credentials::{self, Holder, guest::Guest},
         discovery::Discovery,
         functions::Functions,
         groups::Groups,
@@ -84,7 +85,7 @@ pub struct Network {
     pub(crate) keepers: Option<Arc<keepers::Client>>,
     pub(crate) locator: Arc<keepers::Locator>,
     set_aside: Option<PathBuf>,
-    inherited: Box<Inherited>,
+    inherited: Arc<Inherited>,
     /// The running subsystems, or `None` once `close` or `drop` has begun to shut them down.
     running: Option<Arc<Running>>,
 }
@@ -279,7 +280,7 @@ impl Network {
             keepers: client,
             locator,
             set_aside,
-            inherited: Box::new(Inherited::of(&config)),
+            inherited: Arc::new(Inherited::of(&config)),
             running: Some(Arc::new(running)),
         })
     }
@@ -354,6 +355,42 @@ impl Network {
         let source = Arc::new(Source(source));
         self.discovery.links().probes().add(&source);
         source
+    }
+
+    /// Returns a handle whose callers, topics and [client handles](crate::collections::client) have the rights of a bearer
+    /// token and of `tickets`, and none of this node's. Use nothing else of it. It does not keep the node running.
+    #[doc(hidden)]
+    pub fn acting_for(
+        &self,
+        token: Option<&str>,
+        tickets: &[&str],
+    ) -> Result<Self, credentials::Error> {
+        let guest = Guest::new(token, tickets, self.network_id(), &self.local.id())?;
+        let functions = self.functions.acting_for(guest);
+        Ok(Self {
+            local: self.local.clone(),
+            discovery: self.discovery.clone(),
+            streams: self.streams.clone(),
+            locator: Arc::new(self.locator.calling_with(&functions)),
+            functions,
+            groups: self.groups.clone(),
+            channels: self.channels.clone(),
+            data_dir: None,
+            collections: OnceLock::new(),
+            topics: OnceLock::new(),
+            keepers: None,
+            set_aside: None,
+            inherited: Arc::clone(&self.inherited),
+            running: None,
+        })
+    }
+
+    /// Returns whose token this handle [acts for](Self::acting_for), or why the token is invalid by now. Returns `None` if
+    /// the node has no credentials.
+    #[doc(hidden)]
+    pub fn guest_holder(&self) -> Option<Result<Holder, String>> {
+        let guest = self.functions.guest()?;
+        Some(self.discovery.access()?.holder_of_guest(&guest.entry))
     }
 
     /// Replaces the [relay token](NetworkBuilder::with_relay_token). Connections are not

@@ -17,6 +17,8 @@ pub struct PeerInfo {
 enum Held {
     Signed(Arc<SignedPeerEntry>),
     Unsigned(Arc<PeerEntry>),
+    /// A caller for which a gateway acts. No catalog has it.
+    Guest(Arc<PeerEntry>),
 }
 
 impl PeerInfo {
@@ -32,6 +34,17 @@ impl PeerInfo {
             entry: Held::Unsigned(entry),
             rtt,
         }
+    }
+
+    pub(crate) const fn guest(entry: Arc<PeerEntry>) -> Self {
+        Self {
+            entry: Held::Guest(entry),
+            rtt: None,
+        }
+    }
+
+    pub(crate) const fn is_guest(&self) -> bool {
+        matches!(self.entry, Held::Guest(_))
     }
 
     /// The smoothed round-trip time. `None` until the peer has been measured.
@@ -54,7 +67,7 @@ impl PeerInfo {
     pub(crate) fn as_signed(&self) -> Option<&Arc<SignedPeerEntry>> {
         match &self.entry {
             Held::Signed(entry) => Some(entry),
-            Held::Unsigned(_) => None,
+            Held::Unsigned(_) | Held::Guest(_) => None,
         }
     }
 
@@ -62,7 +75,7 @@ impl PeerInfo {
     pub fn into_entry(self) -> PeerEntry {
         match self.entry {
             Held::Signed(entry) => Arc::unwrap_or_clone(entry).into_unsigned(),
-            Held::Unsigned(entry) => Arc::unwrap_or_clone(entry),
+            Held::Unsigned(entry) | Held::Guest(entry) => Arc::unwrap_or_clone(entry),
         }
     }
 }
@@ -73,7 +86,7 @@ impl Deref for PeerInfo {
     fn deref(&self) -> &PeerEntry {
         match &self.entry {
             Held::Signed(entry) => entry,
-            Held::Unsigned(entry) => entry,
+            Held::Unsigned(entry) | Held::Guest(entry) => entry,
         }
     }
 }

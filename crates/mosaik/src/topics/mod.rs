@@ -22,7 +22,7 @@
 //!
 //! With [`Value`](crate::dynamic::Value) as their item type, the same handles use a topic of any type.
 
-mod client;
+pub(crate) mod client;
 mod config;
 pub(crate) mod envelope;
 mod error;

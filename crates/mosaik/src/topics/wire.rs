@@ -13,6 +13,7 @@ use {
         discovery::Discovery,
         functions::{CallError, Caller, Functions},
         groups::naming::TOPICS,
+        peer::PeerInfo,
         tickets::{Denial, Policy},
         transport::close::ProtocolViolation,
         util::{
@@ -288,7 +289,7 @@ impl From<Fault> for Error {
     }
 }
 
-/// Checks the current tickets of a client or keeper.
+/// Checks the current tickets of a node.
 pub(crate) async fn admit(
     discovery: &Discovery,
     policy: &Policy,
@@ -300,8 +301,29 @@ pub(crate) async fn admit(
     let info = discovery
         .any_entry(peer)
         .ok_or_else(|| Fault::Offline("a node's tickets are not known yet".to_owned()))?;
+    check_tickets(discovery, policy, &info).await
+}
+
+/// Like [`admit`]. A guest's tickets have come with its call.
+pub(crate) async fn admit_client(
+    discovery: &Discovery,
+    policy: &Policy,
+    client: &PeerInfo,
+) -> Result<(), Fault> {
+    if client.is_guest() {
+        check_tickets(discovery, policy, client).await
+    } else {
+        admit(discovery, policy, client.id()).await
+    }
+}
+
+async fn check_tickets(
+    discovery: &Discovery,
+    policy: &Policy,
+    peer: &PeerInfo,
+) -> Result<(), Fault> {
     match policy
-        .admit_when_decided(&info, discovery.links().limits())
+        .admit_when_decided(peer, discovery.links().limits())
         .await
     {
         Ok(_) => Ok(()),
@@ -310,7 +332,7 @@ pub(crate) async fn admit(
         }
         Err(why) => Err(Error::NotAllowed(format!(
             "node {} has no valid ticket ({why})",
-            peer.fmt_short()
+            peer.id().fmt_short()
         ))
         .into()),
     }

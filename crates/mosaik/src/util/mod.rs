@@ -8,6 +8,7 @@ mod file;
 mod ids;
 pub(crate) mod inspection;
 pub(crate) mod late;
+pub(crate) mod leases;
 mod log_once;
 mod meter;
 pub(crate) mod pinned;

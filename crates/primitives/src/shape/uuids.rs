@@ -101,7 +101,8 @@ impl Shape {
     }
 
     /// Returns a shape of the same type, and its node that stands only for UUIDs.
-    pub(crate) fn split_uuids(&self) -> (&Self, Option<Id>) {
+    #[doc(hidden)]
+    pub fn split_uuids(&self) -> (&Self, Option<Id>) {
         let split = self.notes.uuids.as_ref().map(|it| &it.split);
         (
             split.unwrap_or(self),

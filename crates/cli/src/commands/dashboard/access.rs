@@ -9,7 +9,7 @@ use {
         header::{HOST, HeaderName, ORIGIN},
     },
     mosaik::Digest,
-    std::net::{Ipv4Addr, Ipv6Addr},
+    mosaik_http::is_loopback,
 };
 
 /// 128 bits.
@@ -62,18 +62,4 @@ fn single<B>(request: &Request<B>, name: HeaderName) -> Option<&str> {
         (Some(value), None) => value.to_str().ok(),
         _ => None,
     }
-}
-
-/// Accepts any port, because a tunnel may listen on a different port than the dashboard.
-fn is_loopback(host: &str) -> bool {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.parse::<u16>().is_ok() => name,
-        _ => host,
-    };
-    let bracketed = name
-        .strip_prefix('[')
-        .and_then(|name| name.strip_suffix(']'));
-    name.eq_ignore_ascii_case("localhost")
-        || name.parse().is_ok_and(|ip: Ipv4Addr| ip.is_loopback())
-        || bracketed.is_some_and(|ip| ip.parse() == Ok(Ipv6Addr::LOCALHOST))
 }

@@ -9,11 +9,11 @@ use {
     testkit::{Process, seconds},
 };
 
-const ADMIN: &str = "-n shop --credentials admin";
-const SERVICES: [&str; 5] = ["nothing", "read", "write", "work", "manage"];
-const READ: &str = "read write manage";
-const ANY: &str = "read write work manage";
-const WRITE: &str = "write manage";
+pub(super) const ADMIN: &str = "-n shop --credentials admin";
+pub(super) const SERVICES: [&str; 5] = ["nothing", "read", "write", "work", "manage"];
+pub(super) const READ: &str = "read write manage";
+pub(super) const ANY: &str = "read write work manage";
+pub(super) const WRITE: &str = "write manage";
 
 /// Each command with its arguments, in which `@` is the service's name, and the services that may run it.
 const ROWS: [(&str, &str, &str); 44] = [
@@ -68,9 +68,9 @@ const ROWS: [(&str, &str, &str); 44] = [
 ];
 
 /// The commands that use no object of the servers, and the listings, which are checked by their output.
-const OTHERS: &str = "demo, pub, sub, call, serve, inspect, top, dashboard, peers, deployments, doctor, dht, beacon, relay, server, keeper, group, \
+const OTHERS: &str = "demo, pub, sub, call, serve, inspect, top, dashboard, peers, deployments, doctor, dht, beacon, relay, server, gateway, keeper, group, \
     attest, zone, id, ticket, completions, map keep, map leave, queue keep, queue leave, credentials init, credentials issue, \
-    credentials inspect, credentials rotate, credentials ticket, grants, topic list";
+    credentials inspect, credentials rotate, credentials ticket, credentials token, grants, topic list";
 
 /// The commands that need a replica, which a node without the file does not get.
 const REPLICATING: [&str; 10] = [
@@ -86,7 +86,7 @@ const REPLICATING: [&str; 10] = [
     "lock",
 ];
 
-fn save(shell: &Shell, file: &str, line: &str) {
+pub(super) fn save(shell: &Shell, file: &str, line: &str) {
     fs::write(shell.0.file(file), shell.output(line).join("\n")).unwrap();
 }
 

@@ -1,5 +1,6 @@
 //! [`Claim`]: a queue entry leased to one worker.
 
+pub(crate) mod detached;
 mod next;
 mod passed_over;
 mod remote;

@@ -18,7 +18,7 @@ use {
             naming::{CALL, SCAN},
         },
         tickets::Policy,
-        util::{GroupId, PeerId},
+        util::{GroupId, PeerId, leases::history_mark},
     },
     core::{
         pin::pin,
@@ -56,6 +56,7 @@ impl Calls {
                 .functions
                 .caller()
                 .with_function_id(function)
+                .include_local(site.functions.guest().is_some())
                 .with_call_timeout(CALL_TIMEOUT);
             caller.online_when(|when| when.minimum_of(0)).build()
         }
@@ -109,8 +110,9 @@ fn fault(error: CallError<Fault>) -> Fault {
 }
 
 impl Connection {
+    /// A guest has an id of its own, so this node's replicas check it like any other client.
     pub(super) fn local(&self) -> PeerId {
-        self.site.discovery.links().local_id()
+        self.site.functions.caller_id()
     }
 
     pub(super) fn learn(&self, types: Option<Types>) {
@@ -188,12 +190,16 @@ impl Connection {
                 .map_err(|why| Fault::NotKept(why.to_string()))?;
             self.site
                 .discovery
-                .entry(server)
+                .any_entry(server)
                 .filter(|it| access.trusts(it))
                 .ok_or(Fault::Offline)?;
         }
         if self.servers.needs_tickets() {
-            let peer = self.site.discovery.entry(server).ok_or(Fault::Offline)?;
+            let peer = self
+                .site
+                .discovery
+                .any_entry(server)
+                .ok_or(Fault::Offline)?;
             service::check(&self.site, &self.servers, &peer)
                 .await
                 .map_err(|_| Fault::Offline)?;
@@ -325,21 +331,28 @@ impl Connection {
         self.doubt.notify_one();
     }
 
+    /// Also returns the data that the pages are from.
     #[mosaik_macros::precompiled]
-    pub(super) async fn scan(&self, server: PeerId, scan: Scan) -> Result<Pages, Fault> {
+    pub(super) async fn scan(
+        &self,
+        server: PeerId,
+        mut scan: Scan,
+    ) -> Result<(Pages, Option<Stamp>), Fault> {
         let history = self.expectation(false)?;
+        scan.since = scan.since.filter(|it| it.history == history_mark(history));
         if server == self.local() {
             let service = self
                 .site
                 .services
                 .get(self.config.group_id())
                 .ok_or(Fault::Offline)?;
-            return Ok(service.scan(Arc::clone(&self.site), scan, self.as_client(history)));
+            let pages = service.scan(Arc::clone(&self.site), scan, self.as_client(history));
+            return Ok((pages, history));
         }
         let call = self.call(&server, None, history, scan).await?;
         let pages = Box::pin(self.calls.scans.stream_peer(&server, call))
             .await
             .map_err(fault)?;
-        Ok(pages.map_err(fault).boxed())
+        Ok((pages.map_err(fault).boxed(), history))
     }
 }

@@ -124,16 +124,13 @@ impl Connection {
     /// Has the keepers create the collection, and returns them. Returns `None` without a client's role.
     #[mosaik_macros::precompiled]
     pub(super) async fn keepers(&self) -> Result<Option<Vec<Digest>>, Absence> {
-        let Some(keepers) = self
-            .site
-            .keepers
-            .as_ref()
-            .filter(|_| !matches!(self.config.custody, Custody::Exempt))
-        else {
-            return Ok(None);
+        let (site, used) = (&self.site, self.history.lock().stamp);
+        let reply = match &site.keepers {
+            _ if matches!(self.config.custody, Custody::Exempt) => return Ok(None),
+            Some(keepers) => Box::pin(keepers.request(&self.config, false, used, None)).await,
+            None if site.functions.guest().is_none() => return Ok(None),
+            None => Box::pin(site.locator.ask_for_guest(&self.config, used)).await,
         };
-        let used = self.history.lock().stamp;
-        let reply = Box::pin(keepers.request(&self.config, false, used, None)).await;
         match reply.obstacle {
             Some(it) if it.is_refusal => Err((Fault::NotKept(it.to_string()), it.to_string())),
             Some(it) if !reply.exists => Err((Fault::Offline, it.to_string())),

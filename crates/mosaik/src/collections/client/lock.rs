@@ -6,9 +6,9 @@ use {
         collections::{
             Error, Guard, Lock, Locks, MAX_KEY_BYTES,
             locks::target::Target,
-            types::lock::{Attempt, DEFAULT_LEASE, MIN_LEASE},
+            types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
         },
-        util::PeerId,
+        util::{PeerId, leases::Action},
     },
     bytes::Bytes,
     core::time::Duration,
@@ -64,6 +64,14 @@ impl LockClient {
         attempt(&self.remote, None, self.lease)?.once().await
     }
 
+    /// Renews or releases a lease that any client has [detached](Guard::detach). Returns whether it still held.
+    #[doc(hidden)]
+    pub async fn settle(&self, lease: &LockLease, action: &Action) -> Result<bool, Error<()>> {
+        lease
+            .settle(action, Target::Remote(self.remote.clone(), None))
+            .await
+    }
+
     /// Returns the node that holds the lock.
     pub async fn holder(&self) -> Result<Option<PeerId>, Error<()>> {
         Ok(self
@@ -111,5 +119,17 @@ impl LocksClient {
         attempt(&self.remote, Some(name.as_ref()), self.lease)?
             .once()
             .await
+    }
+
+    /// Like [`LockClient::settle`].
+    #[doc(hidden)]
+    pub async fn settle(
+        &self,
+        name: &[u8],
+        lease: &LockLease,
+        action: &Action,
+    ) -> Result<bool, Error<()>> {
+        let target = Target::Remote(self.remote.clone(), Some(Bytes::copy_from_slice(name)));
+        lease.settle(action, target).await
     }
 }

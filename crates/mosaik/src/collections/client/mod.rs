@@ -29,6 +29,7 @@ mod connection;
 mod finding;
 mod lock;
 mod map;
+pub(crate) mod pages;
 mod problems;
 mod queue;
 mod remote;

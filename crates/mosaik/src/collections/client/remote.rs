@@ -114,7 +114,10 @@ impl Remote {
             is_without_keepers: opening.config.is_without_keepers,
             has_new_meaning: false.into(),
         });
-        site.discovery.links().probes().add(&connection);
+        // A guest's mistakes are no problem of this node.
+        if site.functions.guest().is_none() {
+            site.discovery.links().probes().add(&connection);
+        }
         let migration = opening
             .config
             .migration

@@ -7,7 +7,7 @@ use {
             Change, Error, Unreadable, Update, Version,
             service::{
                 Pages,
-                wire::{Edit, Fault, Page, Part, Scan, Selection, unpack},
+                wire::{Fault, Page, Part, Scan, Selection, unpack},
             },
             state::Item,
         },
@@ -19,6 +19,7 @@ use {
         StreamExt,
         stream::{self, BoxStream},
     },
+    mosaik_state::cluster::Stamp,
     tokio::time::{Instant, sleep},
 };
 
@@ -35,7 +36,7 @@ pub type Listing<T> = BoxStream<'static, Result<T, Error<()>>>;
 /// for each entry that the next update leaves out. Any other error ends it.
 pub type Watch<T> = BoxStream<'static, Result<Update<T>, Error<()>>>;
 
-struct Reading {
+pub(super) struct Reading {
     remote: Remote,
     scan: Scan,
     source: Option<(PeerId, Pages)>,
@@ -43,24 +44,26 @@ struct Reading {
     has_begun: bool,
     /// The pages of a watch's content so far.
     content: Vec<Bytes>,
+    /// Whether the reading ends with the first server that has sent a page.
+    is_single: bool,
+    /// The data that the latest page is from.
+    pub(super) history: Option<Stamp>,
 }
 
 impl Reading {
     fn new(remote: &Remote, selection: Selection, is_watch: bool) -> Self {
         Self {
             remote: remote.clone(),
-            scan: Scan {
-                selection,
-                is_watch,
-                wants_standings: false,
-            },
+            scan: Scan::new(selection, is_watch),
             source: None,
             has_begun: false,
             content: Vec::new(),
+            is_single: false,
+            history: None,
         }
     }
 
-    async fn page(&mut self) -> Result<Page, Error<()>> {
+    pub(super) async fn page(&mut self) -> Result<Page, Error<()>> {
         let (remote, deadline) = (self.remote.clone(), self.remote.session.deadline());
         let connection = &remote.session.connection;
         let page = async {
@@ -69,13 +72,13 @@ impl Reading {
                     Some((server, pages)) => (server, Some(pages)),
                     None => (connection.chosen(deadline).await?, None),
                 };
-                let scan = &self.scan;
+                let (scan, history, is_first) = (&self.scan, self.history, pages.is_none());
                 let next = async {
-                    let mut pages = match pages {
-                        Some(pages) => pages,
+                    let (mut pages, history) = match pages {
+                        Some(pages) => (pages, history),
                         None => connection.scan(server, scan.clone()).await?,
                     };
-                    Ok((pages.next().await.ok_or(Fault::Offline)??, pages))
+                    Ok((pages.next().await.ok_or(Fault::Offline)??, pages, history))
                 };
                 let outcome = tokio::select! {
                     biased;
@@ -83,7 +86,8 @@ impl Reading {
                     () = connection.replaced(server) => Err(Fault::Offline),
                 };
                 match outcome {
-                    Ok((mut page, pages)) => {
+                    Ok((mut page, pages, history)) => {
+                        self.history = history;
                         connection.learn(page.types.take());
                         self.source = Some((server, pages));
                         return Ok(page);
@@ -93,7 +97,10 @@ impl Reading {
                     Err(fault) => return Err(fault),
                 }
                 self.content.clear();
-                if self.has_begun && !self.scan.is_watch || Instant::now() >= deadline {
+                if self.has_begun && !self.scan.is_watch
+                    || self.is_single && !is_first
+                    || Instant::now() >= deadline
+                {
                     return Err(Fault::Offline);
                 }
                 sleep(RETRY_DELAY).await;
@@ -111,7 +118,10 @@ impl Reading {
                 Part::Changed(edits) => {
                     return Ok(Update::Changed {
                         version,
-                        changes: edits.into_iter().map(change).collect(),
+                        changes: edits
+                            .into_iter()
+                            .map(|it| change(it.before, it.after, it.is_expiry))
+                            .collect(),
                     });
                 }
                 Part::Content { items, is_last } => {
@@ -130,17 +140,25 @@ impl Reading {
     }
 }
 
-fn change(edit: Edit) -> Change<Bytes> {
-    match (edit.before, edit.after) {
+pub(super) fn change<T>(before: Option<T>, after: Option<T>, is_expiry: bool) -> Change<T> {
+    match (before, after) {
         (Some(before), Some(after)) => Change::Replaced { before, after },
         (None, Some(added)) => Change::Added(added),
-        (Some(expired), None) if edit.is_expiry => Change::Expired(expired),
+        (Some(expired), None) if is_expiry => Change::Expired(expired),
         (Some(removed), None) => Change::Removed(removed),
         (None, None) => Change::Cleared,
     }
 }
 
 impl Remote {
+    pub(super) fn reading_once(&self, scan: Scan) -> Reading {
+        Reading {
+            scan,
+            is_single: true,
+            ..Reading::new(self, Selection::All, false)
+        }
+    }
+
     fn decoder<T, F: Fn(&Self, &Item) -> Result<T, Unreadable>>(
         &self,
         read: F,

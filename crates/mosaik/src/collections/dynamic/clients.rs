@@ -10,17 +10,24 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, Progress, RetryPolicy, StoreId, Version,
-            claims::repairs::{Jobs, delays, repairs},
-            client::{Listing, Remote, Watch, client},
-            service::wire::Selection,
+            claims::{
+                detached::QueueLease,
+                repairs::{Jobs, delays, repairs},
+            },
+            client::{
+                Listing, Remote, Watch, client,
+                pages::{Page, Pieces},
+            },
+            service::wire::{Selection, Window},
             state::{
                 CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, Repair,
                 SetKind, Single, SingleOperation,
             },
             types::queue::without_priority,
         },
-        dynamic::Value,
+        dynamic::{Shape, Value},
         network::Network,
+        util::leases::Action,
     },
     bytes::Bytes,
     core::time::Duration,
@@ -95,6 +102,13 @@ macro_rules! keyed {
             self.remote.has_new_meaning()
         }
 
+        /// Returns the shape of the keys, and those that a value may have, the latest first.
+        #[doc(hidden)]
+        pub async fn shapes(&self) -> Result<(Option<Shape>, Vec<Arc<Shape>>), Error<()>> {
+            self.remote.connected().await?;
+            Ok(self.codec.shapes(&self.remote))
+        }
+
         /// Checks that `value` fits the value type, which is known once the handle is online.
         pub fn check_value(&self, value: &Value) -> Result<(), Error<()>> {
             self.codec.encode_values(&self.remote, &[value]).map(drop)
@@ -102,18 +116,24 @@ macro_rules! keyed {
     };
 }
 
+fn selection(codec: &Codec, prefix: &str) -> Result<Selection, Error<()>> {
+    match (prefix, codec.of.key_outline()) {
+        ("", _) => Ok(Selection::All),
+        (_, "text") => Ok(Selection::Prefix(prefix.to_owned())),
+        (_, other) => Err(invalid(format_args!(
+            "keys of the type {other} have no prefix"
+        ))),
+    }
+}
+
 fn selecting<T: Send + 'static>(
     codec: &Arc<Codec>,
     prefix: &str,
     scan: impl FnOnce(Selection, Arc<Codec>) -> Listing<T>,
 ) -> Listing<T> {
-    match (prefix, codec.of.key_outline()) {
-        ("", _) => scan(Selection::All, Arc::clone(codec)),
-        (_, "text") => scan(Selection::Prefix(prefix.to_owned()), Arc::clone(codec)),
-        (_, other) => stream::iter([Err(invalid(format_args!(
-            "keys of the type {other} have no prefix"
-        )))])
-        .boxed(),
+    match selection(codec, prefix) {
+        Ok(selection) => scan(selection, Arc::clone(codec)),
+        Err(error) => stream::iter([Err(error)]).boxed(),
     }
 }
 
@@ -148,6 +168,43 @@ impl DynamicMapClient {
     pub fn changes(&self, prefix: &str) -> Watch<(Value, Value)> {
         selecting(&self.codec, prefix, |selection, codec| {
             self.remote.watch(selection, move |remote, item| {
+                codec.decode_entry(remote, item)
+            })
+        })
+    }
+
+    /// Returns up to `limit` entries whose keys begin with `prefix`, and follow `after`.
+    #[doc(hidden)]
+    #[mosaik_macros::precompiled]
+    pub async fn page(
+        &self,
+        prefix: &str,
+        after: Option<&Value>,
+        limit: u32,
+    ) -> Result<Page<(Value, Value)>, Error<()>> {
+        let selection = match selection(&self.codec, prefix)? {
+            // The server orders keys as text only if it knows that they are.
+            Selection::All if self.codec.of.key_outline() == "text" => {
+                Selection::Prefix(String::new())
+            }
+            other => other,
+        };
+        let after = match after {
+            Some(key) => Some(self.stored_key(key).await?),
+            None => None,
+        };
+        let codec = Arc::clone(&self.codec);
+        let read = move |remote: &Remote, item: &Item| codec.decode_entry(remote, item);
+        self.remote
+            .page(selection, Window { after, limit }, read)
+            .await
+    }
+
+    /// Like [`changes`](Self::changes), in pieces with their history and version, from which `since` resumes. Any error ends the stream.
+    #[doc(hidden)]
+    pub fn follow(&self, prefix: &str, since: Option<(u64, u64)>) -> Pieces<(Value, Value)> {
+        selecting(&self.codec, prefix, |selection, codec| {
+            self.remote.follow(selection, since, move |remote, item| {
                 codec.decode_entry(remote, item)
             })
         })
@@ -448,6 +505,13 @@ impl DynamicQueueClient {
         self.remote
             .write(QueueOperation::Requeue(Raw(&self.stored_key(key).await?)))
             .await
+    }
+
+    /// Renews or ends a claim that any client has [detached](DynamicClaim::detach). Returns whether it still held.
+    #[doc(hidden)]
+    #[mosaik_macros::precompiled]
+    pub async fn settle(&self, lease: &QueueLease, action: Action) -> Result<bool, Error<()>> {
+        lease.settle(action, &self.remote).await
     }
 
     /// Claims the free job with the lowest priority, if there is one.

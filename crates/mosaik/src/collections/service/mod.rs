@@ -269,9 +269,12 @@ impl Outlet<'_> {
             check(self.site, &self.service.readers, &self.client.peer).await?;
             if self.site.discovery.access().is_some() {
                 // A watch outlasts the ticket with which it began.
-                let current = Box::pin(self.site.discovery.resolve(*self.client.peer.id()))
-                    .await
-                    .ok_or(Fault::Offline)?;
+                let current = match &self.client.peer {
+                    guest if guest.is_guest() => guest.clone(),
+                    node => Box::pin(self.site.discovery.resolve(*node.id()))
+                        .await
+                        .ok_or(Fault::Offline)?,
+                };
                 self.service.permit(self.site, &current, Need::Read).await?;
             }
         }

@@ -3,14 +3,17 @@
 use {
     super::{
         Outlet, Served,
-        wire::{BATCH_BYTES, Edit, Fault, HEARTBEAT, Page, Part, Scan, Selection, Types, pack},
+        wire::{
+            BATCH_BYTES, Edit, Fault, HEARTBEAT, MAX_BATCH, Page, Part, Scan, Selection, Types,
+            Window, pack,
+        },
     },
     crate::collections::{
         replicated::Replicated,
         state::{Item, ItemChange, planted::planted},
     },
     core::pin::pin,
-    std::borrow::Cow,
+    std::{borrow::Cow, collections::BTreeMap},
     tokio::time::{Instant, sleep_until, timeout},
 };
 
@@ -42,11 +45,21 @@ pub(super) async fn run<S: Served>(
         stamp: None,
         sent_at: Instant::now(),
     };
+    if let Some(window) = &scan.window {
+        return scanner.window(window).await;
+    }
     if !scan.is_watch {
         return scanner.content().await.map(drop);
     }
-    let mut applied = replica.store.watch().0;
-    let (mut version, mut epoch) = scanner.content().await?;
+    let (mut applied, epoch) = replica.store.watch();
+    let since = scan.since.map(|it| (it.version, epoch));
+    let (mut version, mut epoch) = match since {
+        Some(since) if since.0 <= replica.version().as_u64() => {
+            scanner.send(since.0, Part::Heartbeat).await?;
+            since
+        }
+        _ => scanner.content().await?,
+    };
     loop {
         applied.mark_unchanged();
         let steps = replica.store.after(Some((version, epoch))).ok();
@@ -118,6 +131,52 @@ impl<S: Served> Scanner<'_, S> {
                 part,
             })
             .await
+    }
+
+    /// Orders text by its bytes, and unsigned integers by their size.
+    fn rank(&self, key: &[u8]) -> (usize, Vec<u8>) {
+        match (&self.selection, postcard::from_bytes::<&[u8]>(key)) {
+            (Selection::Prefix(_), Ok(text)) => (0, text.to_vec()),
+            _ => (key.len(), key.iter().rev().copied().collect()),
+        }
+    }
+
+    /// Sends one page. The table has no order, so every page examines all keys.
+    async fn window(&mut self, window: &Window) -> Result<(), Fault> {
+        let (snapshots, peer) = (&self.out.site.services.snapshots, self.out.client.peer.id());
+        let _turn = timeout(HEARTBEAT, snapshots.acquire(*peer))
+            .await
+            .map_err(|_| Fault::Overloaded)?;
+        let (state, version, _) = self
+            .replica
+            .store
+            .after(None)
+            .expect_err("nothing has been seen");
+        let after = window.after.as_ref().map(|key| self.rank(key));
+        let limit = (window.limit as usize).clamp(1, MAX_BATCH);
+        let (mut first, mut total) = (BTreeMap::new(), 0);
+        for (count, item) in (1..).zip(state.listed()) {
+            let rank = self.selects(item).then(|| self.rank(item.key()));
+            if let Some(rank) = rank.filter(|it| Some(it) > after.as_ref()) {
+                total += 1;
+                first.insert(rank, item);
+                if first.len() > limit {
+                    first.pop_last();
+                }
+            }
+            if count % SLICE == 0 {
+                tokio::task::yield_now().await;
+            }
+        }
+        let mut bytes = 0;
+        let fitting = first.into_values().take_while(|item| {
+            let fits = bytes < BATCH_BYTES;
+            bytes += item.bytes().len();
+            fits
+        });
+        let items: Vec<_> = fitting.map(pack).collect();
+        let is_last = items.len() == total;
+        self.send(version, Part::Content { items, is_last }).await
     }
 
     /// Sends a snapshot, and returns its version and the history's epoch.

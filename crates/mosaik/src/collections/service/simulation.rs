@@ -76,11 +76,7 @@ impl Subject {
             .filter(|key| key.to_string().starts_with(&prefix))
             .map(|key| self.sizes[key])
             .sum();
-        let scan = Scan {
-            wants_standings: false,
-            selection: Selection::Prefix(prefix),
-            is_watch: false,
-        };
+        let scan = Scan::new(Selection::Prefix(prefix), false);
         let (mut pages, mut received) = (
             service.scan(
                 Arc::clone(&self.site),

@@ -54,11 +54,7 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
                 group,
                 proof,
                 stamp,
-                body: Scan {
-                    wants_standings: false,
-                    selection: Selection::All,
-                    is_watch: false,
-                },
+                body: Scan::new(Selection::All, false),
             })
             .await
             .unwrap();

@@ -272,6 +272,38 @@ pub(crate) struct Scan {
     /// Asks a queue for items of the type [`STANDING`], in place of its jobs.
     #[serde(default)]
     pub(crate) wants_standings: bool,
+    /// Leaves the content out of a watch, if the server still has the changes after this version.
+    #[serde(default)]
+    pub(crate) since: Option<Since>,
+    /// Asks a listing for one page, whose `is_last` tells whether other entries follow.
+    #[serde(default)]
+    pub(crate) window: Option<Window>,
+}
+
+impl Scan {
+    pub(crate) const fn new(selection: Selection, is_watch: bool) -> Self {
+        Self {
+            selection,
+            is_watch,
+            wants_standings: false,
+            since: None,
+            window: None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Since {
+    /// The mark of the data that the version refers to.
+    pub(crate) history: u64,
+    pub(crate) version: u64,
+}
+
+/// The first `limit` entries whose keys follow this one.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Window {
+    pub(crate) after: Option<Bytes>,
+    pub(crate) limit: u32,
 }
 
 /// The type of an item that has a job's key and its `Standing`.

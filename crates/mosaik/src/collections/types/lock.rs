@@ -21,10 +21,11 @@ use {
         },
         groups::GroupStatus,
         network::Network,
-        util::{GroupId, PeerId, impl_debug},
+        util::{GroupId, PeerId, impl_debug, leases::Action},
     },
     core::{future::Future, time::Duration},
     mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
     tokio::{sync::watch, time::Instant},
     tokio_util::task::AbortOnDropHandle,
 };
@@ -437,6 +438,19 @@ impl Guard {
         async move { while held.changed().await.is_ok() {} }
     }
 
+    /// Stops renewing, and turns the lease into data. Also returns for how long the lease is sure to be valid.
+    #[doc(hidden)]
+    pub fn detach(mut self) -> (LockLease, Duration) {
+        self.attempt.is_pending = false;
+        let lease = LockLease {
+            attempt: self.attempt.name,
+            token: self.token,
+            lease_ms: timers::millis(self.attempt.lease),
+        };
+        let left = self.held.borrow().saturating_duration_since(Instant::now());
+        (lease, left)
+    }
+
     /// Releases the lock, unless it was already lost. On failure, the lease is left to expire.
     #[mosaik_macros::precompiled]
     pub async fn release(mut self) -> Result<(), Error<()>> {
@@ -447,3 +461,39 @@ impl Guard {
 }
 
 impl_debug! { Guard { token, is_held: .is_held(), .. } }
+
+/// The lease of a lock, which any client of that lock can renew or release.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LockLease {
+    attempt: Digest,
+    token: Token,
+    lease_ms: u64,
+}
+
+impl LockLease {
+    /// Returns how long a renewal is sure to last.
+    pub fn length(&self) -> Duration {
+        timers::guaranteed(Duration::from_millis(self.lease_ms))
+    }
+
+    /// Returns the holder's fencing token.
+    pub const fn token(&self) -> Token {
+        self.token
+    }
+
+    /// Returns whether the lock was still held.
+    pub(in crate::collections) async fn settle(
+        &self,
+        action: &Action,
+        target: Target,
+    ) -> Result<bool, Error<()>> {
+        let attempt = Raw(&self.attempt.as_bytes()[..16]);
+        let operation = match action {
+            Action::Renew => LeaseOperation::Renew(attempt, self.lease_ms),
+            _ => LeaseOperation::Release(attempt),
+        };
+        Ok(target.submit(operation).await?.applied())
+    }
+}
+
+crate::util::pinned::shapes!("leases of locks": LockLease);

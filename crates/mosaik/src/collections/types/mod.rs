@@ -1,7 +1,7 @@
 //! The handles of each kind of collection. Their replicated state is in `state`.
 
 pub(super) mod cell;
-pub(super) mod lock;
+pub(crate) mod lock;
 pub(super) mod locks;
 pub(super) mod map;
 pub(super) mod once;

@@ -168,6 +168,7 @@ impl Pool {
             key: encoded_call.key,
             trace: encoded_call.trace,
             many: encoded_call.many,
+            guest: settings.functions.guest().map(|it| it.proof.clone()),
         };
         let (greeting, body) = match ask.encode(&request) {
             Ok(encoded) => encoded,

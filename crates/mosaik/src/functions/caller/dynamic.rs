@@ -14,7 +14,7 @@ use {
         dynamic::Value,
         functions::{
             Shapes,
-            handler::description::{self, DESCRIBE, Description},
+            handler::description::{self, DESCRIBE, Description, Named},
             status::CandidateInfo,
             types::{Peer, Readings, Types},
         },
@@ -64,6 +64,15 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         timeout: Duration,
     ) -> Result<Option<Shapes>, CallError<E>> {
+        Ok(self.describe(timeout).await?.map(|(shapes, _)| shapes))
+    }
+
+    /// Like [`Caller::handler_shapes_within`]. A guest also gets the function's name.
+    #[doc(hidden)]
+    pub async fn describe(
+        &self,
+        timeout: Duration,
+    ) -> Result<Option<(Shapes, String)>, CallError<E>> {
         let config = self.config();
         let asked = EncodedCall {
             request: Bytes::new(),
@@ -77,11 +86,17 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         let Answered::One(Ok(reply), _) = self.pool.call(&asked).await? else {
             return Ok(None);
         };
-        let description = Description::from_versioned(&reply, reply.len());
-        let description = description.map_err(|error| CallError::Decode(error.into()))?;
+        let described = match self.pool.settings.functions.guest() {
+            Some(_) => Named::from_versioned(&reply, reply.len()),
+            None => {
+                Description::from_versioned(&reply, reply.len()).map(|it| Named(it, String::new()))
+            }
+        };
+        let Named(description, name) =
+            described.map_err(|error| CallError::Decode(error.into()))?;
         let mut shapes = Shapes::from_wire(&description.types);
         shapes.is_streaming = description.is_streaming;
-        Ok(Some(shapes))
+        Ok(Some((shapes, name)))
     }
 }
 
@@ -122,14 +137,18 @@ impl Pool {
     pub(super) async fn ask_shapes(&self, to: &CandidateInfo) -> Ended {
         let functions = &self.settings.functions;
         let links = &functions.0.links;
+        let guest = functions.guest().map(|it| &it.proof);
         let reply = if *to.peer.id() == links.local_id() {
-            let reply = description::describe(functions, links.local_id(), &self.settings.id);
+            let reply =
+                description::describe(functions, links.local_id(), guest, &self.settings.id);
             reply.await.map_err(Unanswered::Refused)
         } else {
             let request = Request {
                 protocol: Protocol::Function,
                 resource: DESCRIBE,
-                greeting: Bytes::copy_from_slice(self.settings.id.as_bytes()),
+                greeting: [&self.settings.id.as_bytes()[..], guest.map_or(&[], |it| it)]
+                    .concat()
+                    .into(),
                 body: Bytes::new(),
                 // Nothing is executed, so it does not matter whether the request has arrived.
                 is_sent: &AtomicBool::new(false),

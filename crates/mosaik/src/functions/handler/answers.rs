@@ -2,7 +2,6 @@
 
 use {
     super::run::Outcome,
-    crate::util::PeerId,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::{
@@ -17,7 +16,7 @@ const MAX_REQUESTS: usize = 4_096;
 const MAX_BYTES: usize = 8 << 20;
 
 /// A caller and its idempotency key, so that the keys of different callers cannot collide.
-type Key = (PeerId, Digest);
+type Key = (Digest, Digest);
 
 /// One handler's cached outcomes. The oldest is evicted first.
 #[derive(Default)]
@@ -57,7 +56,7 @@ pub(super) struct Claim {
 
 impl OutcomeCache {
     /// Looks up a request by its key, and claims the key if it is new.
-    pub(super) fn claim(self: &Arc<Self>, peer: PeerId, key: Digest, request: &[u8]) -> Known {
+    pub(super) fn claim(self: &Arc<Self>, peer: Digest, key: Digest, request: &[u8]) -> Known {
         let digest = Digest::hash(request);
         let mut entries = self.0.lock();
         if let Some(known) = entries.requests.get(&(peer, key)) {
@@ -118,10 +117,10 @@ impl Drop for Claim {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, bytes::Bytes, iroh::SecretKey};
+    use {super::*, bytes::Bytes};
 
-    fn peer(n: u8) -> PeerId {
-        SecretKey::from_bytes(&[n; 32]).public()
+    fn peer(n: u8) -> Digest {
+        Digest::from_bytes([n; 32])
     }
 
     fn claim(answers: &Arc<OutcomeCache>, key: u64) -> Claim {

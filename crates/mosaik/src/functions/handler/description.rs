@@ -1,8 +1,8 @@
 //! Tells a caller the shapes of a function, without running the function.
 //!
 //! ```text
-//! caller     resource: `DESCRIBE` │ greeting: the function's id
-//! handler    reply:    `Description`, or nothing if the node has no such handler
+//! caller     resource: `DESCRIBE` │ greeting: the function's id │ the proof of a guest, if there is one
+//! handler    reply:    `Description`, or nothing if the node has no such handler. A guest gets it in `Named`
 //! ```
 //!
 //! A node that predates this request refuses it as a call of an unknown function.
@@ -37,12 +37,25 @@ impl Versioned for Description {
     const VERSION: u16 = 1;
 }
 
+/// The reply to a guest. Discovery has only the ids of functions, and a gateway lists them by name.
+#[derive(Serialize, Deserialize)]
+pub(in crate::functions) struct Named(
+    pub(in crate::functions) Description,
+    pub(in crate::functions) String,
+);
+
+impl Versioned for Named {
+    const VERSION: u16 = 2;
+}
+
 /// Answers a request from another node.
 pub(in crate::functions) async fn answer(functions: Functions, incoming: Incoming) {
-    let Ok(function) = incoming.greeting[..].try_into().map(FunctionId::from_bytes) else {
+    let Some((function, _)) = incoming.greeting.split_first_chunk() else {
         return incoming.refuse(ProtocolViolation).await;
     };
-    match describe(&functions, incoming.peer, &function).await {
+    let guest = Some(incoming.greeting.slice(function.len()..)).filter(|it| !it.is_empty());
+    let function = FunctionId::from_bytes(*function);
+    match describe(&functions, incoming.peer, guest.as_ref(), &function).await {
         // The reply is complete, so the sub-stream has no further use.
         Ok(reply) => drop(incoming.accept(reply).await),
         Err(reason) => {
@@ -56,6 +69,7 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
 pub(in crate::functions) async fn describe(
     functions: &Functions,
     peer: PeerId,
+    guest: Option<&Bytes>,
     function: &FunctionId,
 ) -> Result<Bytes, Reason> {
     let Some(serving) = functions.serving(function) else {
@@ -66,16 +80,26 @@ pub(in crate::functions) async fn describe(
     } else {
         functions.0.discovery.resolve(peer).await
     };
-    server::allow(functions, &serving, &caller.ok_or(UnknownPeer::REASON)?).await?;
-    Ok(encode(&serving))
+    let node = caller.ok_or(UnknownPeer::REASON)?;
+    let caller = match guest {
+        Some(proof) => server::Caller::new(peer, *function).guest(functions, &node, proof)?,
+        None => node,
+    };
+    server::allow(functions, &serving, &caller).await?;
+    Ok(encode(&serving, guest.is_some()))
 }
 
-fn encode(serving: &Serving) -> Bytes {
+fn encode(serving: &Serving, has_name: bool) -> Bytes {
     let description = Description {
         types: serving.types.to_marked_wire(),
         is_streaming: serving.many,
     };
-    description.to_versioned().expect("bytes always encode")
+    let encoded = if has_name {
+        Named(description, serving.subject.name.clone()).to_versioned()
+    } else {
+        description.to_versioned()
+    };
+    encoded.expect("bytes always encode")
 }
 
 crate::util::pinned::shapes!("handler descriptions": Description);

@@ -8,7 +8,7 @@ mod admission;
 mod responder;
 mod running;
 
-pub(super) use admission::allow;
+pub(super) use admission::{Caller, allow};
 use {
     super::{
         answers::{Claim, Known},
@@ -33,7 +33,7 @@ use {
         },
         util::{FunctionId, PeerId, inspection::Cause},
     },
-    admission::{Caller, admit},
+    admission::admit,
     bytes::Bytes,
     core::{pin::pin, time::Duration},
     mosaik_primitives::{ShortFmtExt, codec::Versioned, shape::Reading},
@@ -262,10 +262,10 @@ async fn begin(
 ) -> Result<(CallPermit, Claims), Skip> {
     let refuse = |reason| Err(Skip::Refuse(reason));
     let mut claims = Claims::default();
-    let caller = context.caller().id();
+    let caller = context.key_scope(&functions.0.discovery);
     let key = ask.key.as_ref().filter(|_| !serving.many);
     if let Some(key) = key {
-        match serving.answers.claim(*caller, *key, request) {
+        match serving.answers.claim(caller, *key, request) {
             Known::New(claim) => claims.own = Some(claim),
             Known::Repeated(outcome) => return Err(Skip::Repeat(outcome)),
             Known::Reused => return refuse(KeyReused::REASON),

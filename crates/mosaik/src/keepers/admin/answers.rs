@@ -268,7 +268,7 @@ impl Admin {
                             .describe(&mut object, description, asker)
                             .await
                     }
-                    None => self.topics.describe(&mut object, asker.peer.id()).await,
+                    None => self.topics.describe(&mut object, &asker.peer).await,
                 };
                 match details {
                     Ok(()) => {}
@@ -345,7 +345,7 @@ impl Admin {
                 }
                 None => self
                     .topics
-                    .check_manager(&object.name, asker.peer.id())
+                    .check_manager(&object.name, &asker.peer)
                     .await
                     .map(|()| 0),
             };
@@ -465,9 +465,7 @@ impl Admin {
         match description {
             Some(_) => self.collections.export(&object.id, out).await?,
             None => {
-                self.topics
-                    .export(&object.name, asker.peer.id(), out)
-                    .await?;
+                self.topics.export(&object.name, &asker.peer, out).await?;
             }
         }
         self.keeper.stamp(None, call.history, false)?;
@@ -493,7 +491,7 @@ impl Admin {
             }
             (object, None) => {
                 self.topics
-                    .check_import(&object.name, &head.id, &head.first, asker.peer.id())
+                    .check_import(&object.name, &head.id, &head.first, &asker.peer)
                     .await
             }
         }
@@ -559,7 +557,7 @@ impl Admin {
             }
             (object, None) => {
                 self.topics
-                    .import(&object.name, &commands, asker.peer.id())
+                    .import(&object.name, &commands, &asker.peer)
                     .await
             }
         }

@@ -8,12 +8,13 @@ use {
     },
     crate::{
         keepers::admin::{Error, Object, ObjectState, Outlet, rule_names},
+        peer::PeerInfo,
         topics::{
             self,
             state::{Entry, Import, Outcome, check_name, root},
             wire::Fault,
         },
-        util::{GroupId, PeerId},
+        util::GroupId,
     },
     bytes::Bytes,
     std::sync::Arc,
@@ -51,7 +52,7 @@ impl Host {
     pub(in crate::keepers) async fn describe(
         &self,
         object: &mut Object,
-        peer: &PeerId,
+        peer: &PeerInfo,
     ) -> Result<(), Error> {
         let rules = self
             .authorize(&object.name, Right::Either, peer)
@@ -90,7 +91,7 @@ impl Host {
     pub(in crate::keepers) async fn check_manager(
         &self,
         name: &str,
-        peer: &PeerId,
+        peer: &PeerInfo,
     ) -> Result<(), Error> {
         // Without a rule for keepers, no topic has access rules. It can then be dropped although it has no majority.
         let is_open = self
@@ -108,7 +109,7 @@ impl Host {
     pub(in crate::keepers) async fn export(
         &self,
         name: &str,
-        peer: &PeerId,
+        peer: &PeerInfo,
         out: &Outlet,
     ) -> Result<(), Error> {
         self.authorize(name, Right::Read, peer).await?;
@@ -142,7 +143,7 @@ impl Host {
         name: &str,
         id: &GroupId,
         command: &[u8],
-        peer: &PeerId,
+        peer: &PeerInfo,
     ) -> Result<(), Error> {
         let (Import::Begin(settings), true) = (
             decode(command)?,
@@ -167,7 +168,7 @@ impl Host {
         &self,
         name: &str,
         commands: &[Bytes],
-        peer: &PeerId,
+        peer: &PeerInfo,
     ) -> Result<(), Error> {
         let replica = self.current(name).await?;
         self.authorize(name, Right::Both, peer).await?;

@@ -12,9 +12,9 @@ use {
             state::{
                 Claim, MAX_BATCH, Operation, Outcome, Rules, Settings, Turn, check_name, root,
             },
-            wire::{self, Answer, Applicant, Call, Fault, Reply, Request, admit},
+            wire::{self, Answer, Applicant, Call, Fault, Reply, Request, admit_client},
         },
-        util::{PeerId, progress::worker_label},
+        util::progress::worker_label,
     },
     bytes::Bytes,
     futures::future::try_join_all,
@@ -69,10 +69,10 @@ impl Host {
     async fn check_tickets(
         &self,
         validators: &BTreeSet<Digest>,
-        peer: &PeerId,
+        client: &PeerInfo,
     ) -> Result<(), Fault> {
         for signature in validators {
-            admit(&self.node.discovery, self.policy(signature)?, peer).await?;
+            admit_client(&self.node.discovery, self.policy(signature)?, client).await?;
         }
         Ok(())
     }
@@ -81,21 +81,21 @@ impl Host {
         &self,
         rules: &Rules,
         right: Right,
-        peer: &PeerId,
+        client: &PeerInfo,
     ) -> Result<(), Fault> {
         match right {
-            Right::Publish => self.check_tickets(&rules.publishers, peer).await,
+            Right::Publish => self.check_tickets(&rules.publishers, client).await,
             Right::Read => {
-                self.check_tickets(&rules.readers_and_workers().0, peer)
+                self.check_tickets(&rules.readers_and_workers().0, client)
                     .await
             }
-            Right::Work => self.check_tickets(&rules.readers, peer).await,
+            Right::Work => self.check_tickets(&rules.readers, client).await,
             Right::Either => {
-                let Err(to_publish) = self.check_tickets(&rules.publishers, peer).await else {
+                let Err(to_publish) = self.check_tickets(&rules.publishers, client).await else {
                     return Ok(());
                 };
                 // A greeting does not say which operation follows, so the refusal explains both.
-                self.check_tickets(&rules.readers_and_workers().0, peer)
+                self.check_tickets(&rules.readers_and_workers().0, client)
                     .await
                     .map_err(|to_read| match (to_publish, to_read) {
                         (
@@ -109,29 +109,29 @@ impl Host {
                     })
             }
             Right::Both => {
-                self.check_tickets(&(&rules.publishers | &rules.readers), peer)
+                self.check_tickets(&(&rules.publishers | &rules.readers), client)
                     .await
             }
         }
     }
 
-    /// Returns the rules that `peer` has met. There are none before the topic is first created.
+    /// Returns the rules that `client` has met. There are none before the topic is first created.
     pub(super) async fn authorize(
         &self,
         topic: &str,
         right: Right,
-        peer: &PeerId,
+        client: &PeerInfo,
     ) -> Result<Option<Rules>, Fault> {
         let owner = self.find(root(topic)).await?.ok_or(Error::NotFound)?;
         owner.follow().await?;
         let rules = owner.store.state.read().settings.rules.clone();
         if let Some(rules) = &rules
-            && let Err(fault) = Box::pin(self.check_rules(rules, right, peer)).await
+            && let Err(fault) = Box::pin(self.check_rules(rules, right, client)).await
         {
             // Keepers have the files anyway, and can so replace rules that nobody meets.
             let keeper = &self.node.keeper;
             if !keeper.is_gated()
-                || admit(&self.node.discovery, &keeper.rule, peer)
+                || admit_client(&self.node.discovery, &keeper.rule, client)
                     .await
                     .is_err()
             {
@@ -167,7 +167,6 @@ impl Host {
         client: &PeerInfo,
         is_alone: bool,
     ) -> Result<Envelope<Reply>, Fault> {
-        let peer = client.id();
         let is_bare = matches!(call, Envelope::Bare(_));
         let wrap = |stamp, mut reply: Reply| {
             if is_bare {
@@ -227,9 +226,9 @@ impl Host {
                             "names that end in .dead are for the dead letters of an existing topic",
                         )
                     })?;
-                    self.authorize(&topic, Right::Either, peer).await?;
+                    self.authorize(&topic, Right::Either, client).await?;
                 } else if let Some(rules) = &declared.rules {
-                    self.check_rules(rules, Right::Either, peer).await?;
+                    self.check_rules(rules, Right::Either, client).await?;
                 }
                 self.create(&topic).await?
             }
@@ -261,9 +260,14 @@ impl Host {
         ))
     }
 
-    async fn require(&self, replica: &Replica, right: Right, peer: &PeerId) -> Result<(), Fault> {
+    async fn require(
+        &self,
+        replica: &Replica,
+        right: Right,
+        client: &PeerInfo,
+    ) -> Result<(), Fault> {
         replica.follow().await?;
-        let rules = self.authorize(&replica.name, right, peer).await?;
+        let rules = self.authorize(&replica.name, right, client).await?;
         rules.map(drop).ok_or(Error::NotFound.into())
     }
 
@@ -271,19 +275,19 @@ impl Host {
         &self,
         replica: &Replica,
         (turn, claim, worker): (Turn, Claim, Applicant),
-        peer: &PeerId,
+        client: &PeerInfo,
         is_alone: bool,
     ) -> Result<Answer, Fault> {
-        self.require(replica, Right::Work, peer).await?;
-        replica.check_session(&turn, peer)?;
+        self.require(replica, Right::Work, client).await?;
+        replica.check_session(&turn, client.id())?;
         if let Some(filter) = &worker.filter
             && let Some(refusal) = Box::pin(replica.check_filter(&claim.group, filter)).await?
         {
             return Ok(Answer::Done(refusal, Bytes::new()));
         }
-        let label = worker_label(&worker.name, peer);
+        let label = worker_label(&worker.name, client.id());
         let answer = replica.claim(turn, claim, label, is_alone).await?;
-        self.require(replica, Right::Work, peer).await?;
+        self.require(replica, Right::Work, client).await?;
         Ok(answer)
     }
 
@@ -294,8 +298,7 @@ impl Host {
         client: &PeerInfo,
         is_alone: bool,
     ) -> Result<Answer, Fault> {
-        let peer = client.id();
-        let require = |right| self.require(replica, right, peer);
+        let require = |right| self.require(replica, right, client);
         Ok(match request {
             Request::Hello { declared, create } => {
                 Answer::Settings(Box::pin(self.hello(replica, declared, create, client)).await?)
@@ -334,10 +337,10 @@ impl Host {
             }
             Request::Claim(turn, claim) => {
                 let request = (turn, claim, Applicant::default());
-                Box::pin(self.lease(replica, request, peer, is_alone)).await?
+                Box::pin(self.lease(replica, request, client, is_alone)).await?
             }
             Request::Lease(turn, claim, worker) => {
-                self.lease(replica, (turn, claim, worker), peer, is_alone)
+                self.lease(replica, (turn, claim, worker), client, is_alone)
                     .await?
             }
             Request::Pending(group, cursor) => {
@@ -348,7 +351,7 @@ impl Host {
             Request::Repair(turn, repair) => {
                 require(Right::Both).await?;
                 check_name(&repair.group)?;
-                replica.check_session(&turn, peer)?;
+                replica.check_session(&turn, client.id())?;
                 let answer = Box::pin(self.repair(replica, turn, repair.clone())).await?;
                 if let Answer::Repaired(count @ 1.., _) = answer {
                     let deed = grants::repaired(&repair, count);
@@ -381,7 +384,7 @@ impl Host {
                     return Ok(Answer::Done(outcome, Bytes::new()));
                 }
                 require(right_to(&operation)?).await?;
-                replica.check_session(&turn, peer)?;
+                replica.check_session(&turn, client.id())?;
                 replica.check_memory(&operation)?;
                 if let Operation::Configure(settings) = &operation {
                     self.check_settings(settings)?;
@@ -413,12 +416,14 @@ impl Host {
                 Answer::Done(outcome?, Bytes::new())
             }
             Request::Fetch { segment, from, len } => {
-                admit(&self.node.discovery, &self.node.keeper.rule, peer).await?;
+                admit_client(&self.node.discovery, &self.node.keeper.rule, client).await?;
                 let known = replica.store.state.read().segment(segment);
                 let fits = known.is_some_and(|it| {
                     from >= segment && from.saturating_add(len.into()) <= it.end.position
                 });
-                if !fits || len as usize > PAGE_BYTES || !replica.group.bonds().contains_peer(peer)
+                if !fits
+                    || len as usize > PAGE_BYTES
+                    || !replica.group.bonds().contains_peer(client.id())
                 {
                     return Err(Error::NotFound.into());
                 }
@@ -438,14 +443,14 @@ impl Host {
         create: bool,
         client: &PeerInfo,
     ) -> Result<Settings, Fault> {
-        let (peer, keeper) = (client.id(), &self.node.keeper);
+        let keeper = &self.node.keeper;
         replica.refresh().await?;
         loop {
             let (exists, settings) = {
                 let state = replica.store.state.read();
                 (state.exists, state.settings.clone())
             };
-            let rules = self.authorize(&replica.name, Right::Either, peer).await?;
+            let rules = self.authorize(&replica.name, Right::Either, client).await?;
             if rules
                 .as_ref()
                 .zip(declared.rules.as_ref())
@@ -461,7 +466,7 @@ impl Host {
                 && settings.or(&declared) != settings
                 && (!keeper.allows(client, Need::Manage, replica.group.id())
                     || self
-                        .authorize(&replica.name, Right::Both, peer)
+                        .authorize(&replica.name, Right::Both, client)
                         .await
                         .is_err())
             {
@@ -494,14 +499,17 @@ impl Host {
         }
     }
 
-    async fn list(&self, peer: &PeerInfo) -> Result<Answer, Fault> {
+    async fn list(&self, client: &PeerInfo) -> Result<Answer, Fault> {
         let mut replicas = self.all().await?;
         replicas.retain(|replica| {
             self.node.keeper.exists(replica.group.id())
-                && self.node.keeper.allows(peer, Need::See, replica.group.id())
+                && self
+                    .node
+                    .keeper
+                    .allows(client, Need::See, replica.group.id())
         });
         let reports = replicas.iter().map(async |replica| {
-            match self.answer(replica, Request::Status, peer, true).await {
+            match self.answer(replica, Request::Status, client, true).await {
                 Ok(Answer::Reports(reports)) => Ok(reports),
                 Ok(_) | Err(Fault::Refused(_)) => Ok(Vec::new()),
                 Err(fault) => Err(fault),

@@ -13,7 +13,7 @@ use {
         credentials::Access,
         groups::{
             GroupConfig, Groups, Overview, Role,
-            keeping::{Custody, Kept},
+            keeping::Kept,
             terms::{Side, Terms},
         },
         network::inspect::Inspector,
@@ -329,38 +329,16 @@ impl Client {
         used: Option<Stamp>,
         root: Option<Digest>,
     ) -> Reply {
-        let (description, is_withheld) = match &config.custody {
-            Custody::Described(_) if config.is_protected() && !self.locator.has_rule() => {
-                (Vec::new(), true)
-            }
-            Custody::Described(description) => (description.to_vec(), false),
-            _ => (Vec::new(), false),
-        };
         let id = *config.group_id();
         // A handle without a replica can ask before `run` has registered the stored groups.
         let exists =
             exists || self.copies.stored.lock().contains(&id) && self.copies.note(&id).is_none();
-        let stamp = self
-            .locator
-            .greeting(used.and_then(|it| it.generation))
-            .or(used);
         let request = Request {
             existing: Vec::from_iter(exists.then_some(id)),
-            group: Some(id),
-            description,
-            stamp,
-            lookup: None,
             has_replica: self.groups.has_joined(&id),
             root,
+            ..Request::default()
         };
-        let mut reply = self.locator.ask(&request).await;
-        if let Some(refusal) = reply
-            .obstacle
-            .as_mut()
-            .filter(|it| it.is_refusal && is_withheld && !reply.keepers.is_empty())
-        {
-            *refusal = Obstacle::unguarded("this client");
-        }
-        reply
+        self.locator.ask_to_keep(config, used, request).await
     }
 }

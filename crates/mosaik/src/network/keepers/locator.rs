@@ -9,6 +9,7 @@ use {
     crate::{
         discovery::Discovery,
         functions::{CallError, Caller, Functions},
+        groups::{GroupConfig, keeping::Custody},
         network::inspect::Inspector,
         tickets::{Jwt, Policy},
         util::{PeerId, impl_debug},
@@ -44,7 +45,7 @@ pub(crate) struct Locator {
     pub(crate) rule: Policy,
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
-    trust: Mutex<Trust>,
+    trust: Arc<Mutex<Trust>>,
     settings: Settings,
     foreign_since: Mutex<Option<Instant>>,
 }
@@ -68,7 +69,21 @@ impl Locator {
             settings: settings.clone(),
             rule: Policy::new(&node.network.id, "the rule for keepers", |_| true, &rules),
             is_verified: watch::Sender::new(rules.is_empty()),
-            trust: Mutex::new(Trust::new(settings.cluster.map(|it| it.0))),
+            trust: Arc::new(Mutex::new(Trust::new(settings.cluster.map(|it| it.0)))),
+            foreign_since: Mutex::default(),
+        }
+    }
+
+    /// Returns a locator of the same cluster, for a guest's `functions`.
+    pub(in crate::network) fn calling_with(&self, functions: &Functions) -> Self {
+        Self {
+            discovery: self.discovery.clone(),
+            functions: functions.clone(),
+            caller: OnceLock::new(),
+            rule: self.rule.clone(),
+            is_verified: self.is_verified.clone(),
+            trust: Arc::clone(&self.trust),
+            settings: self.settings.clone(),
             foreign_since: Mutex::default(),
         }
     }
@@ -79,6 +94,7 @@ impl Locator {
                 .functions
                 .caller()
                 .with_function_id(function())
+                .include_local(self.functions.guest().is_some())
                 .with_call_timeout(TIMEOUT);
             caller.online_when(|when| when.minimum_of(0)).build()
         })
@@ -341,6 +357,42 @@ impl Locator {
             obstacle: Some(foreign.or(obstacle).unwrap_or_else(unanswered)),
             ..Reply::default()
         })
+    }
+
+    /// Asks the keepers to keep a group, whose description is added to `request`.
+    pub(super) async fn ask_to_keep(
+        &self,
+        config: &GroupConfig,
+        used: Option<Stamp>,
+        request: Request,
+    ) -> Reply {
+        let (description, is_withheld) = match &config.custody {
+            Custody::Described(_) if config.is_protected() && !self.has_rule() => {
+                (Vec::new(), true)
+            }
+            Custody::Described(description) => (description.to_vec(), false),
+            _ => (Vec::new(), false),
+        };
+        let request = Request {
+            group: Some(*config.group_id()),
+            description,
+            stamp: self.greeting(used.and_then(|it| it.generation)).or(used),
+            ..request
+        };
+        let mut reply = self.ask(&request).await;
+        if let Some(refusal) = reply
+            .obstacle
+            .as_mut()
+            .filter(|it| it.is_refusal && is_withheld && !reply.keepers.is_empty())
+        {
+            *refusal = Obstacle::unguarded("this client");
+        }
+        reply
+    }
+
+    /// Like [`ask_to_keep`](Self::ask_to_keep), for a guest, which has no copy and no replica.
+    pub(crate) async fn ask_for_guest(&self, config: &GroupConfig, used: Option<Stamp>) -> Reply {
+        self.ask_to_keep(config, used, Request::default()).await
     }
 
     /// Returns the servers' collections with this name, or none if no server answers.

@@ -25,6 +25,7 @@ use {
                 Probe, problem_kind,
                 report::{Problem, Report, Subject},
             },
+            leases::history_mark,
         },
     },
     core::{
@@ -70,6 +71,7 @@ pub(super) struct Target {
     /// The type of dynamic items, if the program has one.
     pub(super) shape: Option<Arc<Shape>>,
     pub(super) discovery: Discovery,
+    is_for_guest: bool,
     courier: Arc<Courier>,
     locator: Arc<Locator>,
 }
@@ -82,6 +84,7 @@ impl Target {
             timeout: Duration::from_secs(30),
             shape: None,
             discovery: network.discovery().clone(),
+            is_for_guest: network.functions().guest().is_some(),
             courier: Courier::of(network),
             locator: Arc::clone(&network.locator),
         }
@@ -100,7 +103,10 @@ impl Target {
             failing: Mutex::default(),
             unreadable: Mutex::default(),
         });
-        self.discovery.links().probes().add(&connection);
+        // A guest's mistakes are no problem of this node.
+        if !self.is_for_guest {
+            self.discovery.links().probes().add(&connection);
+        }
         connection
     }
 }
@@ -146,6 +152,12 @@ impl Connection {
     /// Returns how often the topic has been restored or replaced under this handle.
     pub(super) fn resets(&self) -> u64 {
         self.history.lock().resets
+    }
+
+    /// Returns the [mark](history_mark) of the topic's data, with the number of [`resets`](Self::resets).
+    pub(super) fn history(&self) -> (u64, u64) {
+        let history = *self.history.lock();
+        (history_mark(history.stamp), history.resets)
     }
 
     /// With `resets`, the request fails as `Stale` if it refers to data that has been replaced since.

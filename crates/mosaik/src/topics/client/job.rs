@@ -78,7 +78,10 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    fn send(&self, verdict: Option<Verdict>) -> impl Future<Output = Result<(), Error>> + use<> {
+    pub(super) fn send(
+        &self,
+        verdict: Option<Verdict>,
+    ) -> impl Future<Output = Result<(), Error>> + use<> {
         let verdict = match (verdict, self.error.clone()) {
             (Some(Verdict::Retry { delay_ms }), Some(error)) => {
                 Some(Verdict::Fail { delay_ms, error })

@@ -3,13 +3,14 @@
 mod batches;
 mod connection;
 mod courier;
+pub(crate) mod detached;
 mod held;
 pub(super) mod item;
 pub(super) mod job;
 mod outbox;
 pub(super) mod publish;
 pub(super) mod publisher;
-pub(super) mod reader;
+pub(crate) mod reader;
 pub(super) mod repairs;
 mod trail;
 mod types;
@@ -86,6 +87,12 @@ impl<T: Datum> Topic<T> {
         Reader::new(self.0.connect(false), start)
     }
 
+    /// Opens a worker that only [settles](Worker::settle) leases, and so creates nothing.
+    #[doc(hidden)]
+    pub fn settler(&self, group: &str) -> Worker<T> {
+        Worker::new(self.0.connect(false), group)
+    }
+
     /// Opens a worker of a consumer group, which creates the topic and the group if necessary.
     pub fn worker(&self, group: &str) -> Worker<T> {
         Worker::new(self.0.connect(true), group)
@@ -124,6 +131,14 @@ impl<T> Topic<T> {
     #[doc(hidden)]
     pub async fn list_all(&self) -> Result<Vec<TopicReport>, Error> {
         reports(&self.0, Request::List).await
+    }
+
+    /// Returns the shapes of the topic's types, the newest first.
+    #[doc(hidden)]
+    pub async fn shapes(&self) -> Result<Vec<Arc<Shape>>, Error> {
+        let connection = self.0.connect(false);
+        connection.request(Request::Status).await?;
+        Ok(connection.types().shapes())
     }
 
     /// Returns the topic's name.

@@ -10,7 +10,7 @@ use {
     },
     crate::{
         collections::state::Schema,
-        dynamic::Value,
+        dynamic::{Shape, Value},
         topics::{
             Error,
             state::{Draft, hash},
@@ -89,6 +89,12 @@ impl<T: Datum> Publisher<T> {
     /// checks a dynamic value against the topic's types.
     pub fn check(&self, item: &T) -> Result<(), Error> {
         Ok(Draft::check(&[], &self.encode(item)?.1)?)
+    }
+
+    /// Returns the shapes of the topic's types as of the latest reply, the newest first.
+    #[doc(hidden)]
+    pub fn shapes(&self) -> Vec<Arc<Shape>> {
+        self.connection.types().shapes()
     }
 
     fn encode(&self, item: &T) -> Result<(u32, Bytes), Error> {

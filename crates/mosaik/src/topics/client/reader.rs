@@ -8,6 +8,7 @@ use {
         types::{Decoder, Types},
     },
     crate::{
+        dynamic::Shape,
         topics::{
             Error, Start,
             state::{Filter, Place},
@@ -29,6 +30,17 @@ use {
 const ABSENT_INTERVAL: Duration = Duration::from_millis(500);
 
 type Page = Result<(Bytes, Arc<Types>), Error>;
+
+/// The result of [`Reader::locate`].
+#[derive(Clone, Copy, Debug)]
+pub struct Location {
+    /// See [`Reader::history`].
+    pub history: u64,
+    /// The offset that was found.
+    pub offset: u64,
+    /// The offset that the next item will get.
+    pub end: u64,
+}
 
 /// Reads a topic's items in order, and then waits for new ones. A reader holds no items back from retention,
 /// and the servers do not remember its position.
@@ -139,6 +151,29 @@ impl<T: Datum> Reader<T> {
             }
         }
         Ok(())
+    }
+
+    /// Finds an offset, without moving this reader. Fails if the topic does not exist.
+    #[doc(hidden)]
+    pub async fn locate(&self, start: Start) -> Result<Location, Error> {
+        let (at, end) = self.connection.seek(start).await?;
+        Ok(Location {
+            history: self.history(),
+            offset: at.offset,
+            end,
+        })
+    }
+
+    /// Returns a number that changes when the topic is restored or replaced, as of the latest reply.
+    #[doc(hidden)]
+    pub fn history(&self) -> u64 {
+        self.connection.history().0
+    }
+
+    /// Returns the shapes of the topic's types as of the latest reply, the newest first.
+    #[doc(hidden)]
+    pub fn shapes(&self) -> Vec<Arc<Shape>> {
+        self.connection.types().shapes()
     }
 
     /// Returns the next item, or `None` at the end that [`until_end`](Self::until_end) has set.

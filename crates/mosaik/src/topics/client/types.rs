@@ -7,7 +7,7 @@ use {
             dynamic::undeclared,
             state::{Schema, Schemas},
         },
-        dynamic::Value,
+        dynamic::{Shape, Value},
         topics::{Error, state::Type},
     },
     bytes::Bytes,
@@ -41,6 +41,12 @@ impl Types {
             schemas.declare(&one.declared());
         }
         Self { version, schemas }
+    }
+
+    /// Returns the shapes that an item may have, the latest first.
+    pub(super) fn shapes(&self) -> Vec<Arc<Shape>> {
+        let all = self.schemas.iter().rev();
+        all.filter_map(|it| it.shape().cloned()).collect()
     }
 
     /// Fails unless `ours` can read the items of all earlier publishers.

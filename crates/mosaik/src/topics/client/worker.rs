@@ -4,17 +4,20 @@ use {
     super::{
         batches,
         connection::{Connection, Session, unexpected},
+        detached::TopicLease,
         held::Held,
+        item::Item,
         job::{self, Job, Lease, Verdicts},
         types::Decoder,
     },
     crate::{
+        dynamic::Shape,
         topics::{
             Error, Start,
             state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
             wire::{Answer, Applicant, Request},
         },
-        util::{Backoff, impl_debug, inspection::millis},
+        util::{Backoff, impl_debug, inspection::millis, leases::Action},
     },
     core::time::Duration,
     mosaik_primitives::Datum,
@@ -214,11 +217,25 @@ impl<T: Datum> Worker<T> {
     ///
     /// If retention has removed unacknowledged items, one worker of the group gets [`Error::Gap`].
     pub async fn next(&mut self) -> Result<Option<Job<T>>, Error> {
+        self.claim_job(true).await
+    }
+
+    /// Like [`next`](Self::next), but returns `None` if one claim has found no job. A claim waits for up to 2 s.
+    #[doc(hidden)]
+    pub async fn try_next(&mut self) -> Result<Option<Job<T>>, Error> {
+        self.claim_job(false).await
+    }
+
+    async fn claim_job(&mut self, repeats: bool) -> Result<Option<Job<T>>, Error> {
+        let mut has_claimed = false;
         loop {
             if let Some(mut job) = self.jobs.as_ref().and_then(Held::pop) {
                 let delay_ms = millis(self.backoff.after(job.attempt().saturating_sub(1)));
                 job.lease.fallback = Some(Verdict::Retry { delay_ms });
                 return Ok(Some(job));
+            }
+            if has_claimed && !repeats {
+                return Ok(None);
             }
             let Some(claiming) = &mut self.claiming else {
                 Box::pin(self.online()).await?;
@@ -226,12 +243,30 @@ impl<T: Datum> Worker<T> {
                 continue;
             };
             let claimed = claiming.await;
-            self.claiming = None;
+            (self.claiming, has_claimed) = (None, true);
             match claimed.unwrap_or(Err(Error::Closed))? {
                 Some(jobs) => self.jobs = Some(jobs),
                 None => return Ok(None),
             }
         }
+    }
+
+    /// Turns the lease of one of this worker's jobs into data, and lets it run on.
+    #[doc(hidden)]
+    pub fn detach(&self, job: Job<T>) -> Result<(Item<T>, TopicLease), Error> {
+        TopicLease::of(job, &self.connection)
+    }
+
+    /// Renews or ends a lease that any worker of the group has detached.
+    #[doc(hidden)]
+    pub async fn settle(&self, lease: &TopicLease, action: Action) -> Result<(), Error> {
+        lease.settle(action, &self.connection, &self.verdicts).await
+    }
+
+    /// Returns the shapes of the topic's types as of the latest reply, the newest first.
+    #[doc(hidden)]
+    pub fn shapes(&self) -> Vec<Arc<Shape>> {
+        self.connection.types().shapes()
     }
 
     /// Hands back the jobs that `next` has not returned, and waits for all verdicts so far. Dropping the worker

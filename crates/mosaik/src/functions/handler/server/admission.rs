@@ -3,6 +3,7 @@
 use {
     super::{Call, reading},
     crate::{
+        credentials::guest,
         functions::{
             Functions,
             handler::{serving::Serving, shutdown::OpenCall},
@@ -23,19 +24,22 @@ use {
 
 const PEER_CACHE_TTL: Duration = Duration::from_millis(250);
 
-pub(super) struct Caller {
+pub(in crate::functions::handler) struct Caller {
     peer: PeerId,
     function: FunctionId,
     /// When the caller was last looked up in discovery, and the result of that lookup.
     known: Option<(Instant, PeerInfo)>,
+    /// The proof of the latest call's guest, which need not be verified again.
+    guest: Option<(Bytes, PeerInfo)>,
 }
 
 impl Caller {
-    pub(super) const fn new(peer: PeerId, function: FunctionId) -> Self {
+    pub(in crate::functions::handler) const fn new(peer: PeerId, function: FunctionId) -> Self {
         Self {
             peer,
             function,
             known: None,
+            guest: None,
         }
     }
 
@@ -53,6 +57,31 @@ impl Caller {
         let known = known.ok_or(UnknownPeer::REASON)?;
         self.known = Some((Instant::now(), known.clone()));
         Ok(known)
+    }
+
+    /// Returns the guest for which this node acts, with the node's round-trip time.
+    pub(in crate::functions::handler) fn guest(
+        &mut self,
+        functions: &Functions,
+        node: &PeerInfo,
+        proof: &Bytes,
+    ) -> Result<PeerInfo, Reason> {
+        let guest = match self.guest.take() {
+            Some((known, guest)) if known == proof => guest,
+            _ => guest::verify(proof, functions.0.links.network_id(), &self.peer)
+                .ok_or(NotAllowed::REASON)?,
+        };
+        self.guest = Some((proof.clone(), guest.clone()));
+        if let Some(access) = functions.0.discovery.access() {
+            access.admit_guest(&guest).map_err(|why| {
+                tracing::debug!(%why, "refused a guest");
+                NotAllowed::REASON
+            })?;
+        }
+        Ok(node
+            .rtt()
+            .into_iter()
+            .fold(guest, |it, rtt| it.with_rtt(rtt)))
     }
 }
 
@@ -74,7 +103,11 @@ pub(super) async fn admit(
     if ask.request_bytes as usize > limits.frame_bytes {
         return Err(RequestTooLarge::REASON);
     }
-    let caller = caller.resolve(functions).await?;
+    let node = caller.resolve(functions).await?;
+    let caller = match &ask.guest {
+        Some(proof) => caller.guest(functions, &node, proof)?,
+        None => node,
+    };
     allow(functions, &serving, &caller).await?;
     let reading = reading(functions, &serving, peer, &ask)?;
     let record = |cause, why: &str| functions.refused(&serving.subject, &peer, cause, why);

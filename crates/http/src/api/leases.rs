@@ -1,0 +1,158 @@
+//! [`Lease`]: a job or a lock as a token, which any gateway honours.
+//!
+//! A lease grants no right. The servers check the caller's, and whether the lease still holds.
+
+use {
+    super::{locks, queues, topics},
+    crate::{
+        dispatch::Reply,
+        json::{self, number, object, text},
+        problem::{Kind, Problem},
+        request::Request,
+        routes::{Body, LEASE},
+    },
+    core::time::Duration,
+    data_encoding::BASE64URL_NOPAD,
+    mosaik::{
+        Digest,
+        collections::Token,
+        dynamic::{Shape, Value},
+        gateway::{Action, LockLease, QueueLease, TopicLease},
+    },
+    serde::{Deserialize, Serialize},
+    std::sync::Arc,
+    tokio::time::Instant,
+};
+
+const DEFAULT_LENGTH: Duration = Duration::from_secs(30);
+/// Keeps a damaged token from naming another job.
+const CHECKSUM_BYTES: usize = 4;
+
+/// Gateways of different versions read each other's tokens, so add variants only at the end.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Lease {
+    /// With the topic's name and the consumer group.
+    Topic(String, String, TopicLease),
+    Queue(String, QueueLease),
+    /// With the lock's name and its key in a set.
+    Lock(String, Option<String>, LockLease),
+}
+
+pub(super) fn length(request: &Request) -> Duration {
+    request.params.millis(&LEASE).unwrap_or(DEFAULT_LENGTH)
+}
+
+fn expiry(left: Duration) -> (&'static str, Value) {
+    ("expires_in_ms", number(left.as_millis()))
+}
+
+impl Lease {
+    pub(super) fn parse(token: &str) -> Result<Self, Problem> {
+        let bytes = BASE64URL_NOPAD
+            .decode(token.trim().as_bytes())
+            .unwrap_or_default();
+        let parts = bytes.split_last_chunk::<CHECKSUM_BYTES>();
+        let sound = parts.filter(|(body, sum)| Digest::hash(body).as_bytes().starts_with(*sum));
+        sound
+            .and_then(|(body, _)| postcard::from_bytes(body).ok())
+            .ok_or_else(|| {
+                Kind::NotFound
+                    .because("the lease is malformed; pass the `lease` of a claim unchanged")
+            })
+    }
+
+    pub(super) fn fence(&self) -> Result<Token, Problem> {
+        match self {
+            Self::Queue(_, it) => Ok(it.token()),
+            Self::Lock(.., it) => Ok(it.token()),
+            Self::Topic(..) => {
+                Err(Kind::Conflict.because("the lease of a topic's item has no fencing token"))
+            }
+        }
+    }
+
+    /// Returns the response to a claim.
+    pub(super) fn granted(&self, left: Duration, mut members: Vec<(&'static str, Value)>) -> Reply {
+        let mut bytes = postcard::to_allocvec(self).expect("numbers and text can be encoded");
+        bytes.extend_from_slice(&Digest::hash(&bytes).as_bytes()[..CHECKSUM_BYTES]);
+        members.extend([
+            ("lease", text(BASE64URL_NOPAD.encode(&bytes))),
+            expiry(left),
+        ]);
+        members.extend(self.fence().ok().map(|it| ("fence", text(it))));
+        object(members).into()
+    }
+}
+
+/// Returns the shape of a body that has a lease.
+pub(crate) fn shape(body: Body) -> Arc<Shape> {
+    let text = match body {
+        Body::Failure => "{ lease: text, error: optional text, delay_ms: optional u32 }",
+        Body::Rejection => "{ lease: text, error: text }",
+        _ => "{ lease: text }",
+    };
+    Arc::new(text.parse().expect("the shapes are constants"))
+}
+
+#[derive(Deserialize)]
+struct Settlement {
+    lease: String,
+    error: Option<String>,
+    delay_ms: Option<u64>,
+}
+
+/// Takes `action`, with the arguments from the request's body.
+pub(crate) async fn settle(request: &Request, action: Action) -> Result<Reply, Problem> {
+    let body = match action {
+        Action::Retry(..) => Body::Failure,
+        Action::Reject(_) => Body::Rejection,
+        _ => Body::Lease,
+    };
+    let checked = json::fitted(&request.body, &[shape(body)])?.to_json();
+    let Settlement {
+        lease,
+        error,
+        delay_ms,
+    } = serde_json::from_str(&checked).map_err(|why| Kind::Malformed.because(why))?;
+    let action = match action {
+        Action::Retry(..) => Action::Retry(delay_ms.map(Duration::from_millis), error),
+        Action::Reject(_) => Action::Reject(error.unwrap_or_default()),
+        other => other,
+    };
+    let (context, asked, is_renewal) = (
+        &request.context,
+        Instant::now(),
+        matches!(action, Action::Renew),
+    );
+    let (holds, length) = match Lease::parse(&lease)? {
+        Lease::Topic(name, group, lease) => {
+            let settled = topics::settler(context, &name, &group)
+                .await?
+                .settle(&lease, action)
+                .await;
+            let holds = settled != Err(mosaik::topics::Error::Stale) && settled.map(|()| true)?;
+            (holds, lease.length())
+        }
+        Lease::Queue(name, lease) => {
+            let (queue, _) = queues::open(context, &name, false).await?;
+            (queue.settle(&lease, action).await?, lease.length())
+        }
+        Lease::Lock(..) if matches!(action, Action::Retry(..) | Action::Reject(_)) => {
+            return Err(Kind::Conflict.because("a lock can only be renewed or released"));
+        }
+        Lease::Lock(name, key, lease) => {
+            let lock = locks::open(context, &name, key.as_deref(), false).await?;
+            (
+                lock.settle(&key.unwrap_or_default(), &lease, &action)
+                    .await?,
+                lease.length(),
+            )
+        }
+    };
+    match (holds, is_renewal) {
+        (false, _) => Err(Kind::Lost
+            .because("the lease has expired or has been settled, or the object has been restored")),
+        (_, true) => Ok(object([expiry(length.saturating_sub(asked.elapsed()))]).into()),
+        (_, false) => Ok(Reply::Nothing),
+    }
+}

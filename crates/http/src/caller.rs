@@ -1,0 +1,213 @@
+//! [`Caller`]: the holder of one token. It has handles of its own, with which the servers check its rights.
+
+use {
+    crate::{
+        Config,
+        cache::{Cache, IDLE_TIME},
+        events::Feeds,
+        limits::{Lookups, Share, Totals},
+        problem::{Kind, Problem},
+    },
+    core::{any::Any, time::Duration},
+    mosaik::{Digest, Network},
+    parking_lot::Mutex,
+    std::sync::Arc,
+    tokio::{sync::OnceCell, time::Instant},
+    tokio_util::sync::CancellationToken,
+};
+
+/// How long a handle is used that may be of the wrong type, before its name is looked up again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A caller's id, a kind of handle, and the names that it was opened with.
+type Key = (Digest, &'static str, Vec<String>);
+type Slot = OnceCell<Opened>;
+
+struct Opened {
+    handle: Arc<dyn Any + Send + Sync>,
+    at: Instant,
+    is_provisional: bool,
+}
+
+/// What the requests of a gateway share.
+pub(crate) struct Shared {
+    /// Has no rights, and so lends none by mistake.
+    root: Network,
+    pub(crate) config: Config,
+    pub(crate) needs_tokens: bool,
+    pub(crate) stopping: CancellationToken,
+    pub(crate) feeds: Feeds,
+    callers: Cache<Digest, Caller>,
+    handles: Cache<Key, Slot>,
+    totals: Totals,
+    new_tokens: Lookups,
+    /// Keeps the ids of callers from being a way to test tokens.
+    salt: Digest,
+}
+
+pub(crate) struct Caller {
+    pub(crate) id: Digest,
+    pub(crate) network: Network,
+    pub(crate) share: Share,
+    lookups: Lookups,
+}
+
+impl Caller {
+    /// Fails once the token has expired or been revoked.
+    pub(crate) fn check(&self) -> Result<(), Problem> {
+        let holder = self.network.guest_holder().transpose();
+        holder.map(drop).map_err(|why| {
+            Kind::Unauthenticated.because(format_args!("the bearer token is invalid: {why}"))
+        })
+    }
+
+    pub(crate) fn count_lookup(&self) -> Result<(), Problem> {
+        self.lookups.take("to look an object up")
+    }
+}
+
+impl Shared {
+    pub(crate) fn new(network: &Network, config: Config) -> Self {
+        let root = network
+            .acting_for(None, &[])
+            .expect("there is no token to be malformed");
+        Self {
+            needs_tokens: root.guest_holder().is_some(),
+            root,
+            config,
+            stopping: CancellationToken::new(),
+            feeds: Feeds::default(),
+            callers: Cache::new(),
+            handles: Cache::new(),
+            totals: Totals::new(),
+            new_tokens: Lookups::new(),
+            salt: Digest::random(),
+        }
+    }
+
+    pub(crate) const fn is_local_only(&self) -> bool {
+        !self.needs_tokens && !self.config.is_open
+    }
+
+    pub(crate) fn caller(
+        &self,
+        token: Option<&str>,
+        tickets: &[&str],
+    ) -> Result<Arc<Caller>, Problem> {
+        if token.is_some() != self.needs_tokens {
+            return Err(Kind::Unauthenticated.because(if self.needs_tokens {
+                "send `Authorization: Bearer TOKEN`, with a token from `mosaik credentials token`"
+            } else {
+                "the gateway has no credentials, and so cannot check a token; start it with --credentials"
+            }));
+        }
+        let id = token
+            .iter()
+            .chain(tickets)
+            .fold(self.salt, |id, it| id.derive(it));
+        if let Some(known) = self.callers.get(&id) {
+            return known.check().map(|()| known);
+        }
+        self.new_tokens.take("a new token")?;
+        let network = self.root.acting_for(token, tickets);
+        let caller = Caller {
+            id,
+            network: network.map_err(|why| Kind::Unauthenticated.because(why))?,
+            share: Share::new(&self.totals),
+            lookups: Lookups::new(),
+        };
+        caller.check()?;
+        Ok(self.callers.insert(id, caller))
+    }
+
+    pub(crate) async fn sweep(&self) {
+        loop {
+            tokio::time::sleep(IDLE_TIME / 4).await;
+            self.handles.sweep();
+            self.callers.sweep();
+        }
+    }
+
+    pub(crate) fn clear(&self) {
+        self.handles.clear();
+        self.callers.clear();
+    }
+}
+
+/// One request's, or one stream's, way to its caller's handles.
+pub(crate) struct Context {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) caller: Arc<Caller>,
+    /// The latest handle, and whether it was opened for an earlier request.
+    used: Mutex<Option<(Key, Arc<Slot>, bool)>>,
+}
+
+impl Context {
+    pub(crate) fn new(shared: &Arc<Shared>, caller: &Arc<Caller>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            caller: Arc::clone(caller),
+            used: Mutex::default(),
+        }
+    }
+
+    /// Returns a cached handle, or the one that `open` gives. `open` also says whether a program may still choose other types.
+    pub(crate) async fn handle<T: Any + Send + Sync>(
+        &self,
+        kind: &'static str,
+        names: &[&str],
+        open: impl Future<Output = Result<(T, bool), Problem>>,
+    ) -> Result<Arc<T>, Problem> {
+        let names = names.iter().map(|it| (*it).to_owned()).collect();
+        let (handles, key) = (&self.shared.handles, (self.caller.id, kind, names));
+        let is_due = |it: &Opened| it.is_provisional && it.at.elapsed() >= RECHECK_INTERVAL;
+        let slot = match handles.get(&key) {
+            Some(slot) if !slot.get().is_some_and(is_due) => slot,
+            due => {
+                self.caller.count_lookup()?;
+                due.inspect(|slot| handles.remove(&key, slot));
+                handles.insert(key.clone(), Slot::new())
+            }
+        };
+        let was_open = slot.initialized();
+        let opening = slot.get_or_try_init(|| async {
+            let (handle, is_provisional) = open.await?;
+            Ok::<_, Problem>(Opened {
+                handle: Arc::new(handle),
+                at: Instant::now(),
+                is_provisional,
+            })
+        });
+        // Concurrent requests would otherwise each wait for all earlier failures.
+        let opened = tokio::time::timeout(crate::limits::SERVER_TIMEOUT * 2, opening).await;
+        let opened = opened.unwrap_or_else(|_| Err(Kind::Unavailable.because("no server answers")));
+        let handle = Arc::clone(&opened.inspect_err(|_| handles.remove(&key, &slot))?.handle);
+        *self.used.lock() = Some((key, slot, was_open));
+        Ok(handle.downcast().expect("a kind has one type of handle"))
+    }
+
+    /// Forgets the latest handle if its age may have caused `problem`. Returns whether a new one could do better at once.
+    pub(crate) fn forget_if_outdated(&self, problem: &Problem) -> bool {
+        let Some((key, slot, was_open)) = self.used.lock().take() else {
+            return false;
+        };
+        let is_old = slot
+            .get()
+            .is_some_and(|it| it.at.elapsed() >= RECHECK_INTERVAL);
+        let is_outdated = match problem.kind {
+            Kind::Closed | Kind::NotFound | Kind::Denied => true,
+            // A program may have extended the type.
+            Kind::Misfit => is_old,
+            _ => false,
+        };
+        if is_outdated {
+            self.shared.handles.remove(&key, &slot);
+        }
+        is_outdated && was_open && problem.has_run == Some(false)
+    }
+
+    /// Marks the latest handle as sound, before an error that is about something else than its object.
+    pub(crate) fn confirm(&self) {
+        *self.used.lock() = None;
+    }
+}

@@ -1,0 +1,202 @@
+//! Accepts and closes connections. Unlike the library's server for metrics, this one has TLS, and answers the clients
+//! that it has no room for.
+
+use {
+    crate::{
+        caller::Shared,
+        deadlines::{Phase, Timed},
+        dispatch,
+        limits::{CLIENT_TIMEOUT, IDLE_TIMEOUT, MAX_CONNECTIONS, MAX_HEAD_BYTES},
+        problem::{Kind, MEDIA_TYPE, Problem},
+    },
+    core::{convert::Infallible, pin::pin, time::Duration},
+    hyper::{StatusCode, server::conn::http1, service::service_fn},
+    hyper_util::rt::{TokioIo, TokioTimer},
+    std::{io, net::SocketAddr, sync::Arc},
+    tokio::{
+        io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+        net::{TcpListener, TcpSocket, TcpStream},
+        task::JoinSet,
+        time::{sleep, timeout},
+    },
+    tokio_rustls::TlsAcceptor,
+};
+
+/// All readers of a failed gateway arrive at once.
+const BACKLOG: u32 = 4_096;
+/// How many clients beyond the limit are being told so. Further ones wait.
+const MAX_REFUSALS: usize = 64;
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(250);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+const LINGER: Duration = Duration::from_secs(1);
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    // On Windows, this would let another program take the port.
+    socket.set_reuseaddr(cfg!(unix))?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// Leaves half of the file descriptors to the node, whose store must not run out of them.
+fn max_connections() -> usize {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+        let (limit, wanted) = (getrlimit(Resource::Nofile), 2 * MAX_CONNECTIONS as u64);
+        let current = limit.maximum.map_or(wanted, |it| it.min(wanted));
+        if limit.current.is_some_and(|it| it < current) {
+            // The result shows in the limit.
+            let _ = setrlimit(
+                Resource::Nofile,
+                Rlimit {
+                    current: Some(current),
+                    ..limit
+                },
+            );
+        }
+        if let Some(files) = getrlimit(Resource::Nofile)
+            .current
+            .filter(|it| *it < wanted)
+        {
+            tracing::info!(
+                "the limit on open files leaves room for {} HTTP connections",
+                files / 2
+            );
+            return files as usize / 2;
+        }
+    }
+    MAX_CONNECTIONS
+}
+
+pub(crate) async fn serve(
+    listener: TcpListener,
+    tls: Option<TlsAcceptor>,
+    shared: &Arc<Shared>,
+    stop: impl Future<Output = ()>,
+) {
+    let (mut served, mut refused) = (JoinSet::new(), JoinSet::new());
+    let (mut stop, max) = (pin!(stop), max_connections());
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = &mut stop => break,
+            Some(_) = served.join_next() => continue,
+            Some(_) = refused.join_next() => continue,
+            accepted = listener.accept(), if refused.len() < MAX_REFUSALS => accepted,
+        };
+        let (stream, tls, shared) = match accepted {
+            Ok((stream, _)) => (stream, tls.clone(), Arc::clone(shared)),
+            Err(error) => {
+                tracing::warn!(%error, "failed to accept an HTTP connection");
+                sleep(ACCEPT_RETRY_DELAY).await;
+                continue;
+            }
+        };
+        if served.len() < max {
+            served.spawn(async move {
+                if let Some(stream) = handshake(stream, tls, CLIENT_TIMEOUT).await {
+                    connection(stream, shared).await;
+                }
+            });
+        } else {
+            refused.spawn(async move {
+                if let Some(stream) = handshake(stream, tls, LINGER).await {
+                    let why = format!("the gateway has reached its limit of {max} connections");
+                    close(stream, Some(Kind::Unavailable.because(why))).await;
+                }
+            });
+        }
+    }
+    drop(listener);
+    shared.stopping.cancel();
+    if timeout(DRAIN_TIMEOUT, served.join_all()).await.is_err() {
+        tracing::warn!("some HTTP requests have not finished in time; their outcome is unknown");
+    }
+}
+
+async fn handshake(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    limit: Duration,
+) -> Option<Box<dyn Stream>> {
+    let opened = async {
+        stream.set_nodelay(true)?;
+        Ok::<Box<dyn Stream>, io::Error>(match tls {
+            Some(tls) => Box::new(timeout(limit, Box::pin(tls.accept(stream))).await??),
+            None => Box::new(stream),
+        })
+    };
+    let failed = |error: &io::Error| tracing::debug!(%error, "an HTTP client's handshake failed");
+    opened.await.inspect_err(failed).ok()
+}
+
+async fn connection(stream: Box<dyn Stream>, shared: Arc<Shared>) {
+    let phase = Arc::new(Phase::default());
+    let mut stream = Timed::new(stream, Arc::clone(&phase));
+    let service = service_fn(|request| {
+        let (shared, phase) = (Arc::clone(&shared), Arc::clone(&phase));
+        phase.advance();
+        async move {
+            // Boxed, so that an idle connection does not carry the size of this future.
+            let response = Box::pin(dispatch::respond(&shared, request)).await;
+            phase.advance();
+            Ok::<_, Infallible>(response)
+        }
+    });
+    let outcome = {
+        let mut serving = pin!(
+            http1::Builder::new()
+                .timer(TokioTimer::new())
+                .header_read_timeout(IDLE_TIMEOUT)
+                .max_buf_size(MAX_HEAD_BYTES)
+                .serve_connection(TokioIo::new(&mut stream), service)
+        );
+        if let Some(outcome) = shared.stopping.run_until_cancelled(&mut serving).await {
+            outcome
+        } else {
+            serving.as_mut().graceful_shutdown();
+            serving.await
+        }
+    };
+    if let Err(error) = outcome {
+        tracing::debug!(%error, "an HTTP connection failed");
+    }
+    if !stream.is_stalled {
+        let late = || {
+            Kind::Slow.because(format_args!(
+                "the request's head has taken more than {CLIENT_TIMEOUT:?}"
+            ))
+        };
+        Box::pin(close(stream.stream, stream.is_head_late.then(late))).await;
+    }
+}
+
+/// Reads on for a moment. Closing with unread input would reset the connection, and the client could lose the response.
+async fn close(mut stream: Box<dyn Stream>, last: Option<Problem>) {
+    let closing = async {
+        if let Some(problem) = last {
+            let (status, body) = (
+                StatusCode::from_u16(problem.kind.status()),
+                problem.to_json(),
+            );
+            let response = format!(
+                "HTTP/1.1 {}\r\ncontent-type: {MEDIA_TYPE}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+                status.map_err(io::Error::other)?,
+                body.len()
+            );
+            stream.write_all(response.as_bytes()).await?;
+        }
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    };
+    // The connection ends in any case.
+    let _ = timeout(LINGER, closing).await;
+}

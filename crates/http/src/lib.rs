@@ -1,0 +1,123 @@
+//! The HTTP API behind `mosaik gateway` and `mosaik server --http` (ADR 56).
+//!
+//! `connections` accepts clients, and `dispatch` checks each request against the table in `routes`, from which `openapi`
+//! is generated too. The handlers in `api` use dynamic handles that act for the request's `caller`. A gateway holds only
+//! caches: leases and the positions of `events` travel with the client.
+//!
+//! This library exists for the tool. It has no stable API.
+
+mod api;
+mod cache;
+mod caller;
+mod connections;
+mod deadlines;
+mod dispatch;
+mod events;
+mod json;
+mod limits;
+mod objects;
+mod openapi;
+mod origins;
+mod problem;
+mod request;
+mod routes;
+
+pub use origins::{Origin, is_loopback};
+use {
+    caller::Shared,
+    mosaik::{Network, tickets::TicketValidator},
+    mosaik_relay::{TlsFiles, tls::Certificate},
+    std::{io, net::SocketAddr, path::PathBuf, sync::Arc},
+    tokio::net::TcpListener,
+    tokio_rustls::TlsAcceptor,
+};
+
+/// The settings of a [`Gateway`].
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Config {
+    /// PEM files with the certificate chain and its key, which are reloaded when they change.
+    pub tls: Option<(PathBuf, PathBuf)>,
+    /// The web pages that may use the API.
+    pub origins: Vec<Origin>,
+    /// Lets a node without credentials serve other machines.
+    pub is_open: bool,
+    /// The ticket rules that are part of the ids of collections and functions.
+    pub validators: Vec<Arc<dyn TicketValidator>>,
+}
+
+/// Why a [`Gateway`] cannot start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The node has no credentials, and the address is not on loopback.
+    #[error(
+        "without --credentials, the HTTP API listens only on loopback. --http-open lets everyone who reaches {0} use all data"
+    )]
+    Exposed(SocketAddr),
+    /// The address cannot be used.
+    #[error("cannot listen on {0}: {1}")]
+    Listen(SocketAddr, #[source] io::Error),
+    /// The certificate or its key cannot be used.
+    #[error(transparent)]
+    Tls(#[from] mosaik_relay::Error),
+}
+
+/// An HTTP server for one node.
+pub struct Gateway {
+    listener: TcpListener,
+    address: SocketAddr,
+    tls: Option<(TlsAcceptor, Arc<Certificate>)>,
+    shared: Arc<Shared>,
+}
+
+impl Gateway {
+    /// Listens on `address`. The node must be a server, or have the role of a client.
+    pub fn bind(network: &Network, address: SocketAddr, config: Config) -> Result<Self, Error> {
+        let mut tls = None;
+        if let Some((certificates, key)) = config.tls.clone() {
+            let certificate = Certificate::load(TlsFiles { certificates, key })?;
+            tls = Some((Arc::new(certificate.config()?).into(), certificate));
+        }
+        let shared = Arc::new(Shared::new(network, config));
+        if !address.ip().is_loopback() {
+            if shared.is_local_only() {
+                return Err(Error::Exposed(address));
+            }
+            if tls.is_none() {
+                tracing::warn!(
+                    "the HTTP API has no certificate, so tokens and data cross the network unencrypted"
+                );
+            }
+        }
+        let failed = |why| Error::Listen(address, why);
+        let listener = connections::listen(address).map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        Ok(Self {
+            listener,
+            address,
+            tls,
+            shared,
+        })
+    }
+
+    /// Returns the API's URL.
+    pub fn url(&self) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", self.address)
+    }
+
+    /// Serves until `stop` resolves. Running requests then get 3 s to finish.
+    pub async fn serve(self, stop: impl Future<Output = ()>) {
+        let (acceptor, certificate) = self.tls.unzip();
+        let upkeep = async {
+            let renewal = futures::future::OptionFuture::from(certificate.map(Certificate::renew));
+            tokio::join!(renewal, self.shared.sweep());
+        };
+        tokio::select! {
+            () = connections::serve(self.listener, acceptor, &self.shared, stop) => {}
+            () = upkeep => {}
+        }
+        self.shared.clear();
+    }
+}

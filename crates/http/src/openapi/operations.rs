@@ -1,0 +1,320 @@
+//! Describes one route, for any object or with the types of a particular one.
+
+use {
+    super::schemas::{self, reference},
+    crate::{
+        api::leases,
+        problem::{KINDS, MEDIA_TYPE, TYPE_PREFIX},
+        routes::{Body, Form, Route},
+    },
+    serde_json::{Map, Value, json},
+};
+
+/// The schemas of an object's types.
+pub(super) struct Types {
+    pub(super) key: Value,
+    /// The schema of a key in a URL.
+    pub(super) key_text: Value,
+    pub(super) has_text_keys: bool,
+    pub(super) priority: Value,
+    /// A value, an item, or a function's argument.
+    pub(super) value: Value,
+    pub(super) answer: Value,
+    pub(super) error: Value,
+}
+
+impl Default for Types {
+    fn default() -> Self {
+        Self {
+            key: json!({}),
+            key_text: json!({ "type": "string" }),
+            has_text_keys: true,
+            priority: json!({ "type": "integer", "minimum": i64::MIN, "maximum": i64::MAX }),
+            value: json!({}),
+            answer: json!({}),
+            error: json!({}),
+        }
+    }
+}
+
+/// Returns the schema of an object. Names that end in `?` are optional.
+fn record<'n>(members: impl IntoIterator<Item = (&'n str, Value)>) -> Value {
+    let (mut properties, mut required) = (Map::new(), Vec::new());
+    for (name, schema) in members {
+        required.extend((!name.ends_with('?')).then_some(name));
+        properties.insert(name.trim_end_matches('?').to_owned(), schema);
+    }
+    json!({ "type": "object", "properties": properties, "required": required })
+}
+
+fn simple(kind: &str) -> Value {
+    json!({ "type": kind })
+}
+
+fn list(of: &Value) -> Value {
+    json!({ "type": "array", "items": of })
+}
+
+/// Returns the components that are the same for every object.
+pub(super) fn common() -> (Map<String, Value>, Map<String, Value>) {
+    let mut all = schemas::common();
+    let types: Vec<_> = KINDS
+        .iter()
+        .map(|(_, name, _)| format!("{TYPE_PREFIX}{name}"))
+        .collect();
+    let has_run = "Whether the request has taken effect, or null if that is unknown. After false, it is safe to repeat.";
+    let problem = record([
+        ("type", json!({ "type": "string", "enum": types })),
+        ("title", simple("string")),
+        ("status", simple("integer")),
+        ("detail", simple("string")),
+        (
+            "has_run",
+            json!({ "type": ["boolean", "null"], "description": has_run }),
+        ),
+        (
+            "field?",
+            json!({ "type": "string", "description": "The path to the part that does not fit." }),
+        ),
+        (
+            "error?",
+            json!({ "description": "The error that a function has returned." }),
+        ),
+    ]);
+    let missed = "The number of removed items, or null if the topic has been restored or replaced.";
+    let gap = [
+        (
+            "missed",
+            json!({ "type": ["integer", "null"], "description": missed }),
+        ),
+        ("next_offset", simple("integer")),
+    ];
+    let origin = [
+        ("group", simple("string")),
+        ("offset", simple("integer")),
+        ("attempts", simple("integer")),
+        ("reason", simple("string")),
+    ];
+    all.extend([
+        ("Problem".to_owned(), problem),
+        ("Gap".to_owned(), record(gap)),
+        (
+            "Unreadable".to_owned(),
+            record([("offset", simple("integer")), ("reason", simple("string"))]),
+        ),
+        ("DeadLetter".to_owned(), record(origin)),
+    ]);
+    for (body, name) in [
+        (Body::Lease, "Lease"),
+        (Body::Failure, "Failure"),
+        (Body::Rejection, "Rejection"),
+    ] {
+        schemas::of(Some(&leases::shape(body)), name, &mut all);
+    }
+    let responses = KINDS.chunk_by(|one, next| one.0 == next.0).map(|kinds| {
+        let titles: Vec<_> = kinds
+            .iter()
+            .map(|(_, name, title)| format!("`{name}`: {title}."))
+            .collect();
+        (
+            format!("Problem{}", kinds[0].0),
+            problem_response(&titles.join(" "), &reference("Problem")),
+        )
+    });
+    (all, responses.collect())
+}
+
+fn problem_response(description: &str, schema: &Value) -> Value {
+    json!({ "description": description, "content": { MEDIA_TYPE: { "schema": schema } } })
+}
+
+impl Types {
+    fn item(&self) -> Vec<(&'static str, Value)> {
+        vec![
+            ("offset", simple("integer")),
+            ("time_ms", simple("integer")),
+            ("key", simple("string")),
+            (
+                "headers",
+                json!({ "type": "object", "additionalProperties": simple("string") }),
+            ),
+            ("due_ms?", simple("integer")),
+            ("dead_letter?", reference("DeadLetter")),
+            ("value", self.value.clone()),
+        ]
+    }
+
+    fn entries(&self) -> (&'static str, Value) {
+        (
+            "entries",
+            list(&record([
+                ("key", self.key.clone()),
+                ("value", self.value.clone()),
+            ])),
+        )
+    }
+
+    fn body(&self, body: Body) -> Value {
+        let (key, value) = (("key", self.key.clone()), ("value", self.value.clone()));
+        let (attempt, expiry) = (
+            ("attempt", simple("integer")),
+            ("expires_in_ms", simple("integer")),
+        );
+        let fence = (
+            "fence",
+            json!({ "type": "string", "description": "A number that grows with each holder." }),
+        );
+        let lease = [("lease", simple("string")), expiry.clone()];
+        match body {
+            Body::Value => value.1,
+            Body::Answer => self.answer.clone(),
+            Body::Entries => record([
+                self.entries(),
+                ("next", json!({ "type": ["string", "null"] })),
+            ]),
+            Body::Items => record([
+                ("gap?", reference("Gap")),
+                ("unreadable?", reference("Unreadable")),
+                ("items", list(&record(self.item()))),
+                ("next", simple("string")),
+                ("is_last", simple("boolean")),
+            ]),
+            Body::Offset => record([("offset", simple("integer"))]),
+            Body::TopicJob => record(self.item().into_iter().chain([attempt]).chain(lease)),
+            Body::QueueJob => record([key, value, attempt, fence].into_iter().chain(lease)),
+            Body::Lock => record(lease.into_iter().chain([fence])),
+            Body::Renewal => record([expiry]),
+            Body::Lease => reference("Lease"),
+            Body::Failure => reference("Failure"),
+            Body::Rejection => reference("Rejection"),
+            Body::Document => simple("object"),
+            Body::MapEvents | Body::TopicEvents => simple("string"),
+        }
+    }
+
+    /// Returns the schemas of the events' data by their names, if `body` is a stream.
+    pub(super) fn events(&self, body: Body) -> Option<Value> {
+        let own = match body {
+            Body::TopicEvents => vec![
+                ("item", record(self.item())),
+                ("gap", reference("Gap")),
+                ("unreadable", reference("Unreadable")),
+            ],
+            Body::MapEvents => {
+                let op = |names: &[&str]| ("op", json!({ "type": "string", "enum": names }));
+                let change = json!({ "oneOf": [
+                    record([op(&["put"]), ("key", self.key.clone()), ("value", self.value.clone())]),
+                    record([op(&["delete", "expire"]), ("key", self.key.clone())]),
+                    record([op(&["clear"])]),
+                ] });
+                vec![
+                    ("reset", record([("missed", simple("boolean"))])),
+                    ("entries", record([self.entries()])),
+                    ("synced", simple("object")),
+                    ("change", record([("changes", list(&change))])),
+                ]
+            }
+            _ => return None,
+        };
+        Some(record(own.into_iter().chain([
+            ("ready", simple("object")),
+            ("problem", reference("Problem")),
+        ])))
+    }
+
+    fn parameters(&self, route: &Route, path: &str) -> Vec<Value> {
+        let names = path
+            .split('/')
+            .filter_map(|it| it.strip_prefix('{')?.strip_suffix('}'));
+        let in_path = names.map(|name| {
+            let schema = if name == "key" {
+                self.key_text.clone()
+            } else {
+                simple("string")
+            };
+            json!({ "name": name, "in": "path", "required": true, "schema": schema })
+        });
+        let others = route.params.iter().filter_map(|param| {
+            let schema = match param.form {
+                Form::Prefix if !self.has_text_keys => return None,
+                Form::Text | Form::Prefix | Form::Key => simple("string"),
+                Form::Integer(min, max) => json!({ "type": "integer", "minimum": min, "maximum": max }),
+                Form::OneOf(words) => json!({ "type": "string", "enum": words }),
+                Form::Pattern(pattern) => json!({ "type": "string", "pattern": pattern }),
+                Form::Priority => self.priority.clone(),
+            };
+            let place = if param.is_header { "header" } else { "query" };
+            Some(json!({ "name": param.name, "in": place, "description": param.about, "schema": schema }))
+        });
+        in_path.chain(others).collect()
+    }
+
+    /// `suffix` tells the object's operations and components from those of others.
+    pub(super) fn operation(
+        &self,
+        route: &Route,
+        path: &str,
+        suffix: &str,
+        components: &mut Map<String, Value>,
+    ) -> Value {
+        let json = |body| json!({ "application/json": { "schema": self.body(body) } });
+        let mut responses: Map<_, _> = KINDS
+            .iter()
+            .map(|(status, ..)| {
+                (
+                    status.to_string(),
+                    json!({ "$ref": format!("#/components/responses/Problem{status}") }),
+                )
+            })
+            .collect();
+        if let Some(body) = route.success.0 {
+            let response = match self.events(body) {
+                Some(events) => {
+                    let name = format!(
+                        "{}Events{suffix}",
+                        if body == Body::MapEvents {
+                            "Map"
+                        } else {
+                            "Topic"
+                        }
+                    );
+                    let about = format!(
+                        "Server-sent events. The schema `{name}` has the data of each kind."
+                    );
+                    components.insert(name, events);
+                    json!({ "description": about, "content": { "text/event-stream": { "schema": self.body(body) } } })
+                }
+                None => json!({ "description": "The result.", "content": json(body) }),
+            };
+            responses.insert("200".to_owned(), response);
+        }
+        responses.extend(
+            route
+                .success
+                .1
+                .map(|it| ("204".to_owned(), json!({ "description": it }))),
+        );
+        if self.error != json!({}) {
+            let schema = json!({ "allOf": [reference("Problem"), record([("error?", self.error.clone())])] });
+            responses.insert(
+                "422".to_owned(),
+                problem_response(
+                    "The argument does not fit, or the function has returned an error.",
+                    &schema,
+                ),
+            );
+        }
+        let mut operation = json!({
+            "operationId": format!("{}{suffix}", route.operation),
+            "summary": route.summary,
+            "parameters": self.parameters(route, path),
+            "responses": responses,
+        });
+        if let Some(body) = route.body {
+            let is_required =
+                !route.may_lack_body() || self.value != json!({}) && self.value != simple("null");
+            operation["requestBody"] = json!({ "required": is_required, "content": json(body) });
+        }
+        operation
+    }
+}

@@ -1,0 +1,194 @@
+//! [`Problem`]: an error as RFC 9457 describes it, which also says whether the request has taken effect.
+
+use {
+    crate::json::{self, object, text},
+    core::fmt::Display,
+    mosaik::{collections, dynamic::Value, functions::CallError, keepers, topics},
+};
+
+macro_rules! kinds {
+    ($($kind:ident $status:literal $name:literal $title:literal,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Kind { $($kind,)* }
+
+        /// Each kind's status, name and title.
+        pub(crate) const KINDS: &[(u16, &str, &str)] = &[$(($status, $name, $title),)*];
+    };
+}
+
+kinds! {
+    Malformed 400 "malformed" "The request is malformed",
+    Unauthenticated 401 "unauthenticated" "The bearer token is missing or invalid",
+    Denied 403 "denied" "The caller lacks a right or a ticket",
+    NotFound 404 "not-found" "There is no such route, object, key or lease",
+    Method 405 "method" "The route does not have this method",
+    Slow 408 "slow" "The request has arrived too slowly",
+    Conflict 409 "conflict" "The object's state rules the request out",
+    Closed 409 "closed" "The object has been dropped, or is being migrated",
+    Held 409 "held" "The lock is held",
+    Lost 409 "lease-lost" "The lease has ended",
+    Gap 410 "gap" "Items have been removed unread",
+    Unmet 412 "condition-failed" "The condition does not hold",
+    TooLarge 413 "too-large" "The request exceeds a limit on size",
+    Encoded 415 "encoded" "The body is compressed",
+    Misfit 422 "misfit" "A key or value does not fit the object's type",
+    KeyReused 422 "key-reused" "The idempotency key belongs to another request",
+    Function 422 "function-error" "The function has returned an error",
+    TooMany 429 "too-many" "The caller has exceeded its share",
+    Unreadable 502 "unreadable" "A stored value or an answer cannot be decoded",
+    Panicked 502 "handler-failed" "The function's handler has failed",
+    Unavailable 503 "unavailable" "No server or handler can take the request",
+    Unknown 504 "unknown" "The request may have taken effect",
+    Full 507 "full" "The object or the servers are full",
+}
+
+pub(crate) const TYPE_PREFIX: &str = "urn:mosaik:";
+pub(crate) const MEDIA_TYPE: &str = "application/problem+json";
+/// A detail may quote a peer or the request.
+const MAX_DETAIL_BYTES: usize = 2_048;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Problem {
+    pub(crate) kind: Kind,
+    pub(crate) detail: String,
+    pub(crate) has_run: Option<bool>,
+    extension: Option<(&'static str, Box<Value>)>,
+}
+
+impl Kind {
+    pub(crate) fn because(self, detail: impl Display) -> Problem {
+        let mut detail = detail.to_string();
+        detail.truncate(detail.floor_char_boundary(MAX_DETAIL_BYTES));
+        Problem {
+            kind: self,
+            detail,
+            has_run: Some(false),
+            extension: None,
+        }
+    }
+
+    pub(crate) const fn status(self) -> u16 {
+        KINDS[self as usize].0
+    }
+
+    /// Returns whether the same request may succeed later, without anything that its sender has to do.
+    pub(crate) const fn may_pass(self) -> bool {
+        matches!(
+            self,
+            Self::NotFound | Self::Closed | Self::TooMany | Self::Unavailable | Self::Unknown
+        )
+    }
+}
+
+impl Problem {
+    pub(crate) fn with(mut self, name: &'static str, value: Value) -> Self {
+        self.extension = Some((name, Box::new(value)));
+        self
+    }
+
+    pub(crate) const fn after_running(mut self, has_run: Option<bool>) -> Self {
+        self.has_run = has_run;
+        self
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        let (status, name, title) = KINDS[self.kind as usize];
+        let members = [
+            ("type", text(format_args!("{TYPE_PREFIX}{name}"))),
+            ("title", text(title)),
+            ("status", Value::Unsigned(status.into())),
+            ("detail", text(&self.detail)),
+            ("has_run", self.has_run.map_or(Value::Unit, Value::Bool)),
+        ];
+        let extension = self.extension.clone().map(|(name, value)| (name, *value));
+        json::write(object(members.into_iter().chain(extension)))
+    }
+}
+
+impl From<collections::Error<()>> for Problem {
+    fn from(error: collections::Error<()>) -> Self {
+        use collections::Error;
+        let kind = match &error {
+            Error::Offline(()) => {
+                return Kind::Unavailable
+                    .because("no server answers, or the object has no majority");
+            }
+            Error::NotAllowed(()) => {
+                return Kind::Denied.because("the object requires a ticket that the caller lacks");
+            }
+            Error::Unknown(()) | Error::NetworkDown => Kind::Unknown,
+            Error::Overloaded(()) | Error::Halted(..) => Kind::Unavailable,
+            Error::TooLarge { .. } => Kind::TooLarge,
+            Error::Invalid(..) | Error::Encoding(..) => Kind::Misfit,
+            Error::Denied(..) => Kind::Denied,
+            Error::NotKept(..) | Error::Migrated(..) | Error::OtherType(..) => Kind::Closed,
+            Error::Unreadable(..) => Kind::Unreadable,
+            Error::Fenced(()) => Kind::Lost,
+            Error::Full(()) => Kind::Full,
+            _ => Kind::Conflict,
+        };
+        kind.because(&error).after_running(error.has_run())
+    }
+}
+
+impl From<topics::Error> for Problem {
+    fn from(error: topics::Error) -> Self {
+        use topics::Error;
+        let kind = match &error {
+            Error::Unavailable(_) | Error::Damaged { .. } => Kind::Unavailable,
+            Error::Unknown(_) | Error::Closed => Kind::Unknown,
+            Error::NotFound | Error::NoGroup(_) => Kind::NotFound,
+            Error::NotAllowed(_) => Kind::Denied,
+            Error::TooLarge { .. } | Error::HeadersTooLarge { .. } => Kind::TooLarge,
+            Error::Full { .. } | Error::DiskFull(_) => Kind::Full,
+            Error::Overloaded => Kind::TooMany,
+            Error::WrongType(_) => Kind::Misfit,
+            Error::Unreadable { .. } => Kind::Unreadable,
+            Error::Gap { .. } => Kind::Gap,
+            Error::Stale => Kind::Lost,
+            _ => Kind::Conflict,
+        };
+        kind.because(&error).after_running(error.has_run())
+    }
+}
+
+/// A gateway only lists objects, so nothing has run.
+impl From<keepers::Error> for Problem {
+    fn from(error: keepers::Error) -> Self {
+        let kind = match error {
+            keepers::Error::NotFound(_) => Kind::NotFound,
+            keepers::Error::NotAllowed(_) => Kind::Denied,
+            _ => Kind::Unavailable,
+        };
+        kind.because(error)
+    }
+}
+
+impl From<CallError<Value>> for Problem {
+    fn from(error: CallError<Value>) -> Self {
+        let has_run = error.has_run();
+        let kind = match &error {
+            CallError::Application(_) => Kind::Function,
+            _ if error.is_type_mismatch() => {
+                return Kind::Misfit.because(
+                    "the handler cannot read the request, or runs mosaik 0.6.0, which takes no calls through gateways",
+                );
+            }
+            CallError::Rejected(close) => match &close.reason[..] {
+                b"NotAllowed" => {
+                    return Kind::Denied.because("the function's handlers do not admit the caller");
+                }
+                b"KeyReused" => Kind::KeyReused,
+                b"RequestTooLarge" => Kind::TooLarge,
+                _ if error.is_ticket_mismatch() => Kind::Closed,
+                _ if has_run.is_none() => Kind::Panicked,
+                _ => Kind::Unavailable,
+            },
+            CallError::Encode(_) => Kind::Misfit,
+            CallError::Decode(_) => Kind::Unreadable,
+            CallError::Timeout | CallError::Unknown(_) => Kind::Unknown,
+            CallError::Unavailable | CallError::Transport(_) => Kind::Unavailable,
+        };
+        kind.because(&error).after_running(has_run)
+    }
+}

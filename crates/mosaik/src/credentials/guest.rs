@@ -1,0 +1,154 @@
+//! [`Guest`]: a caller that is no node, and for which a gateway acts (ADR 56).
+//!
+//! A bearer token is a secret key with a ticket for that key. The gateway signs its own id with the key, and sends the
+//! signature and the ticket with every call. A handler thus learns nothing with which it could act for the guest itself.
+
+use {
+    super::{Access, Credentials, Error, Holder, Refused, is_credential},
+    crate::{
+        peer::{PeerEntry, PeerInfo},
+        tickets::{Jwt, Ticket},
+        util::{NetworkId, PeerId, impl_debug},
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    iroh::{EndpointAddr, SecretKey, Signature},
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+    std::sync::Arc,
+};
+
+const PREFIX: &str = "mosaik_";
+const MAX_TICKETS: usize = 8;
+/// Leaves room for a call's types in its handshake.
+const MAX_PROOF_BYTES: usize = 12 << 10;
+
+#[derive(Serialize, Deserialize)]
+struct Proof {
+    id: PeerId,
+    signature: Bytes,
+    jwts: Vec<Bytes>,
+}
+
+fn message(network: &NetworkId, gateway: &PeerId) -> Vec<u8> {
+    [b"mosaik guest", &network.as_bytes()[..], gateway.as_bytes()].concat()
+}
+
+impl Proof {
+    fn entry(self, network: NetworkId) -> PeerInfo {
+        let entry = PeerEntry::starting_now(network, EndpointAddr::new(self.id));
+        let tickets = self.jwts.into_iter().map(|it| Ticket::new(Jwt::CLASS, it));
+        PeerInfo::guest(Arc::new(tickets.fold(entry, PeerEntry::add_ticket)))
+    }
+}
+
+/// Returns the guest that a call from `gateway` is for, unless the proof is invalid.
+pub(crate) fn verify(proof: &[u8], network: &NetworkId, gateway: &PeerId) -> Option<PeerInfo> {
+    let proof = Some(proof).filter(|it| it.len() <= MAX_PROOF_BYTES)?;
+    let proof: Proof = postcard::from_bytes(proof).ok()?;
+    let signature = Signature::from_bytes(proof.signature[..].try_into().ok()?);
+    let is_signed = proof.id.verify(&message(network, gateway), &signature);
+    (is_signed.is_ok() && proof.jwts.len() <= MAX_TICKETS).then(|| proof.entry(*network))
+}
+
+/// A gateway's side of a guest.
+pub(crate) struct Guest {
+    pub(crate) entry: PeerInfo,
+    pub(crate) proof: Bytes,
+}
+
+impl_debug! { Guest { .. } }
+
+fn parse(token: &str) -> Result<(SecretKey, &str), Error> {
+    let parts = token.strip_prefix(PREFIX).and_then(|it| it.split_once('.'));
+    let parsed = parts.and_then(|(key, ticket)| Some((super::file::secret(key)?, ticket)));
+    parsed.ok_or_else(|| {
+        let what = if token.starts_with("eyJ") {
+            "this is a ticket or another JWT. Tickets are public, and so never count as bearer tokens"
+        } else {
+            "the bearer token is malformed"
+        };
+        Error(format!("{what}; issue one with `mosaik credentials token`"))
+    })
+}
+
+impl Guest {
+    /// Without a token, the guest has a key that nobody else knows. `jwts` are its tickets for objects' own rules.
+    pub(crate) fn new(
+        token: Option<&str>,
+        jwts: &[&str],
+        network: &NetworkId,
+        gateway: &PeerId,
+    ) -> Result<Self, Error> {
+        let (key, ticket) = token.map(parse).transpose()?.unzip();
+        let key = key.unwrap_or_else(SecretKey::generate);
+        // Otherwise, a further ticket could stand in for the token's own, after that has expired.
+        if jwts.iter().any(|it| is_credential(it.as_bytes())) {
+            return Err(Error(
+                "credentials are accepted only as part of a bearer token".into(),
+            ));
+        }
+        let signature = key.sign(&message(network, gateway)).to_bytes();
+        let jwts = ticket.iter().chain(jwts);
+        let proof = Proof {
+            id: key.public(),
+            signature: Bytes::copy_from_slice(&signature),
+            jwts: jwts.map(|it| Bytes::from(it.to_string())).collect(),
+        };
+        let encoded = postcard::to_allocvec(&proof).expect("bytes can be encoded");
+        if proof.jwts.len() > MAX_TICKETS || encoded.len() > MAX_PROOF_BYTES {
+            return Err(Error(format!(
+                "a caller can have {MAX_TICKETS} tickets and {MAX_PROOF_BYTES} bytes of them, including that of its token"
+            )));
+        }
+        Ok(Self {
+            entry: proof.entry(*network),
+            proof: encoded.into(),
+        })
+    }
+}
+
+impl Credentials {
+    /// Issues a secret bearer token for the HTTP API, which has the holder's rights. It ends with these credentials at the
+    /// latest, and when they are revoked. The id is the one to which further tickets for this caller are issued.
+    pub fn token(&self, lifetime: Duration) -> Result<(String, PeerId), Error> {
+        if *self.holder() == Holder::Server {
+            return Err(Error(
+                "a server's credentials issue no token; use those of a service".into(),
+            ));
+        }
+        let key = SecretKey::generate();
+        let ticket = self.ticket(&key.public(), lifetime)?;
+        let (secret, ticket) = (
+            Digest::from_bytes(key.to_bytes()),
+            String::from_utf8_lossy(ticket.data()),
+        );
+        Ok((format!("{PREFIX}{secret}.{ticket}"), key.public()))
+    }
+}
+
+impl Access {
+    /// Returns whose token a guest has, if that is valid now.
+    pub(crate) fn holder_of_guest(&self, guest: &PeerEntry) -> Result<Holder, String> {
+        let presented = self.presented(guest).map_err(|why| why.to_string())?;
+        let certificate = &presented.certificate;
+        self.check_revoked(certificate)
+            .map_err(|why| why.to_string())?;
+        match &certificate.holder {
+            Holder::Server => Err("a server's credentials issue no token".to_owned()),
+            holder => Ok(holder.clone()),
+        }
+    }
+
+    /// The links have checked only the gateway, so every call checks its guest.
+    pub(crate) fn admit_guest(&self, guest: &PeerEntry) -> Result<(), Refused> {
+        self.holder_of_guest(guest).map(drop).or_else(|why| {
+            self.refuse(Refused::denied(
+                format_args!("a gateway's caller: {why}"),
+                "Give the gateway --credentials, and its callers tokens from `mosaik credentials token`.",
+            ))
+        })
+    }
+}
+
+crate::util::pinned::shapes!("proofs of guests": Proof);

@@ -1,0 +1,14 @@
+//! The hooks for `mosaik-http` (ADR 56). Nothing here is stable.
+//!
+//! `Network::acting_for` gives handles a caller's rights in place of the node's. The `detach` methods of jobs, claims and
+//! guards turn a lease into data, which the `settle` methods of any node's handles take.
+
+pub use crate::{
+    collections::{
+        claims::detached::QueueLease,
+        client::pages::{Page, Piece, Pieces},
+        types::lock::LockLease,
+    },
+    topics::client::{detached::TopicLease, reader::Location},
+    util::leases::Action,
+};

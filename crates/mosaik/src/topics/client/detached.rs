@@ -1,0 +1,104 @@
+//! [`TopicLease`]: a job's lease as data, which any worker of its consumer group can settle.
+
+use {
+    super::{
+        connection::Connection,
+        item::Item,
+        job::{Job, Lease, Verdicts, rejection},
+    },
+    crate::{
+        topics::{
+            Error,
+            state::{MAX_REASON_BYTES, Verdict},
+            wire::Request,
+        },
+        util::{inspection::millis, leases::Action},
+    },
+    core::time::Duration,
+    mosaik_state::work::clip,
+    serde::{Deserialize, Serialize},
+    tokio::time::Instant,
+};
+
+/// The lease of a topic's job.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TopicLease {
+    history: u64,
+    offset: u64,
+    token: u64,
+    lease_ms: u64,
+    backoff_ms: u64,
+}
+
+impl TopicLease {
+    /// Returns how long a renewal lasts.
+    pub const fn length(&self) -> Duration {
+        Duration::from_millis(self.lease_ms)
+    }
+
+    pub(super) fn of<T>(job: Job<T>, connection: &Connection) -> Result<(Item<T>, Self), Error> {
+        let Job { item, mut lease } = job;
+        let (history, resets) = connection.history();
+        if resets != lease.resets {
+            return Err(Error::Stale);
+        }
+        let backoff_ms = match lease.fallback.take() {
+            Some(Verdict::Retry { delay_ms }) => delay_ms,
+            _ => 0,
+        };
+        let detached = Self {
+            history,
+            offset: lease.offset,
+            token: lease.token,
+            lease_ms: millis(lease.length),
+            backoff_ms,
+        };
+        Ok((item, detached))
+    }
+
+    #[mosaik_macros::precompiled]
+    pub(super) async fn settle(
+        &self,
+        action: Action,
+        connection: &Connection,
+        verdicts: &Verdicts,
+    ) -> Result<(), Error> {
+        // This node may not have heard of the data in which the lease was granted.
+        if connection.history().0 != self.history {
+            connection.request(Request::Status).await?;
+        }
+        let (history, resets) = connection.history();
+        if history != self.history {
+            return Err(Error::Stale);
+        }
+        let mut error = None;
+        let verdict = match action {
+            Action::Renew => Verdict::Extend {
+                lease_ms: self.lease_ms,
+            },
+            Action::Done => Verdict::Ack,
+            Action::Retry(delay, why) => {
+                error = why.map(|it| clip(&it, MAX_REASON_BYTES).to_owned());
+                Verdict::Retry {
+                    delay_ms: delay.map_or(self.backoff_ms, millis),
+                }
+            }
+            Action::Release => Verdict::Release,
+            Action::Reject(why) => rejection(why),
+        };
+        let lease = Lease {
+            verdicts: verdicts.clone(),
+            offset: self.offset,
+            token: self.token,
+            resets,
+            deliveries: 0,
+            length: self.length(),
+            asked: Instant::now(),
+            fallback: None,
+            error,
+        };
+        lease.send(Some(verdict)).await
+    }
+}
+
+crate::util::pinned::shapes!("leases of topics": TopicLease);

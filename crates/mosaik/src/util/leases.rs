@@ -1,0 +1,25 @@
+//! What lets one gateway continue where another has stopped: a lease as data, and a mark of the data that it refers to.
+
+use {core::time::Duration, mosaik_primitives::Digest, mosaik_state::cluster::Stamp};
+
+/// What the holder of a lease does with it. A lock is released by anything but `Renew`.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Starts the lease anew, with its first length.
+    Renew,
+    /// Completes the job.
+    Done,
+    /// Fails the attempt, with a delay in place of the backoff, and a reason.
+    Retry(Option<Duration>, Option<String>),
+    /// Hands the job back untried.
+    Release,
+    /// Makes the job a dead letter, for this reason.
+    Reject(String),
+}
+
+/// Returns a number that changes when an object is restored, recovered, or dropped and created again.
+pub(crate) fn history_mark(stamp: Option<Stamp>) -> u64 {
+    let parts = stamp.map(|it| (it.cluster, it.epoch.id, it.generation));
+    let digest = Digest::hash(&postcard::to_allocvec(&parts).expect("numbers can be encoded"));
+    u64::from_le_bytes(*digest.as_bytes().first_chunk().expect("32 bytes"))
+}
