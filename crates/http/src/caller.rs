@@ -16,7 +16,7 @@ use {
     tokio_util::sync::CancellationToken,
 };
 
-/// How long a handle is used that may be of the wrong type, before its name is looked up again.
+/// How soon a value that does not fit has its object's types looked up again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A caller's id, a kind of handle, and the names that it was opened with.
@@ -151,7 +151,8 @@ impl Context {
         }
     }
 
-    /// Returns a cached handle, or the one that `open` gives. `open` also says whether a program may still choose other types.
+    /// Returns a cached handle, or the one that `open` gives. `open` also says whether a program may still choose other types. Such a handle is not
+    /// used again, because a write through it could take the name from that program.
     pub(crate) async fn handle<T: Any + Send + Sync>(
         &self,
         kind: &'static str,
@@ -160,9 +161,8 @@ impl Context {
     ) -> Result<Arc<T>, Problem> {
         let names = names.iter().map(|it| (*it).to_owned()).collect();
         let (handles, key) = (&self.shared.handles, (self.caller.id, kind, names));
-        let is_due = |it: &Opened| it.is_provisional && it.at.elapsed() >= RECHECK_INTERVAL;
         let slot = match handles.get(&key) {
-            Some(slot) if !slot.get().is_some_and(is_due) => slot,
+            Some(slot) if !slot.get().is_some_and(|it| it.is_provisional) => slot,
             due => {
                 self.caller.count_lookup()?;
                 due.inspect(|slot| handles.remove(&key, slot));

@@ -117,7 +117,12 @@ pub(crate) async fn serve(
     }
     drop(listener);
     shared.stopping.cancel();
-    if timeout(DRAIN_TIMEOUT, served.join_all()).await.is_err() {
+    if timeout(DRAIN_TIMEOUT, async {
+        while served.join_next().await.is_some() {}
+    })
+    .await
+    .is_err()
+    {
         tracing::warn!("some HTTP requests have not finished in time; their outcome is unknown");
     }
 }

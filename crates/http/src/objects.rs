@@ -10,7 +10,7 @@ use {
         CollectionConfig,
         collections::dynamic::{CollectionType, Search},
         dynamic::{Shape, Value},
-        keepers::{self, Cluster, Object, ObjectState, Selection},
+        keepers::{self, Cluster, Object, ObjectState, Right, Selection},
         primitives::ShortFmtExt,
         tickets::TicketValidator,
     },
@@ -87,7 +87,7 @@ pub(crate) fn pick<'o>(all: &[&'o Object]) -> Result<Option<&'o Object>, Problem
             "{it} is being migrated or imported; see `mosaik ls`"
         )));
     }
-    // An untyped one may be there only because a request has come before the program.
+    // An untyped one may be there only because a command of the tool has come before the program.
     let is_untyped = |it: &Object| {
         it.rules.is_empty()
             && untyped(&it.kind)
@@ -141,6 +141,18 @@ pub(crate) async fn choice_of(context: &Context, object: &Object) -> Result<Choi
     })
 }
 
+async fn may_work(context: &Context, name: &str) -> Result<bool, Problem> {
+    let covers = |objects: &str| {
+        objects
+            .strip_suffix('*')
+            .map_or(objects == name, |prefix| name.starts_with(prefix))
+    };
+    let grants = cluster(context).grants().await?.grants;
+    Ok(grants
+        .iter()
+        .any(|it| it.right == Right::Work && covers(&it.objects)))
+}
+
 /// Looks a collection up. One that does not exist is an error, unless the request `creates` it.
 pub(crate) async fn choose(
     context: &Context,
@@ -153,6 +165,12 @@ pub(crate) async fn choose(
         .await
     {
         Err(keepers::Error::NotFound(_)) => Vec::new(),
+        // The servers show a worker only a queue that exists.
+        Err(keepers::Error::NotAllowed(_))
+            if kind == "queue" && !creates && may_work(context, name).await? =>
+        {
+            Vec::new()
+        }
         listing => listing?.objects,
     };
     match pick(&Vec::from_iter(&listed))? {

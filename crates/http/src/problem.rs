@@ -27,12 +27,12 @@ kinds! {
     Closed 409 "closed" "The object has been dropped, or is being migrated",
     Held 409 "held" "The lock is held",
     Lost 409 "lease-lost" "The lease has ended",
+    KeyReused 409 "key-reused" "The idempotency key belongs to another request",
     Gap 410 "gap" "Items have been removed unread",
     Unmet 412 "condition-failed" "The condition does not hold",
     TooLarge 413 "too-large" "The request exceeds a limit on size",
     Encoded 415 "encoded" "The body is compressed",
     Misfit 422 "misfit" "A key or value does not fit the object's type",
-    KeyReused 422 "key-reused" "The idempotency key belongs to another request",
     Function 422 "function-error" "The function has returned an error",
     TooMany 429 "too-many" "The caller has exceeded its share",
     Unreadable 502 "unreadable" "A stored value or an answer cannot be decoded",
@@ -178,7 +178,10 @@ impl From<CallError<Value>> for Problem {
                 b"NotAllowed" => {
                     return Kind::Denied.because("the function's handlers do not admit the caller");
                 }
-                b"KeyReused" => Kind::KeyReused,
+                b"KeyReused" => {
+                    return Kind::KeyReused
+                        .because("an earlier call with this key had another argument");
+                }
                 b"RequestTooLarge" => Kind::TooLarge,
                 _ if error.is_ticket_mismatch() => Kind::Closed,
                 _ if has_run.is_none() => Kind::Panicked,

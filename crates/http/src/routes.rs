@@ -24,6 +24,7 @@ pub(crate) enum Form {
     Key,
     Prefix,
     Priority,
+    Token,
 }
 
 pub(crate) struct Param {
@@ -133,7 +134,7 @@ pub(crate) const NAMES: Param = query(
 );
 pub(crate) const ACCESS_TOKEN: Param = query(
     "access_token",
-    Form::Text,
+    Form::Token,
     "The bearer token, because `EventSource` cannot set headers.",
 );
 

@@ -27,7 +27,7 @@ async function persist<T extends { error?: Problem }>(send: (api: Api) => Promis
   }
 }
 
-async function work(kind: string, job: { value: Order; lease: string }): Promise<void> {
+async function work(kind: string, job: { value: Pick<Order, "id">; lease: string }): Promise<void> {
   const body = { lease: job.lease };
   await sleep(50);
   const renewed = await persist((api) => api.POST("/leases/renew", { body }));

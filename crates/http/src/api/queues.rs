@@ -14,7 +14,7 @@ use {
     core::time::Duration,
     mosaik::collections::{RetryPolicy, dynamic::DynamicQueueClient},
     std::sync::Arc,
-    tokio::time::{Instant, timeout},
+    tokio::time::{Instant, sleep, timeout},
 };
 
 /// How often a waiting claim checks that the name still stands for its queue, and that servers answer.
@@ -110,15 +110,25 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
         Instant::now() + params.millis(&WAIT).unwrap_or_default(),
     );
     let (queue, claim) = loop {
-        let (queue, _) = open(context, name, true).await?;
+        // Creating the queue here would leave an untyped one beside the producer's.
+        let queue = match open(context, name, false).await {
+            Err(problem) if problem.kind == Kind::NotFound => None,
+            opened => Some(opened?.0),
+        };
         // Unlike `claim_next`, this fails without servers, so that an outage does not look like an empty queue.
-        if let Some(claim) = queue.claim(length, policy).await? {
-            break (queue, claim);
+        if let Some(queue) = &queue
+            && let Some(claim) = queue.claim(length, policy).await?
+        {
+            break (Arc::clone(queue), claim);
         }
         let left = end.saturating_duration_since(Instant::now());
         if left.is_zero() || context.shared.stopping.is_cancelled() {
             return Ok(Reply::Nothing);
         }
+        let Some(queue) = queue else {
+            sleep(left.min(RECHECK_INTERVAL / 4)).await;
+            continue;
+        };
         if let Ok(claim) =
             timeout(left.min(RECHECK_INTERVAL), queue.claim_next(length, policy)).await
         {

@@ -11,7 +11,7 @@ use {
         objects::{self, Shapes},
         problem::{Kind, Problem},
         request::{ESCAPE, Request},
-        routes::{NAMES, ROUTES},
+        routes::{ACCESS_TOKEN, NAMES, ROUTES},
     },
     futures::{StreamExt, TryStreamExt, future::BoxFuture, stream},
     mosaik::{
@@ -236,8 +236,18 @@ fn build(objects: &[Described], needs_tokens: bool) -> Value {
         "components": { "schemas": components, "responses": responses },
     });
     if needs_tokens {
+        let in_url = json!({ "type": "apiKey", "in": "query", "name": ACCESS_TOKEN.name, "description": ACCESS_TOKEN.about });
+        for (_, item) in document["paths"]
+            .as_object_mut()
+            .into_iter()
+            .flatten()
+            .filter(|it| it.0.ends_with("/events"))
+        {
+            item["get"]["security"] = json!([{ "token": [] }, { "tokenInUrl": [] }]);
+        }
         let scheme = json!({ "type": "http", "scheme": "bearer", "description": "A token from `mosaik credentials token`." });
-        document["components"]["securitySchemes"] = json!({ "token": scheme });
+        document["components"]["securitySchemes"] =
+            json!({ "token": scheme, "tokenInUrl": in_url });
         document["security"] = json!([{ "token": [] }]);
     }
     document

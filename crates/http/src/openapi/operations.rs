@@ -128,6 +128,16 @@ fn problem_response(description: &str, schema: &Value) -> Value {
     json!({ "description": description, "content": { MEDIA_TYPE: { "schema": schema } } })
 }
 
+/// Returns the schema of one event, whose data is one of the `kinds` in the component `name`.
+fn stream(name: &str, kinds: &Value) -> Value {
+    let events = kinds["properties"].as_object().into_iter().flatten().map(|(kind, _)| {
+        let content = reference(&format!("{name}/properties/{kind}"));
+        let data = json!({ "type": "string", "contentMediaType": "application/json", "contentSchema": content });
+        record([("event", json!({ "const": kind })), ("id?", simple("string")), ("data", data)])
+    });
+    json!({ "oneOf": events.collect::<Vec<_>>() })
+}
+
 impl Types {
     fn item(&self) -> Vec<(&'static str, Value)> {
         vec![
@@ -237,7 +247,10 @@ impl Types {
         let others = route.params.iter().filter_map(|param| {
             let schema = match param.form {
                 Form::Prefix if !self.has_text_keys => return None,
-                Form::Text | Form::Prefix | Form::Key => simple("string"),
+                Form::Text | Form::Prefix => simple("string"),
+ Form::Key => self.key_text.clone(),
+ // This one is a security scheme.
+ Form::Token => return None,
                 Form::Integer(min, max) => json!({ "type": "integer", "minimum": min, "maximum": max }),
                 Form::OneOf(words) => json!({ "type": "string", "enum": words }),
                 Form::Pattern(pattern) => json!({ "type": "string", "pattern": pattern }),
@@ -281,8 +294,9 @@ impl Types {
                     let about = format!(
                         "Server-sent events. The schema `{name}` has the data of each kind."
                     );
+                    let schema = stream(&name, &events);
                     components.insert(name, events);
-                    json!({ "description": about, "content": { "text/event-stream": { "schema": self.body(body) } } })
+                    json!({ "description": about, "content": { "text/event-stream": { "schema": schema } } })
                 }
                 None => json!({ "description": "The result.", "content": json(body) }),
             };

@@ -9,6 +9,9 @@ use {
 /// Deeper parts become components, which bounds the recursion.
 const MAX_INLINE_DEPTH: usize = 8;
 
+/// The least number that is rounded to infinity.
+const F32_OVERFLOW: f64 = 3.402_823_567_797_336_6e38;
+
 pub(super) fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
@@ -47,13 +50,16 @@ fn range(kind: Number) -> Option<(u128, u128)> {
     }
 }
 
-/// Returns the schema of an integer as a JSON number. Beyond 64 bits, only the string is described.
+/// Returns the schema of an integer as a JSON number. `serde_json` cannot write the bounds of 128 bits.
 pub(super) fn integer(kind: Number) -> Option<Value> {
-    let (below, above) = range(kind)?;
-    let minimum = i64::try_from(below).map_or(i64::MIN, |it| -it);
-    Some(
-        json!({ "type": "integer", "minimum": minimum, "maximum": u64::try_from(above).unwrap_or(u64::MAX) }),
-    )
+    let ((below, above), mut schema) = (range(kind)?, json!({ "type": "integer" }));
+    if let Ok(below) = u64::try_from(below) {
+        schema["minimum"] = 0_i64.saturating_sub_unsigned(below).into();
+    }
+    if let Ok(above) = u64::try_from(above) {
+        schema["maximum"] = above.into();
+    }
+    Some(schema)
 }
 
 fn digits(kind: Number) -> Option<Value> {
@@ -126,7 +132,7 @@ impl Writer<'_> {
             Node::Unit => json!({ "type": "null" }),
             Node::Bool => json!({ "type": "boolean" }),
             Node::Number(Number::F32) => {
-                json!({ "type": "number", "minimum": -3.402_823_5e38, "maximum": 3.402_823_5e38 })
+                json!({ "type": "number", "exclusiveMinimum": -F32_OVERFLOW, "exclusiveMaximum": F32_OVERFLOW })
             }
             Node::Number(kind) if WIDE.contains(kind) => reference(&kind.to_string()),
             Node::Number(kind) => integer(*kind).unwrap_or_else(|| json!({ "type": "number" })),

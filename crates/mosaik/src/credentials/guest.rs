@@ -152,3 +152,41 @@ impl Access {
 }
 
 crate::util::pinned::shapes!("proofs of guests": Proof);
+
+#[test]
+fn a_proof_holds_only_for_its_gateway_and_network_and_does_not_contain_the_token() {
+    let root = super::Root::generate();
+    let file = root
+        .issue(&Holder::Service("web".into()), Duration::from_hours(1))
+        .unwrap();
+    let (token, id) = file.token(Duration::from_hours(1)).unwrap();
+    let [gateway, handler] = [1, 2].map(|it| SecretKey::from_bytes(&[it; 32]).public());
+    let (shop, other) = (NetworkId::from("shop"), NetworkId::from("other"));
+    let Guest { proof, .. } = Guest::new(Some(&token), &[], &shop, &gateway).unwrap();
+    let guest = verify(&proof, &shop, &gateway).unwrap();
+    let access = Access::new(file.clone(), "shop".into());
+    assert_eq!(
+        (*guest.id(), access.holder_of_guest(&guest)),
+        (id, Ok(file.holder().clone()))
+    );
+    assert!(
+        verify(&proof, &shop, &handler).is_none() && verify(&proof, &other, &gateway).is_none()
+    );
+    let secret = parse(&token).unwrap().0.to_bytes();
+    assert!(proof.windows(32).all(|it| it != secret));
+
+    // Neither a guest without a token, nor one with a server's ticket, is admitted.
+    let server = root
+        .issue(&Holder::Server, Duration::from_hours(1))
+        .unwrap();
+    let ticket = server.ticket(&id, Duration::from_hours(1)).unwrap();
+    let posing = format!(
+        "{}.{}",
+        token.split_once('.').unwrap().0,
+        String::from_utf8_lossy(ticket.data())
+    );
+    for token in [None, Some(&*posing)] {
+        let guest = Guest::new(token, &[], &shop, &gateway).unwrap();
+        assert!(access.admit_guest(&guest.entry).is_err());
+    }
+}

@@ -295,6 +295,18 @@ mod tests {
     }
 
     #[test]
+    fn a_header_with_a_guest_is_decoded_whole_or_refused() {
+        let sent = Ask {
+            guest: Some(Bytes::from_static(b"proof")),
+            ..ask(0)
+        };
+        let (greeting, _) = sent.encode(&Bytes::new()).unwrap();
+        assert_eq!(Ask::decode(&greeting).unwrap().0, sent);
+        // This is how 0.6.0 reads a header.
+        assert!(Ask::from_versioned(&greeting[2..], greeting.len()).is_err());
+    }
+
+    #[test]
     fn only_short_requests_are_inlined_in_the_handshake() {
         for len in [0, 1, MAX_INLINE_BYTES, MAX_INLINE_BYTES + 1, 1 << 20] {
             let request = Bytes::from(vec![5; len]);

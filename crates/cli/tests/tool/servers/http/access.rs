@@ -19,7 +19,7 @@ const CALLERS: &str = "write";
 
 /// Each route as the document has it, a request in which `@` is the service's name, and the services that may send it.
 /// A body that is itself a request stands for the lease that an admin gets with it.
-const ROWS: [(&str, &str, &str, &str); 25] = [
+const ROWS: [(&str, &str, &str, &str); 26] = [
     ("listEntries", "GET /maps/@%2Fm/entries", "", READ),
     ("getEntry", "GET /maps/@%2Fm/entries/a", "", READ),
     ("watchMap", "GET /maps/@%2Fm/events", "", READ),
@@ -45,6 +45,7 @@ const ROWS: [(&str, &str, &str, &str); 25] = [
     ("putJob", "PUT /queues/@%2Fq/jobs/b", "2", WRITE),
     ("deleteJob", "DELETE /queues/@%2Fq/jobs/a", "", WRITE),
     ("claimJob", "POST /queues/@%2Fq/claims", "", WORK),
+    ("claimJob", "POST /queues/@%2Fabsent/claims", "", ANY),
     ("acquireLock", "POST /locks/@%2Fl/claims", "", WRITE),
     ("acquireLock", "POST /locks/@%2Fl/claims?key=k", "", WRITE),
     (
@@ -309,7 +310,7 @@ fn only_a_valid_token_counts_and_its_end_ends_streams() {
 fn ticket_rules_take_the_callers_ticket_and_never_the_gateways() {
     let shell = Shell(Place::new());
     shell.output("credentials init root");
-    save(&shell, "keys", "ticket key key");
+    save(&shell, "keys", "ticket key --id 1 key");
     let ticket = |id: &str| {
         shell
             .output(&format!(

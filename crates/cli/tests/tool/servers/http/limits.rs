@@ -3,7 +3,7 @@
 use {
     super::{Response, single},
     serde_json::json,
-    std::{io::Write, thread},
+    std::{io::Write, net::TcpStream, thread},
     testkit::until_some,
 };
 
@@ -99,22 +99,26 @@ fn slow_and_endless_requests_are_cut_off() {
     api.ask("GET /maps/m/entries/k").refused(404, "no map");
 }
 
+fn first_response(streams: &[TcpStream]) -> Response {
+    for stream in streams {
+        stream.set_nonblocking(true).unwrap();
+    }
+    let first = until_some("a request is answered", || {
+        streams.iter().find(|it| it.peek(&mut [0]).is_ok())
+    });
+    first.set_nonblocking(false).unwrap();
+    Response::read(first)
+}
+
 #[test]
 fn a_caller_beyond_its_share_is_refused_and_others_are_not() {
     let (_shell, _server, api) = single();
     // Its tickets make this another caller.
     let other = api.with("Mosaik-Ticket: other");
     let lock = other.ask("POST /locks/l/claims?lease_ms=600000").ok();
-    let refusal = |line: &str| {
-        until_some("the share is used up", || {
-            Some(api.ask(line)).filter(|it| it.status == 429)
-        })
-    };
 
-    let waiting: Vec<_> = (0..300)
-        .map(|_| api.begin("POST /locks/l/claims?wait_ms=60000", b""))
-        .collect();
-    let refused = refusal("POST /locks/l/claims?wait_ms=1");
+    let waiting = [(); 257].map(|()| api.begin("POST /locks/l/claims?wait_ms=60000", b""));
+    let refused = first_response(&waiting);
     assert_eq!(refused.header("retry-after"), Some("1"));
     refused.refused(429, "256 waiting requests");
     api.settle("renew", &lock).ok();
@@ -132,12 +136,7 @@ fn a_caller_beyond_its_share_is_refused_and_others_are_not() {
         stream.write_all(unfinished.as_bytes()).unwrap();
         stream
     });
-    let (sender, first) = std::sync::mpsc::channel();
-    for stream in hoarding {
-        let sender = sender.clone();
-        thread::spawn(move || sender.send(Response::read(stream)));
-    }
-    first.recv().unwrap().refused(429, "bytes of requests");
+    first_response(&hoarding).refused(429, "bytes of requests");
     other
         .send("PUT /maps/m/entries/k", json!("x".repeat(3_000_000)))
         .ok();

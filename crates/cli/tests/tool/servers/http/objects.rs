@@ -99,13 +99,16 @@ fn values_keep_their_types_and_digits_and_a_misfit_names_its_field() {
 #[test]
 fn a_name_that_a_program_takes_drops_or_migrates_is_looked_up_again() {
     let (shell, server, api) = single();
-    // This opens an untyped queue, which must not hide the program's.
     assert_eq!(api.ask("POST /queues/orders/claims").status, 204);
     api.ask("GET /maps/orders/entries").refused(404, "no map");
     let _shop = Shop::start(&server);
-    until("the gateway has the program's type", || {
-        api.send("PUT /queues/orders/jobs/x", 1).status == 422
-    });
+    // The program's queue is empty, so an untyped write would take its name.
+    api.send("PUT /queues/orders/jobs/x", 1)
+        .refused(422, "does not fit");
+    assert_eq!(
+        shell.output("ls -n shop orders --kind queue --json").len(),
+        1
+    );
     api.send("PUT /queues/orders/jobs/1", order_json(1)).ok();
     assert_eq!(
         api.ask("POST /queues/orders/claims").ok()["value"],
@@ -483,7 +486,7 @@ fn an_idempotency_key_holds_across_gateways_and_is_refused_where_it_would_not() 
     runtime.block_on(handler.1.close());
     let _other = start_handler();
     assert_eq!(charge(1, 100).ok(), 100);
-    charge(1, 200).refused(422, "");
+    charge(1, 200).refused(409, "another argument");
     assert_eq!(runs.load(Ordering::Relaxed), 1);
 
     for api in &keyed {
