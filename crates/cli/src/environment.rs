@@ -56,7 +56,7 @@ pub(crate) fn choose(matches: &ArgMatches) {
         "server" | "keep" | "id" => &[],
         _ if has_directory => &ADDRESSES,
         _ if has_keeper_role() || library::path(DATA_DIR).is_some() => &OF_ONE_NODE,
-        "beacon" | "serve" | "work" => &[],
+        "beacon" | "gateway" | "serve" | "work" => &[],
         _ if std::process::id() == 1 => &[],
         _ => &ADDRESSES,
     });

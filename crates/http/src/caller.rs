@@ -48,8 +48,13 @@ pub(crate) struct Shared {
 pub(crate) struct Caller {
     pub(crate) id: Digest,
     pub(crate) network: Network,
-    pub(crate) share: Share,
-    lookups: Lookups,
+    allowance: Allowance,
+}
+
+/// Limits are for each token, or its holder could multiply them by making tickets up.
+enum Allowance {
+    Own(Share, Lookups),
+    Of(Arc<Caller>),
 }
 
 impl Caller {
@@ -61,8 +66,19 @@ impl Caller {
         })
     }
 
+    fn limits(&self) -> (&Share, &Lookups) {
+        match &self.allowance {
+            Allowance::Own(share, lookups) => (share, lookups),
+            Allowance::Of(without_tickets) => without_tickets.limits(),
+        }
+    }
+
+    pub(crate) fn share(&self) -> &Share {
+        self.limits().0
+    }
+
     pub(crate) fn count_lookup(&self) -> Result<(), Problem> {
-        self.lookups.take("to look an object up")
+        self.limits().1.take("to look an object up")
     }
 }
 
@@ -113,8 +129,10 @@ impl Shared {
         let caller = Caller {
             id,
             network: network.map_err(|why| Kind::Unauthenticated.because(why))?,
-            share: Share::new(&self.totals),
-            lookups: Lookups::new(),
+            allowance: match tickets {
+                [] => Allowance::Own(Share::new(&self.totals), Lookups::new()),
+                _ => Allowance::Of(self.caller(token, &[])?),
+            },
         };
         caller.check()?;
         Ok(self.callers.insert(id, caller))

@@ -181,7 +181,7 @@ async fn answer(
     };
     let (names, params, caller) = (names?, params?, Arc::clone(&context.caller));
     let waits = params.integer(&routes::WAIT).is_some_and(|it| it > 0);
-    let _turn = caller.share.take(
+    let _turn = caller.share().take(
         if waits {
             Resource::Waits
         } else {
@@ -189,7 +189,7 @@ async fn answer(
         },
         1,
     )?;
-    let (body, _memory) = request::body(&head, body, &caller.share).await?;
+    let (body, _memory) = request::body(&head, body, caller.share()).await?;
     let body = match (body, route.body) {
         (Some(body), Some(_)) => body,
         (Some(_), None) => {
@@ -218,7 +218,7 @@ async fn answer(
     let json = |text: String| {
         let has_run = Some(route.method != Method::GET);
         let held = caller
-            .share
+            .share()
             .hold(text)
             .map_err(|it| it.after_running(has_run))?;
         Ok::<_, Problem>(response(200, Some("application/json"), held))

@@ -1,4 +1,5 @@
-//! The API's JSON. It is that of `serde_json`, except that an integer which JavaScript would round is a string.
+//! The API's JSON. It is that of `serde_json`, except for integers which JavaScript would round. Such an integer is a string
+//! where the type has an integer. Elsewhere, a string would come back as text, so the digits are wrapped in an object.
 
 use {
     crate::problem::{Kind, Problem},
@@ -9,6 +10,7 @@ use {
 
 /// `Number.MAX_SAFE_INTEGER`.
 pub(crate) const MAX_SAFE: u64 = (1 << 53) - 1;
+const WRAPPER: &str = "$integer";
 /// Beyond the depth of any value. It ends the walk through a type that is an option of itself.
 const MAX_DEPTH: usize = 512;
 
@@ -25,25 +27,43 @@ pub(crate) fn object<'n>(members: impl IntoIterator<Item = (&'n str, Value)>) ->
     Value::Struct(members.map(|(name, it)| (name.to_owned(), it)).collect())
 }
 
-fn quote_large_integers(value: &mut Value) {
+fn large_digits(value: &Value) -> Option<Value> {
     match value {
-        Value::Unsigned(it) if *it > MAX_SAFE.into() => *value = text(it),
-        Value::Signed(it) if it.unsigned_abs() > MAX_SAFE.into() => *value = text(it),
-        Value::Some(part) | Value::Variant(_, Some(part)) => quote_large_integers(part),
-        Value::Seq(all) => all.iter_mut().for_each(quote_large_integers),
-        Value::Map(all) => all
-            .iter_mut()
-            .for_each(|it| quote_large_integers(&mut it.1)),
-        Value::Struct(all) => all
-            .iter_mut()
-            .for_each(|it| quote_large_integers(&mut it.1)),
+        Value::Unsigned(it) if *it > MAX_SAFE.into() => Some(text(it)),
+        Value::Signed(it) if it.unsigned_abs() > MAX_SAFE.into() => Some(text(it)),
+        _ => None,
+    }
+}
+
+/// Replaces the outermost parts for which `new` has a value.
+fn replace(value: &mut Value, new: fn(&Value) -> Option<Value>) {
+    match (new(value), value) {
+        (Some(new), value) => *value = new,
+        (_, Value::Some(part) | Value::Variant(_, Some(part))) => replace(part, new),
+        (_, Value::Seq(all)) => all.iter_mut().for_each(|it| replace(it, new)),
+        (_, Value::Map(all)) => all.iter_mut().for_each(|it| replace(&mut it.1, new)),
+        (_, Value::Struct(all)) => all.iter_mut().for_each(|it| replace(&mut it.1, new)),
         _ => {}
     }
 }
 
 pub(crate) fn write(mut value: Value) -> String {
-    quote_large_integers(&mut value);
+    replace(&mut value, |it| {
+        Some(object([(WRAPPER, large_digits(it)?)]))
+    });
     value.to_json()
+}
+
+fn unwrapped(value: &Value) -> Value {
+    let mut value = value.clone();
+    replace(&mut value, |it| match it {
+        Value::Map(members) => match &members[..] {
+            [(Value::Text(name), Value::Text(digits))] if name == WRAPPER => integer(digits),
+            _ => None,
+        },
+        _ => None,
+    });
+    value
 }
 
 /// Visits the parts of a value with their nodes, as far as the value has the shape's structure.
@@ -104,12 +124,16 @@ fn walk(
     }
 }
 
-/// Prepares a stored value for [`write`], by spelling out the UUIDs of the first shape.
+/// Prepares a stored value for [`write`], by spelling out the UUIDs and large integers of the first shape.
 pub(crate) fn shown(mut value: Value, shapes: &[Arc<Shape>]) -> Value {
-    if let Some((shape, Some(uuid))) = shapes.first().map(|it| it.split_uuids()) {
+    if let Some((shape, uuid)) = shapes.first().map(|it| it.split_uuids()) {
         walk(shape, 0, &mut value, 0, &mut |id, part| {
-            if let Value::Bytes(bytes) = part
-                && id == uuid
+            if matches!(shape.nodes()[usize::from(id)], Node::Number(_))
+                && let Some(digits) = large_digits(part)
+            {
+                *part = digits;
+            } else if let Value::Bytes(bytes) = part
+                && Some(id) == uuid
                 && bytes.len() == 16
             {
                 let hex = data_encoding::HEXLOWER.encode(bytes);
@@ -139,7 +163,7 @@ fn integer(digits: &str) -> Option<Value> {
 }
 
 fn convert(value: &Value, shape: &Shape) -> Result<Value, Problem> {
-    let (mut value, (split, uuid)) = (value.clone(), shape.split_uuids());
+    let (mut value, (split, uuid)) = (unwrapped(value), shape.split_uuids());
     walk(split, 0, &mut value, 0, &mut |id, part| {
         let converted = match (&split.nodes()[usize::from(id)], &*part) {
             (Node::Number(Number::F32 | Number::F64), _) => None,
@@ -179,7 +203,7 @@ pub(crate) fn fitted(value: &Value, shapes: &[Arc<Shape>]) -> Result<Value, Prob
             Err(problem) => first = first.or(Some(problem)),
         }
     }
-    first.map_or_else(|| Ok(value.clone()), Err)
+    first.map_or_else(|| Ok(unwrapped(value)), Err)
 }
 
 /// Converts a key from a URL. Text has no quotes there, and other keys are JSON.

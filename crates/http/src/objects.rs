@@ -141,6 +141,11 @@ pub(crate) async fn choice_of(context: &Context, object: &Object) -> Result<Choi
     })
 }
 
+/// Returns whether a name is free of the characters that get into it by mistake.
+pub(crate) fn is_plain(name: &str) -> bool {
+    !name.is_empty() && name.trim() == name && !name.contains(char::is_control)
+}
+
 async fn may_work(context: &Context, name: &str) -> Result<bool, Problem> {
     let covers = |objects: &str| {
         objects
@@ -174,8 +179,15 @@ pub(crate) async fn choose(
         listing => listing?.objects,
     };
     match pick(&Vec::from_iter(&listed))? {
+        // Any open handle registers its map, even after a restore has lost the content.
+        Some(object) if kind == "map" && !creates && object.state == ObjectState::Unused => {
+            Err(Kind::NotFound.because(format_args!("{object} has never been written, or a restore has lost it")))
+        }
         Some(object) => choice_of(context, object).await,
-        None if creates && !name.is_empty() => Ok(Choice {
+        None if creates && !is_plain(name) => Err(Kind::NotFound.because(format_args!(
+            "a new {kind}'s name must not be empty, or have control characters or spaces at its ends"
+        ))),
+        None if creates => Ok(Choice {
             of: untyped(kind),
             config: CollectionConfig::default(),
             is_provisional: true,

@@ -110,8 +110,9 @@ impl From<collections::Error<()>> for Problem {
         use collections::Error;
         let kind = match &error {
             Error::Offline(()) => {
-                return Kind::Unavailable
-                    .because("no server answers, or the object has no majority");
+                return Kind::Unavailable.because(
+                    "no server answers, or the object has no majority; the gateway's log has more",
+                );
             }
             Error::NotAllowed(()) => {
                 return Kind::Denied.because("the object requires a ticket that the caller lacks");
@@ -121,7 +122,8 @@ impl From<collections::Error<()>> for Problem {
             Error::TooLarge { .. } => Kind::TooLarge,
             Error::Invalid(..) | Error::Encoding(..) => Kind::Misfit,
             Error::Denied(..) => Kind::Denied,
-            Error::NotKept(..) | Error::Migrated(..) | Error::OtherType(..) => Kind::Closed,
+            Error::Migrated(..) => return Kind::Closed.because("the object is being migrated"),
+            Error::NotKept(..) | Error::OtherType(..) => Kind::Closed,
             Error::Unreadable(..) => Kind::Unreadable,
             Error::Fenced(()) => Kind::Lost,
             Error::Full(()) => Kind::Full,
@@ -155,9 +157,10 @@ impl From<topics::Error> for Problem {
 /// A gateway only lists objects, so nothing has run.
 impl From<keepers::Error> for Problem {
     fn from(error: keepers::Error) -> Self {
-        let kind = match error {
+        let kind = match &error {
             keepers::Error::NotFound(_) => Kind::NotFound,
-            keepers::Error::NotAllowed(_) => Kind::Denied,
+            // Servers of another cluster give this error too.
+            keepers::Error::NotAllowed(why) if why.starts_with("not allowed") => Kind::Denied,
             _ => Kind::Unavailable,
         };
         kind.because(error)
@@ -184,7 +187,11 @@ impl From<CallError<Value>> for Problem {
                 }
                 b"RequestTooLarge" => Kind::TooLarge,
                 _ if error.is_ticket_mismatch() => Kind::Closed,
-                _ if has_run.is_none() => Kind::Panicked,
+                _ if has_run.is_none() => {
+                    return Kind::Panicked
+                        .because("the handler has panicked or raised an exception; see its log")
+                        .after_running(None);
+                }
                 _ => Kind::Unavailable,
             },
             CallError::Encode(_) => Kind::Misfit,

@@ -3,6 +3,7 @@
 use {
     crate::{
         caller::Context,
+        events::Position,
         limits::{
             CLIENT_TIMEOUT, ELEMENT_BYTES, MAX_BODY_BYTES, MAX_ELEMENTS, Permit, Resource, Share,
         },
@@ -128,6 +129,14 @@ impl Params {
 
     pub(crate) fn millis(&self, param: &Param) -> Option<Duration> {
         self.integer(param).map(Duration::from_millis)
+    }
+
+    /// A client that has had no id yet may send an empty one.
+    pub(crate) fn position(&self, param: &Param) -> Result<Option<Position>, Problem> {
+        self.get(param)
+            .filter(|it| !it.is_empty())
+            .map(str::parse)
+            .transpose()
     }
 
     /// Returns the idempotency key, without the quotes that the IETF's draft asks for.

@@ -5,6 +5,7 @@
 use {
     super::{locks, queues, topics},
     crate::{
+        caller::Context,
         dispatch::Reply,
         json::{self, number, object, text},
         problem::{Kind, Problem},
@@ -71,6 +72,33 @@ impl Lease {
         }
     }
 
+    /// Returns how long a renewal lasts, if the lease still held.
+    async fn settle(self, context: &Context, action: Action) -> Result<Option<Duration>, Problem> {
+        let (holds, length) = match self {
+            Self::Topic(name, group, lease) => {
+                let worker = topics::settler(context, &name, &group).await?;
+                worker.settle(&lease, action).await?;
+                (true, lease.length())
+            }
+            Self::Queue(name, lease) => {
+                let (queue, _) = queues::open(context, &name, false).await?;
+                (queue.settle(&lease, action).await?, lease.length())
+            }
+            Self::Lock(..) if matches!(action, Action::Retry(..) | Action::Reject(_)) => {
+                return Err(Kind::Conflict.because("a lock can only be renewed or released"));
+            }
+            Self::Lock(name, key, lease) => {
+                let lock = locks::open(context, &name, key.as_deref(), false).await?;
+                (
+                    lock.settle(&key.unwrap_or_default(), &lease, &action)
+                        .await?,
+                    lease.length(),
+                )
+            }
+        };
+        Ok(holds.then_some(length))
+    }
+
     /// Returns the response to a claim.
     pub(super) fn granted(&self, left: Duration, mut members: Vec<(&'static str, Value)>) -> Reply {
         let mut bytes = postcard::to_allocvec(self).expect("numbers and text can be encoded");
@@ -119,40 +147,22 @@ pub(crate) async fn settle(request: &Request, action: Action) -> Result<Reply, P
         Action::Reject(_) => Action::Reject(error.unwrap_or_default()),
         other => other,
     };
-    let (context, asked, is_renewal) = (
-        &request.context,
+    let (lease, asked, is_renewal) = (
+        Lease::parse(&lease)?,
         Instant::now(),
         matches!(action, Action::Renew),
     );
-    let (holds, length) = match Lease::parse(&lease)? {
-        Lease::Topic(name, group, lease) => {
-            let settled = topics::settler(context, &name, &group)
-                .await?
-                .settle(&lease, action)
-                .await;
-            let holds = settled != Err(mosaik::topics::Error::Stale) && settled.map(|()| true)?;
-            (holds, lease.length())
-        }
-        Lease::Queue(name, lease) => {
-            let (queue, _) = queues::open(context, &name, false).await?;
-            (queue.settle(&lease, action).await?, lease.length())
-        }
-        Lease::Lock(..) if matches!(action, Action::Retry(..) | Action::Reject(_)) => {
-            return Err(Kind::Conflict.because("a lock can only be renewed or released"));
-        }
-        Lease::Lock(name, key, lease) => {
-            let lock = locks::open(context, &name, key.as_deref(), false).await?;
-            (
-                lock.settle(&key.unwrap_or_default(), &lease, &action)
-                    .await?,
-                lease.length(),
-            )
-        }
+    let lost = || {
+        Kind::Lost.because(
+            "the lease has expired or has been settled, or the object has been dropped or restored",
+        )
     };
-    match (holds, is_renewal) {
-        (false, _) => Err(Kind::Lost
-            .because("the lease has expired or has been settled, or the object has been restored")),
-        (_, true) => Ok(object([expiry(length.saturating_sub(asked.elapsed()))]).into()),
-        (_, false) => Ok(Reply::Nothing),
+    match lease.settle(&request.context, action).await {
+        Ok(Some(length)) if is_renewal => {
+            Ok(object([expiry(length.saturating_sub(asked.elapsed()))]).into())
+        }
+        Ok(Some(_)) => Ok(Reply::Nothing),
+        Err(problem) if !matches!(problem.kind, Kind::NotFound | Kind::Lost) => Err(problem),
+        _ => Err(lost()),
     }
 }

@@ -54,6 +54,14 @@ async fn open(
     Ok((map, shapes))
 }
 
+/// An open handle finds a map empty that a restore has lost, so an empty result takes a lookup.
+async fn confirm_empty(context: &Context, name: &str) -> Result<(), Problem> {
+    context.caller.count_lookup()?;
+    Box::pin(objects::choose(context, "map", name, false))
+        .await
+        .map(drop)
+}
+
 fn entry((key, value): (Value, Value), shapes: &Shapes) -> Value {
     object([
         ("key", json::shown(key, &shapes.key)),
@@ -163,6 +171,9 @@ pub(crate) async fn list(request: &Request) -> Result<Reply, Problem> {
         params.integer(&LIMIT).unwrap_or(DEFAULT_PAGE),
     );
     let page = map.page(prefix, after.as_ref(), limit as u32).await?;
+    if page.entries.is_empty() {
+        confirm_empty(&request.context, &request.names[0]).await?;
+    }
     let last = page.entries.last().filter(|_| !page.is_last);
     let next = last.map(|(key, _)| json::key_text(json::shown(key.clone(), &shapes.key)));
     let entries = page.entries.into_iter().map(|it| entry(it, &shapes));
@@ -208,7 +219,9 @@ impl Source for Watch {
     ) -> BoxFuture<'a, Result<Option<Position>, Problem>> {
         Box::pin(async {
             // A feed may have events already, so each reader's right is checked here.
-            open(context, &self.name, false).await?.0.len().await?;
+            if open(context, &self.name, false).await?.0.is_empty().await? {
+                confirm_empty(context, &self.name).await?;
+            }
             Ok(self.since)
         })
     }
@@ -266,13 +279,11 @@ impl Source for Watch {
 
 pub(crate) async fn events(request: &Request) -> Result<Reply, Problem> {
     let params = &request.params;
-    let since = [&LAST_EVENT_ID, &SINCE]
-        .into_iter()
-        .find_map(|it| params.get(it).filter(|it| !it.is_empty()));
+    let (resumed, given) = (params.position(&LAST_EVENT_ID)?, params.position(&SINCE)?);
     let watch = Watch {
         name: request.names[0].clone(),
         prefix: params.get(&PREFIX).unwrap_or_default().to_owned(),
-        since: since.map(str::parse).transpose()?,
+        since: resumed.or(given),
     };
     events::follow(request, Arc::new(watch)).await
 }

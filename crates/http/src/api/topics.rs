@@ -11,6 +11,7 @@ use {
         events::{self, Event, Position, Source},
         json::{self, number, object, text},
         limits::SERVER_TIMEOUT,
+        objects::is_plain,
         problem::{Kind, Problem},
         request::{Request, header_text},
         routes::{DELAY, FROM, GROUP_START, ITEM_KEY, LAST_EVENT_ID, LIMIT, MAX_ATTEMPTS, WAIT},
@@ -42,10 +43,7 @@ const DEFAULT_ATTEMPTS: u64 = 10;
 
 fn check_name(what: &str, name: &str) -> Result<(), Problem> {
     let length = name.trim_end_matches(".dead").len();
-    if (1..=MAX_NAME_BYTES).contains(&length)
-        && name.trim() == name
-        && !name.contains(char::is_control)
-    {
+    if (1..=MAX_NAME_BYTES).contains(&length) && is_plain(name) {
         return Ok(());
     }
     Err(Kind::NotFound.because(format_args!(
@@ -173,13 +171,11 @@ struct Reading {
 impl Reading {
     fn new(request: &Request, default: Start) -> Result<Self, Problem> {
         let params = &request.params;
-        let resumed = params.get(&LAST_EVENT_ID).filter(|it| !it.is_empty());
-        let from = match (resumed, params.get(&FROM)) {
-            (Some(id), _) => Beginning::After(id.parse()?),
-            (_, None) => Beginning::Start(default),
-            (_, Some("first")) => Beginning::Start(Start::First),
-            (_, Some("now")) => Beginning::Start(Start::Now),
-            (_, Some(other)) => match other.parse() {
+        let from = match params.get(&FROM) {
+            None => Beginning::Start(default),
+            Some("first") => Beginning::Start(Start::First),
+            Some("now") => Beginning::Start(Start::Now),
+            Some(other) => match other.parse() {
                 Ok(offset) => Beginning::Start(Start::Offset(offset)),
                 Err(_) => Beginning::After(other.parse().map_err(|_| {
                     Kind::Malformed.because(format_args!(
@@ -191,7 +187,10 @@ impl Reading {
         Ok(Self {
             name: request.names[0].clone(),
             key: item_key(request)?.to_owned(),
-            from,
+            from: request
+                .params
+                .position(&LAST_EVENT_ID)?
+                .map_or(from, Beginning::After),
             was_absent: false.into(),
         })
     }

@@ -102,7 +102,7 @@ async fn fill(
                     break Err(Kind::Unavailable.because("the server has ended the stream"));
                 }
                 Some(Some(event)) => {
-                    event.and_then(|it| Ok((it.step, context.caller.share.hold(it.text)?)))
+                    event.and_then(|it| Ok((it.step, context.caller.share().hold(it.text)?)))
                 }
             };
             match held {
@@ -161,6 +161,7 @@ async fn run(
 
 /// A reader's place in a feed.
 pub(super) struct Cursor {
+    key: Option<Digest>,
     position: Option<Position>,
     /// The feed, and the number of its next event.
     place: Option<(Arc<Feed>, u64)>,
@@ -171,6 +172,7 @@ pub(super) struct Cursor {
 impl Cursor {
     pub(super) const fn new(position: Option<Position>) -> Self {
         Self {
+            key: None,
             position,
             place: None,
             trouble: None,
@@ -185,10 +187,12 @@ impl Cursor {
     ) -> Result<(), Problem> {
         self.place
             .take_if(|(feed, next)| *next < feed.ring.borrow().dropped);
-        let key = source
-            .key()
-            .iter()
-            .fold(context.caller.id, |key, it| key.derive(it));
+        let key = *self.key.get_or_insert_with(|| {
+            source
+                .key()
+                .iter()
+                .fold(context.caller.id, |key, it| key.derive(it))
+        });
         let mut all = context.shared.feeds.0.lock();
         for feed in all
             .get(&key)
@@ -220,7 +224,7 @@ impl Cursor {
             self.place = Some((feed, next));
             return Ok(());
         }
-        let permit = context.caller.share.take(Resource::Feeds, 1)?;
+        let permit = context.caller.share().take(Resource::Feeds, 1)?;
         let (sender, ring) = watch::channel(Ring {
             end: self.position,
             ..Ring::default()

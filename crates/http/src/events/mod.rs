@@ -11,7 +11,7 @@ use {
         caller::Context,
         dispatch::Reply,
         json::{self, object},
-        problem::Problem,
+        problem::{Kind, Problem},
         request::Request,
         routes::FOR,
     },
@@ -196,13 +196,22 @@ impl Reader {
 
 pub(crate) async fn follow(request: &Request, source: Arc<dyn Source>) -> Result<Reply, Problem> {
     let context = &request.context;
-    let mut started = source.start(context).await;
-    if started
-        .as_ref()
-        .is_err_and(|it| context.forget_if_outdated(it))
-    {
-        started = source.start(context).await;
-    }
+    let duration = request.params.millis(&FOR).unwrap_or(Duration::MAX);
+    let (begun, mut deadline) = (Instant::now(), Box::pin(sleep(duration)));
+    let starting = async {
+        match source.start(context).await {
+            Err(problem) if context.forget_if_outdated(&problem) => source.start(context).await,
+            started => started,
+        }
+    };
+    // Even a short stream should have its status.
+    let started = timeout_at(
+        begun + duration.clamp(HEARTBEAT / 5, 2 * HEARTBEAT),
+        starting,
+    )
+    .await;
+    let started =
+        started.unwrap_or_else(|_| Err(Kind::Unavailable.because("no server has answered yet")));
     if let Some(problem) = started.as_ref().err().filter(|it| !it.kind.may_pass()) {
         return Err(problem.clone());
     }
@@ -221,12 +230,8 @@ pub(crate) async fn follow(request: &Request, source: Arc<dyn Source>) -> Result
     let events = stream::unfold(reader, |mut reader| async move {
         Some((reader.next().await?, reader))
     });
-    let (stopping, duration) = (context.shared.stopping.clone(), request.params.millis(&FOR));
-    let end = async move {
-        stopping
-            .run_until_cancelled(sleep(duration.unwrap_or(Duration::MAX)))
-            .await
-    };
+    let stopping = context.shared.stopping.clone();
+    let end = async move { stopping.run_until_cancelled(&mut deadline).await };
     let all = stream::iter(first.into_iter().flatten()).chain(events.take_until(end));
     Ok(Reply::Events(all.boxed()))
 }

@@ -93,17 +93,17 @@ const ROWS: [(&str, &str, &str, &str); 26] = [
     ("call", "POST /functions/echo/calls", "\"tea\"", CALLERS),
 ];
 
-fn secured(options: &str) -> (Shell, Process, Api) {
+pub(super) fn secured() -> (Shell, Process, Api) {
     let shell = Shell(Place::new());
     shell.output("credentials init root");
     save(&shell, "server", "credentials issue root --server");
     save(&shell, "admin", "credentials issue root --admin Ada");
-    let (server, api) = server(&shell, "a", 1, &format!("--credentials server {options}"));
+    let (server, api) = server(&shell, "a", 1, "--credentials server");
     says(&server, "the server is ready");
     (shell, server, api)
 }
 
-fn as_holder(api: &Api, shell: &Shell, arguments: &str) -> Api {
+pub(super) fn as_holder(api: &Api, shell: &Shell, arguments: &str) -> Api {
     let token = shell
         .output(&format!("credentials token {arguments}"))
         .concat();
@@ -136,7 +136,7 @@ fn problem(api: &Api, line: &str, body: &str) -> Option<Value> {
 // Guarantees: R5, W2
 #[test]
 fn every_route_takes_the_callers_right_and_none_of_its_gateways() {
-    let (shell, _server, built_in) = secured("");
+    let (shell, _server, built_in) = secured();
     // Both gateways have every right themselves.
     let (_gateway, separate) = gateway(&shell, "--credentials admin");
     let handler = shell.start(&format!(
@@ -230,7 +230,7 @@ fn every_route_takes_the_callers_right_and_none_of_its_gateways() {
 // Guarantees: W2
 #[test]
 fn only_a_valid_token_counts_and_its_end_ends_streams() {
-    let (shell, _server, api) = secured("");
+    let (shell, _server, api) = secured();
     service(&shell, "web", "--manage *");
     let token = shell.output("credentials token web").concat();
     let bearing = |token: &str| api.with(&format!("Authorization: bearer {token}"));

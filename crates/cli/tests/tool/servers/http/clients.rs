@@ -8,7 +8,7 @@ use {
         collections::BTreeSet,
         fs,
         path::{Path, PathBuf},
-        process::Command,
+        process::{Command, Stdio},
     },
     testkit::{Process, or_skip, piped, programs::find, seconds, until, without_proxies},
 };
@@ -24,9 +24,9 @@ fn installed(file: &str) -> Result<PathBuf, String> {
 }
 
 fn start(shell: &Shell, command: &mut Command) -> Process {
-    Process::start(piped(without_proxies(
-        command.current_dir(shell.0.file("")),
-    )))
+    Process::start(
+        piped(without_proxies(command.current_dir(shell.0.file("")))).stdin(Stdio::piped()),
+    )
 }
 
 #[track_caller]

@@ -159,6 +159,7 @@ fn readers_hear_of_an_outage_and_of_a_restore_that_reuses_their_positions() {
     let job = api
         .ask("POST /topics/t/groups/g/claims?lease_ms=600000")
         .ok();
+    api.send("PUT /maps/late/entries/k", 1).ok();
     stop(first);
     let ids = readers.each_mut().map(|events| {
         assert_eq!(events.expect("problem")["status"], 503);
@@ -196,6 +197,7 @@ fn readers_hear_of_an_outage_and_of_a_restore_that_reuses_their_positions() {
         (&page["gap"]["next_offset"], &page["items"][0]["offset"]),
         (&json!(1), &json!(1))
     );
+    api.ask("GET /maps/late/entries").refused(404, "late");
     own.ask("POST /topics/t/groups/g/claims").ok();
     own.settle("done", &job).refused(409, "restored");
 }

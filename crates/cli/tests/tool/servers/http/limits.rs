@@ -1,7 +1,11 @@
 //! Oversized, nested, slow, malformed and too frequent requests.
 
 use {
-    super::{Response, single},
+    super::{
+        Response,
+        access::{as_holder, secured},
+        single,
+    },
     serde_json::json,
     std::{io::Write, net::TcpStream, thread},
     testkit::until_some,
@@ -112,12 +116,15 @@ fn first_response(streams: &[TcpStream]) -> Response {
 
 #[test]
 fn a_caller_beyond_its_share_is_refused_and_others_are_not() {
-    let (_shell, _server, api) = single();
-    // Its tickets make this another caller.
-    let other = api.with("Mosaik-Ticket: other");
+    let (shell, _server, api) = secured();
+    let [api, other] = [(); 2].map(|()| as_holder(&api, &shell, "admin"));
     let lock = other.ask("POST /locks/l/claims?lease_ms=600000").ok();
 
-    let waiting = [(); 257].map(|()| api.begin("POST /locks/l/claims?wait_ms=60000", b""));
+    let wait = |nth| {
+        api.with(&format!("Mosaik-Ticket: {}", nth % 2))
+            .begin("POST /locks/l/claims?wait_ms=60000", b"")
+    };
+    let waiting: Vec<_> = (0..257).map(wait).collect();
     let refused = first_response(&waiting);
     assert_eq!(refused.header("retry-after"), Some("1"));
     refused.refused(429, "256 waiting requests");
@@ -128,7 +135,8 @@ fn a_caller_beyond_its_share_is_refused_and_others_are_not() {
     drop(waiting);
 
     let unfinished = format!(
-        "PUT /maps/m/entries/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4000000\r\n\r\n{}",
+        "PUT /maps/m/entries/k HTTP/1.1\r\nHost: localhost\r\n{}Content-Length: 4000000\r\n\r\n{}",
+        api.headers,
         " ".repeat(3_999_999)
     );
     let hoarding = [(); 14].map(|()| {

@@ -5,7 +5,7 @@ use {
     mosaik::{
         collections::{Lock, Map, PriorityQueue},
         functions::handler::ClaimedCalls,
-        topics::Topic,
+        topics::{Start, Topic},
     },
     serde_json::{Value, json},
     std::{
@@ -94,6 +94,47 @@ fn values_keep_their_types_and_digits_and_a_misfit_names_its_field() {
         ),
         (422, &json!(true), &wrong["lines"][0])
     );
+}
+
+#[test]
+fn a_value_that_is_written_back_keeps_its_integers_and_its_strings_where_the_type_tells_neither() {
+    #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    #[serde(tag = "type")]
+    enum Event {
+        Made { id: u64, name: String },
+    }
+    let (_shell, server, api) = single();
+    let runtime = Runtime::new().unwrap();
+    let (network, digits) = (program(&runtime, &server), u64::MAX.to_string());
+    let made = Event::Made {
+        id: u64::MAX,
+        name: digits.clone(),
+    };
+    let events = succeeds(&runtime, async {
+        let events = Map::<u8, Event>::client(&network, "events");
+        events.insert(1, made.clone()).await.map(|_| events)
+    });
+    let read = api.ask("GET /maps/events/entries/1").ok();
+    assert_eq!(
+        read,
+        json!({ "type": "Made", "id": { "$integer": digits }, "name": digits })
+    );
+    for line in [
+        "PUT /maps/events/entries/2",
+        "PUT /maps/untyped/entries/2",
+        "POST /topics/untyped/items",
+    ] {
+        api.send(line, &read).ok();
+    }
+    assert_eq!(api.ask("GET /maps/untyped/entries/2").ok(), read);
+    assert_eq!(succeeds(&runtime, events.get(&2)), Some(made.clone()));
+    let item = succeeds(&runtime, async {
+        Topic::<Event>::new(&network, "untyped")
+            .reader(Start::First)
+            .next()
+            .await
+    });
+    assert_eq!(item.unwrap().into_value(), made);
 }
 
 #[test]
@@ -210,6 +251,14 @@ fn names_and_keys_address_exactly_their_object() {
         json!({ "entries": [{ "key": "", "value": 0 }], "next": "" })
     );
     api.send("PUT /maps/a/b/entries/k", 0).refused(404, "%2F");
+    for line in [
+        "PUT /maps/@/entries/k",
+        "PUT /queues/@/jobs/k",
+        "POST /topics/@/items",
+    ] {
+        api.send(&line.replace('@', "a%0D"), 1)
+            .refused(404, "control characters");
+    }
     api.ask("GET /maps/50%/entries").refused(400, "%25");
     api.ask("GET /maps/%FF/entries").refused(400, "UTF-8");
 }
@@ -441,6 +490,7 @@ fn a_lease_does_not_settle_the_job_of_a_later_object_with_its_name() {
         };
         let old = take();
         shell.output(&format!("drop -n shop work --kind {kind} --yes"));
+        api.settle("renew", &old).refused(409, "dropped");
         let new = take();
         api.settle("done", &old).refused(409, "");
         api.settle("done", &new).ok();
@@ -570,4 +620,37 @@ fn without_servers_nothing_looks_empty_and_no_write_looks_refused_if_it_may_have
             "{read}: {now}"
         );
     }
+}
+
+#[test]
+fn servers_of_another_cluster_are_unavailable_for_open_and_new_objects() {
+    let (shell, mut first, _) = single();
+    let (_gateway, api) = gateway(&shell, "");
+    for line in [
+        "PUT /maps/a/entries/k",
+        "PUT /queues/a/jobs/k",
+        "POST /topics/a/items",
+    ] {
+        api.send(line, 1).ok();
+    }
+    first.kill();
+    let _stranger = super::server(&shell, "b", 1, "");
+    thread::scope(|scope| {
+        for line in [
+            "GET /maps/a/entries",
+            "GET /maps/b/entries",
+            "GET /queues/a/jobs/k",
+            "GET /topics/a/items",
+        ] {
+            let api = &api;
+            scope.spawn(move || {
+                until("the cause is named", || {
+                    api.ask(line)
+                        .refused(503, "")
+                        .to_string()
+                        .contains("wrong cluster")
+                });
+            });
+        }
+    });
 }
