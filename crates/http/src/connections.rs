@@ -28,7 +28,9 @@ const BACKLOG: u32 = 4_096;
 const MAX_REFUSALS: usize = 64;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(250);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
-const LINGER: Duration = Duration::from_secs(1);
+const LINGER: Duration = Duration::from_secs(5);
+/// How long a refused client may take for its handshake, and for reading the refusal.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -108,9 +110,14 @@ pub(crate) async fn serve(
             });
         } else {
             refused.spawn(async move {
-                if let Some(stream) = handshake(stream, tls, LINGER).await {
+                if let Some(stream) = handshake(stream, tls, REFUSAL_TIMEOUT).await {
                     let why = format!("the gateway has reached its limit of {max} connections");
-                    close(stream, Some(Kind::Unavailable.because(why))).await;
+                    close(
+                        stream,
+                        Some(Kind::Unavailable.because(why)),
+                        REFUSAL_TIMEOUT,
+                    )
+                    .await;
                 }
             });
         }
@@ -180,12 +187,13 @@ async fn connection(stream: Box<dyn Stream>, shared: Arc<Shared>) {
                 "the request's head has taken more than {CLIENT_TIMEOUT:?}"
             ))
         };
-        Box::pin(close(stream.stream, stream.is_head_late.then(late))).await;
+        let closing = Box::pin(close(stream.stream, stream.is_head_late.then(late), LINGER));
+        shared.stopping.run_until_cancelled(closing).await;
     }
 }
 
 /// Reads on for a moment. Closing with unread input would reset the connection, and the client could lose the response.
-async fn close(mut stream: Box<dyn Stream>, last: Option<Problem>) {
+async fn close(mut stream: Box<dyn Stream>, last: Option<Problem>, limit: Duration) {
     let closing = async {
         if let Some(problem) = last {
             let (status, body) = (
@@ -203,5 +211,5 @@ async fn close(mut stream: Box<dyn Stream>, last: Option<Problem>) {
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
     // The connection ends in any case.
-    let _ = timeout(LINGER, closing).await;
+    let _ = timeout(limit, closing).await;
 }

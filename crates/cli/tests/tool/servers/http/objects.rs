@@ -419,7 +419,7 @@ fn a_lease_outlives_its_gateway_and_ends_once() {
             .refused(409, "lease has expired");
 
         let expiring = second
-            .ask(&format!("{claim}lease_ms=1000&wait_ms=60000"))
+            .ask(&format!("{claim}lease_ms=3000&wait_ms=60000"))
             .ok();
         let next = second
             .ask(&format!("{claim}lease_ms=600000&wait_ms=60000"))
