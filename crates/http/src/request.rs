@@ -149,6 +149,10 @@ impl Params {
         }) {
             // An unset variable would make all requests repetitions of the first.
             Some("") => Err(Kind::Malformed.because("the Idempotency-Key is empty")),
+            Some(key) if key.contains(|it| !matches!(it, ' ' | '!' | '#'..='~')) => {
+                Err(Kind::Malformed
+                    .because("an Idempotency-Key is printable ASCII, with no quote inside"))
+            }
             key => Ok(key),
         }
     }

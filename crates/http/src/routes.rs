@@ -155,7 +155,7 @@ pub(crate) const FENCE: Param = header(
 );
 pub(crate) const IDEMPOTENCY_KEY: Param = header(
     "Idempotency-Key",
-    Form::Pattern("^[!#-~]([ -~]*[!-~])?$"),
+    Form::Pattern(r#"^[ \t]*("[ !#-~]+"|[!#-~]([ !#-~]*[!#-~])?)[ \t]*$"#),
     "Makes the request safe to repeat.",
 );
 pub(crate) const LAST_EVENT_ID: Param = header(

@@ -208,8 +208,8 @@ impl Api {
         stream
     }
 
-    fn send(&self, line: &str, body: impl ToString) -> Response {
-        Response::read(self.begin(line, body.to_string().as_bytes()))
+    fn send(&self, line: &str, body: impl core::fmt::Display) -> Response {
+        Response::read(self.begin(line, format!("{body}").as_bytes()))
     }
 
     fn ask(&self, line: &str) -> Response {

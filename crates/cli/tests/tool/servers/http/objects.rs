@@ -367,7 +367,7 @@ fn conditions_lose_no_update_and_pages_no_entry() {
                     .map(|it| it["offset"].clone()),
             );
         }
-        assert_eq!(offsets, Vec::from_iter((0..40).step_by(40 / count)));
+        assert_eq!(offsets, (0..40).step_by(40 / count).collect::<Vec<_>>());
     }
 }
 
