@@ -17,10 +17,11 @@ use {
             self, Cell, Lock, Locks, Map, Once, PriorityQueue, RetryPolicy, Set,
             dynamic::{
                 CollectionType, DynamicCellClient, DynamicMap, DynamicMapClient, DynamicQueue,
-                DynamicQueueClient, DynamicSetClient, MapChange,
+                DynamicQueueClient, DynamicSetClient, MapChange, Search,
             },
         },
         dynamic::{Shape, Value},
+        gateway::Action,
         inspect,
         keepers::{Cluster, Grant, Right, Selection},
         topics::{self, Start, Topic},
@@ -134,6 +135,15 @@ impl Table<'_> {
         let (lock, locks) = (Lock::client(node, id), Locks::client(node, id));
         rows!(self, "collections/client/lock", lock; READ => holder(); WRITE => acquire(), try_acquire(););
         rows!(self, "collections/client/lock", locks; WRITE => acquire("a"), try_acquire("b"););
+        let (admin, id) = (self.secured.admin(), self.id("detached"));
+        let (single, _) = succeeds("a lock", Lock::client(admin, id).acquire())
+            .await
+            .detach();
+        let (named, _) = succeeds("a lock", Locks::client(admin, id).acquire("a"))
+            .await
+            .detach();
+        rows!(self, "collections/client/lock", Lock::client(node, id); WRITE => settle(&single, &Action::Renew););
+        rows!(self, "collections/client/lock", Locks::client(node, id); WRITE => settle(b"a", &named, &Action::Renew););
     }
 
     async fn replicas(&self) {
@@ -259,7 +269,8 @@ impl Table<'_> {
         );
         let map = DynamicMapClient::open(node, there, &maps, config()).unwrap();
         rows!(self, "collections/dynamic/clients", map;
-            READ => get(one), contains_key(one), keys("").try_next(), entries("").try_next(), changes("").try_next();
+            READ => get(one), contains_key(one), keys("").try_next(), entries("").try_next(), changes("").try_next(),
+                shapes(), page("", None, 1);
             WRITE => insert(one, one, None), extend(pairs, None), compare_exchange(one, None, Some(one), None), add(one, one, None),
                 remove(keys), transact(&[], changes), clear();
         );
@@ -270,8 +281,17 @@ impl Table<'_> {
             DynamicCellClient::open(node, there, &CollectionType::cell(shape), config()).unwrap();
         rows!(self, "collections/dynamic/clients", cell; READ => get(), changes().try_next(); WRITE => set(one), clear(););
         let queue = DynamicQueueClient::open(node, there, &queues, config()).unwrap();
+        let admins =
+            DynamicQueueClient::open(self.secured.admin(), there, &queues, config()).unwrap();
+        let claim = succeeds("a claim", admins.claim_next(LEASE, policy)).await;
+        let lease = claim.detach(LEASE).unwrap();
+        let search = Search::new(node, there, config());
+        let found = within("a lookup", search.registered(admins.group_id())).await;
+        assert_eq!(found.is_some(), ANY.contains(self.right));
+        let row = ("collections/dynamic/search".into(), "registered".into());
+        self.rows.borrow_mut().push(row);
         rows!(self, "collections/dynamic/clients", queue;
-            WORK => claim(LEASE, policy), claim_next(LEASE, policy);
+            WORK => claim(LEASE, policy), claim_next(LEASE, policy), settle(&lease, Action::Renew);
             ANY => get(one), pending().try_next();
             WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one), clear();
         );
@@ -326,13 +346,17 @@ impl Table<'_> {
             rows!(self, "topics/client/publisher", publisher; "write work manage" => online(); WRITE => cancel("id"););
             rows!(self, "topics/client/publish", publisher.publish(1); WRITE => send(););
             rows!(self, "topics/client/publish", publisher.batch([publisher.publish(1).after(LEASE)]); WRITE => send(););
-            rows!(self, "topics/client/reader", topic.reader(Start::First); "read work manage" => online(); "read manage" => next(););
-            rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(););
+            rows!(self, "topics/client/reader", topic.reader(Start::First); "read work manage" => online(), locate(Start::Now); "read manage" => next(););
+            rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(), try_next(););
             rows!(self, "topics/client/worker", topic.worker("of-another-service"); "manage" => online(););
             rows!(self, "topics/client/job", some(worker.lock().await.next().await)?;
                 WORK => done(), ack(), retry(), retry_after(LEASE), release(), renew(), extend(), reject("bad");
             );
             let theirs = Topic::<u8>::new(self.secured.admin(), topic.name());
+            let mut admins = theirs.worker(self.right).with_lease(LEASE);
+            let job = succeeds("a job", admins.next()).await.unwrap();
+            let (_, lease) = admins.detach(job).unwrap();
+            rows!(self, "topics/client/worker", topic.settler(self.right); WORK => settle(&lease, Action::Renew););
             succeeds("a group", theirs.reset_group(self.right, Start::First)).await;
             rows!(self, "topics/client/repairs", topic;
                 "read work manage" => pending(self.right).try_next();
@@ -340,7 +364,7 @@ impl Table<'_> {
                     discard_dead_letters(self.right);
             );
             rows!(self, "topics/client/mod", topic;
-                ANY => status(), would_remove(&topics::Config::default());
+                ANY => status(), shapes(), would_remove(&topics::Config::default());
                 "manage" => configure(topics::Config::default()), reset_group(self.right, Start::Now), delete_group(self.right),
                     accept_loss(), delete();
             );
