@@ -374,12 +374,12 @@ fn conditions_lose_no_update_and_pages_no_entry() {
 /// How each kind is filled and claimed.
 const LEASED: [(&str, &str); 4] = [
     (
-        "POST /topics/work/items",
-        "POST /topics/work/groups/g/claims?",
+        "POST /topics/jobs/items",
+        "POST /topics/jobs/groups/g/claims?",
     ),
-    ("PUT /queues/work/jobs/k", "POST /queues/work/claims?"),
-    ("", "POST /locks/work/claims?"),
-    ("", "POST /locks/work/claims?key=k&"),
+    ("PUT /queues/jobs/jobs/k", "POST /queues/jobs/claims?"),
+    ("", "POST /locks/jobs/claims?"),
+    ("", "POST /locks/jobs/claims?key=k&"),
 ];
 
 // Guarantees: W1
@@ -398,7 +398,7 @@ fn a_lease_outlives_its_gateway_and_ends_once() {
     let network = program(&runtime, &server);
     assert!(
         succeeds(&runtime, async {
-            Lock::client(&network, "work").try_acquire().await
+            Lock::client(&network, "jobs").try_acquire().await
         })
         .is_none()
     );
@@ -463,7 +463,7 @@ fn a_lease_outlives_its_gateway_and_ends_once() {
         };
         until("the job is a dead letter", || {
             shell
-                .output(&format!("{kind} -n shop --role client work"))
+                .output(&format!("{kind} -n shop --role client jobs"))
                 .concat()
                 .contains("no such item")
         });
@@ -489,7 +489,7 @@ fn a_lease_does_not_settle_the_job_of_a_later_object_with_its_name() {
             api.ask(&format!("{claim}wait_ms=60000")).ok()
         };
         let old = take();
-        shell.output(&format!("drop -n shop work --kind {kind} --yes"));
+        shell.output(&format!("drop -n shop jobs --kind {kind} --yes"));
         api.settle("renew", &old).refused(409, "dropped");
         let new = take();
         api.settle("done", &old).refused(409, "");
